@@ -1,4 +1,5 @@
-//! The list of commands in `synod --help`, grouped under headings; and the commands that a build may lack.
+//! The list of commands in `synod --help`, grouped under headings; and the commands that a build
+//! may lack.
 
 use std::fmt::Write as _;
 
@@ -41,7 +42,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Other", &["completions", "man", "version", "help"]),
 ];
 
-/// Replaces clap's flat list of commands by the grouped one. `root` must be built, so that it has the command `help`.
+/// Replaces clap's flat list of commands by the grouped one. `root` must be built, so that it has
+/// the command `help`.
 ///
 /// This hides the commands from clap, so completions and man pages need the original.
 pub(crate) fn group_commands(root: Command) -> Command {
@@ -54,17 +56,21 @@ pub(crate) fn group_commands(root: Command) -> Command {
 
 /// The laboratory command that a usage error is about, in a build without the laboratory.
 pub(crate) fn missing_lab_command(error: &clap::Error) -> Option<&str> {
-    let ContextValue::String(name) = error.get(ContextKind::InvalidSubcommand)? else { return None };
+    let ContextValue::String(name) = error.get(ContextKind::InvalidSubcommand)? else {
+        return None;
+    };
     let is_missing = error.kind() == ErrorKind::InvalidSubcommand && is_about_top_level(error);
     (is_missing && needs_lab(name)).then_some(name)
 }
 
-/// Whether a command exists only with the feature `lab`. Two such commands are listed under "Start here".
+/// Whether a command exists only with the feature `lab`. Two such commands are listed under "Start
+/// here".
 fn needs_lab(command: &str) -> bool {
     LAB_COMMANDS.contains(&command) || ["tour", "play"].contains(&command)
 }
 
-/// Whether a usage error is about the arguments of `synod` itself, and not about those of a command.
+/// Whether a usage error is about the arguments of `synod` itself, and not about those of a
+/// command.
 pub(crate) fn is_about_top_level(error: &clap::Error) -> bool {
     error.get(ContextKind::Usage).is_some_and(|usage| usage.to_string().contains(USAGE))
 }
@@ -77,7 +83,8 @@ fn list(root: &Command) -> String {
     for (heading, names) in GROUPS {
         let mut lines = String::new();
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
-            let (name, about) = (command.get_name(), command.get_about().cloned().unwrap_or_default());
+            let (name, about) =
+                (command.get_name(), command.get_about().cloned().unwrap_or_default());
             let _ = write!(lines, "\n  {literal}{name:width$}{literal:#}  {about}");
         }
         if !lines.is_empty() {
@@ -112,8 +119,8 @@ mod tests {
     /// Without the laboratory, the help has no heading for it, and its commands are recognized.
     #[test]
     fn missing_commands_are_recognized() {
-        let mut root =
-            Command::new("synod").subcommand(Command::new("lease").subcommand(Command::new("list")));
+        let mut root = Command::new("synod")
+            .subcommand(Command::new("lease").subcommand(Command::new("list")));
         root.build();
         let mut root = group_commands(root);
         assert!(!root.render_help().to_string().contains("Laboratory"));

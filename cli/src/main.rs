@@ -1,7 +1,7 @@
 //! The `synod` command: run, break and prove consensus.
 //!
-//! Without a subcommand it runs the demo. Started under the name `etcd` (a link to it), it takes etcd's
-//! command line as it is; under the names `etcdctl` and `etcdutl` it is those tools.
+//! Without a subcommand it runs the demo. Started under the name `etcd` (a link to it), it takes
+//! etcd's command line as it is; under the names `etcdctl` and `etcdutl` it is those tools.
 
 #[cfg(feature = "lab")]
 mod bench;
@@ -18,7 +18,8 @@ use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
 use synod_server::{contract, demo, descriptors, keygen, proxy, recover, scale, serve};
 
-/// glibc's allocator takes a fifth of a busy event loop, in its search among free blocks of many sizes.
+/// glibc's allocator takes a fifth of a busy event loop, in its search among free blocks of many
+/// sizes.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -97,9 +98,10 @@ enum Command {
 /// The commands that use the flags for cluster and output, besides those of [`synod_ctl::Command`].
 const CLUSTER_COMMANDS: [&str; 3] = ["bench", "proxy", "check"];
 
-/// Earlier versions accepted [`LEGACY_FLAGS`] after these commands, and scripts pass them. Only `demo` uses one: its actions
-/// find their demo by `--endpoints`.
-const LEGACY_COMMANDS: [&str; 7] = ["demo", "simulate", "contract", "keygen", "man", "completions", "serve"];
+/// Earlier versions accepted [`LEGACY_FLAGS`] after these commands, and scripts pass them. Only
+/// `demo` uses one: its actions find their demo by `--endpoints`.
+const LEGACY_COMMANDS: [&str; 7] =
+    ["demo", "simulate", "contract", "keygen", "man", "completions", "serve"];
 const LEGACY_FLAGS: [&str; 3] = ["endpoints", "command_timeout", "write_out"];
 
 /// The command line. Only commands that talk to a cluster show the flags for that.
@@ -127,8 +129,9 @@ fn parse(words: Vec<OsString>) -> Cli {
     command.build();
     let words = words::rewrite(&command, words, Dialect::Synod);
     let words = spelling::normalize_protocols(&command, words);
-    let matches =
-        help::group_commands(command).try_get_matches_from(words).unwrap_or_else(|error| exit(error));
+    let matches = help::group_commands(command)
+        .try_get_matches_from(words)
+        .unwrap_or_else(|error| exit(error));
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     cli.target.note_defaults(&matches);
     cli
@@ -168,7 +171,10 @@ fn exit_on_broken_pipe() {
 /// The program of etcd that a path names.
 fn etcd_program(path: Option<&OsString>) -> Option<&str> {
     let path = path.filter(|path| !path.as_encoded_bytes().starts_with(b"-"))?;
-    Path::new(path).file_name()?.to_str().filter(|name| matches!(*name, "etcd" | "etcdctl" | "etcdutl"))
+    Path::new(path)
+        .file_name()?
+        .to_str()
+        .filter(|name| matches!(*name, "etcd" | "etcdctl" | "etcdutl"))
 }
 
 fn main() -> ExitCode {
@@ -230,8 +236,8 @@ fn main() -> ExitCode {
 
 /// Writes a page for the program and for each of its commands.
 fn man(directory: &Path) -> ExitCode {
-    let written =
-        std::fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command(), directory));
+    let written = std::fs::create_dir_all(directory)
+        .and_then(|()| clap_mangen::generate_to(command(), directory));
     match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -248,16 +254,24 @@ mod tests {
     /// `synod` leaves the flags of a program or a member alone.
     #[test]
     fn arguments_are_reordered() {
-        let split = |line: &str| ["synod"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+        let split =
+            |line: &str| ["synod"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
         for (given, expected) in [
             ("--password -x --prefix=true get k", "--password=-x get --prefix k"),
             ("lock n --ttl 5 program --hex=true", "lock --ttl 5 n program --hex=true"),
             ("serve --name a --hex=true", "serve --name a --hex=true"),
-            ("snapshot restore --data-dir d f --name=n", "snapshot restore f --data-dir d --name=n"),
+            (
+                "snapshot restore --data-dir d f --name=n",
+                "snapshot restore f --data-dir d --name=n",
+            ),
             ("--help get", "--help get"),
         ] {
             let expected: Vec<OsString> = split(expected);
-            assert_eq!(words::rewrite(&command(), split(given), Dialect::Synod), expected, "{given}");
+            assert_eq!(
+                words::rewrite(&command(), split(given), Dialect::Synod),
+                expected,
+                "{given}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Help for what newcomers type: other spellings of a protocol's name, and hints for common mistakes.
+//! Help for what newcomers type: other spellings of a protocol's name, and hints for common
+//! mistakes.
 
 use std::ffi::OsString;
 
@@ -24,11 +25,14 @@ const COMMAND_HINTS: [(&[&str], &str); 6] = [
 
 const PROTOCOL_HINT: &str = "a cluster gets its protocol when it starts, as in `synod demo --protocol pbft`;\n       \
                              `synod status` shows the protocol of a running cluster";
-const CONSISTENCY_HINT: &str = "each read chooses its level, as in `synod get KEY --consistency eventual`";
+const CONSISTENCY_HINT: &str =
+    "each read chooses its level, as in `synod get KEY --consistency eventual`";
 
-/// Rewrites the values of `--protocol` in their usual spelling, so that every command accepts `Multi-Paxos` and `PBFT`.
+/// Rewrites the values of `--protocol` in their usual spelling, so that every command accepts
+/// `Multi-Paxos` and `PBFT`.
 ///
-/// A command without that flag is left alone, because it may pass its arguments to another program, as `lock` does.
+/// A command without that flag is left alone, because it may pass its arguments to another program,
+/// as `lock` does.
 pub(crate) fn normalize_protocols(root: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
     let command = words.iter().skip(1).find_map(|word| root.find_subcommand(word));
     if !command.is_some_and(has_protocol_flag) {
@@ -106,7 +110,10 @@ mod tests {
         let split = |line: &str| -> Vec<OsString> { line.split(' ').map(OsString::from).collect() };
         for (typed, expected) in [
             ("synod demo --protocol Multi-Paxos", "synod demo --protocol multipaxos"),
-            ("synod contract --protocol=PRIMARY_BACKUP", "synod contract --protocol=primary-backup"),
+            (
+                "synod contract --protocol=PRIMARY_BACKUP",
+                "synod contract --protocol=primary-backup",
+            ),
             (
                 "synod demo --protocol PrimaryBackup-Async,PoW,Zab",
                 "synod demo --protocol primary-backup-async,pow,Zab",

@@ -1,8 +1,9 @@
-//! Generates the messages from `proto/*.proto`: one Rust file for each package, and `descriptors.bin`, the compiled
-//! descriptions that the JSON gateway and server reflection read at run time.
+//! Generates the messages from `proto/*.proto`: one Rust file for each package, and
+//! `descriptors.bin`, the compiled descriptions that the JSON gateway and server reflection read at
+//! run time.
 //!
-//! The protobuf compiler is a crate, so nothing but cargo is needed. Services are left out: the server has one
-//! boundary of its own for every method.
+//! The protobuf compiler is a crate, so nothing but cargo is needed. Services are left out: the
+//! server has one boundary of its own for every method.
 
 use std::path::{Path, PathBuf};
 use std::{env, error, fs};
@@ -14,8 +15,9 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     let sources = Path::new("../../proto");
     println!("cargo::rerun-if-changed={}", sources.display());
     let target = PathBuf::from(env::var("OUT_DIR")?);
-    let mut files =
-        fs::read_dir(sources)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>, std::io::Error>>()?;
+    let mut files = fs::read_dir(sources)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<Vec<_>, std::io::Error>>()?;
     files.sort();
 
     let mut compiler = protox::Compiler::new([sources])?;
@@ -36,7 +38,8 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     Ok(())
 }
 
-/// `peerURLs` would become `peer_ur_ls` in Rust: the generated code (and it alone) is told `peerUrls`.
+/// `peerURLs` would become `peer_ur_ls` in Rust: the generated code (and it alone) is told
+/// `peerUrls`.
 fn rename_urls(set: &mut FileDescriptorSet) {
     fn rename(message: &mut DescriptorProto) {
         for field in &mut message.field {

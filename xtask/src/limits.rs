@@ -1,5 +1,6 @@
-//! Writes the tables of `docs/reference/limits.md` from the sources: every constant `..._MAX` or `..._MIN`, and every such field that a
-//! `Default` fills in, with its value for people and its doc comment.
+//! Writes the tables of `docs/reference/limits.md` from the sources: every constant `..._MAX` or
+//! `..._MIN`, and every such field that a `Default` fills in, with its value for people and its doc
+//! comment.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,8 +22,8 @@ const END: &str = "<!-- end of limits -->";
 /// The directories with crates.
 const GROUPS: [&str; 3] = ["consensus", "store", "lab"];
 
-/// Tools, and their files with limits that a user of a command meets. Of other crates in `lab/` no file is read, and of
-/// all remaining crates every file.
+/// Tools, and their files with limits that a user of a command meets. Of other crates in `lab/` no
+/// file is read, and of all remaining crates every file.
 const TOOLS: &[(&str, &[&str])] = &[
     ("consensus/sim", &[]),
     ("lab/check", &["src/formats"]),
@@ -35,8 +36,9 @@ const TOOLS: &[(&str, &[&str])] = &[
 /// Of the protocols the options matter alone: what else is bounded there, only their messages meet.
 const OPTIONS_ALONE: &str = "consensus/protocols/";
 
-/// The tables, in the page's order, by what their limits have in their place or name. The last one that fits takes a limit: the
-/// special ones stand behind the general ones, and the first takes what is left.
+/// The tables, in the page's order, by what their limits have in their place or name. The last one
+/// that fits takes a limit: the special ones stand behind the general ones, and the first takes
+/// what is left.
 const TABLES: &[(&str, &[&str])] = &[
     ("Requests", &[]),
     (
@@ -83,7 +85,10 @@ const TABLES: &[(&str, &[&str])] = &[
     ("Files of etcd", &["etcd-files/"]),
     ("The library", &["synod/src/sessions", "synod/src/start", "synod/src/sim/"]),
     ("Checker", &["check/"]),
-    ("Other commands", &["server/src/demo", "ctl/", "store/client/", "harness/", "load/", "simulate/"]),
+    (
+        "Other commands",
+        &["server/src/demo", "ctl/", "store/client/", "harness/", "load/", "simulate/"],
+    ),
     ("Inside a member", INSIDE),
 ];
 
@@ -143,12 +148,14 @@ struct Limit {
 pub(crate) fn write(workspace: &Path) -> Result<()> {
     let page = workspace.join(PAGE);
     let before = fs::read_to_string(&page).with_context(|| format!("read {}", page.display()))?;
-    fs::write(&page, renewed(workspace, &before)?).with_context(|| format!("write {}", page.display()))
+    fs::write(&page, renewed(workspace, &before)?)
+        .with_context(|| format!("write {}", page.display()))
 }
 
 /// The page with what the sources say between its markers.
 fn renewed(workspace: &Path, page: &str) -> Result<String> {
-    let (head, rest) = page.split_once(BEGIN).with_context(|| format!("{PAGE} lacks the line {BEGIN}"))?;
+    let (head, rest) =
+        page.split_once(BEGIN).with_context(|| format!("{PAGE} lacks the line {BEGIN}"))?;
     let (_, tail) = rest.split_once(END).with_context(|| format!("{PAGE} lacks the line {END}"))?;
     Ok(format!("{head}{BEGIN}\n\n{}{END}{tail}", tables(&limits(workspace)?)))
 }
@@ -162,7 +169,11 @@ fn tables(limits: &[Limit]) -> String {
     }
     let mut text = String::new();
     for (table, limits) in sorted {
-        let _ = write!(text, "## {}\n\n| value | what it bounds | name |\n|---:|---|---|\n", TABLES[table].0);
+        let _ = write!(
+            text,
+            "## {}\n\n| value | what it bounds | name |\n|---:|---|---|\n",
+            TABLES[table].0
+        );
         for Limit { name, value, explanation, file } in limits {
             let _ = writeln!(text, "| {value} | {explanation} | [`{name}`](../../{file}) |");
         }
@@ -189,9 +200,11 @@ fn limits(workspace: &Path) -> Result<Vec<Limit>> {
     }
     let mut found = Vec::new();
     for path in files {
-        let source = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+        let source =
+            fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
         let file = path.strip_prefix(workspace)?.to_string_lossy().replace('\\', "/");
-        found.push(Reader::read(file, source).with_context(|| format!("parse {}", path.display()))?);
+        found
+            .push(Reader::read(file, source).with_context(|| format!("parse {}", path.display()))?);
     }
     ensure!(found.iter().any(|reader| !reader.found.is_empty()), "no limit was found");
     let constants: Vec<(&str, &BTreeMap<String, Expr>)> =
@@ -200,7 +213,10 @@ fn limits(workspace: &Path) -> Result<Vec<Limit>> {
         let meant = raw.field || !reader.file.starts_with(OPTIONS_ALONE);
         meant.then(|| raw.shown(reader, &constants)).flatten()
     };
-    Ok(found.iter().flat_map(|reader| reader.found.iter().filter_map(|raw| shown(reader, raw))).collect())
+    Ok(found
+        .iter()
+        .flat_map(|reader| reader.found.iter().filter_map(|raw| shown(reader, raw)))
+        .collect())
 }
 
 /// What a folder holds, by name.
@@ -216,28 +232,41 @@ fn sources(path: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     if path.is_dir() {
         return entries(path)?.iter().try_for_each(|path| sources(path, files));
     }
-    ensure!(path.is_file(), "{} does not exist: update TOOLS in xtask/src/limits.rs", path.display());
-    if path.extension().is_some_and(|it| it == "rs") && path.file_name().is_some_and(|it| it != "tests.rs") {
+    ensure!(
+        path.is_file(),
+        "{} does not exist: update TOOLS in xtask/src/limits.rs",
+        path.display()
+    );
+    if path.extension().is_some_and(|it| it == "rs")
+        && path.file_name().is_some_and(|it| it != "tests.rs")
+    {
         files.push(path.to_path_buf());
     }
     Ok(())
 }
 
 impl Raw {
-    /// `constants` are those of all files: a name is looked for in its own file, then in its crate, then anywhere. A field whose
-    /// default is no number is no limit.
-    fn shown(&self, reader: &Reader, constants: &[(&str, &BTreeMap<String, Expr>)]) -> Option<Limit> {
+    /// `constants` are those of all files: a name is looked for in its own file, then in its crate,
+    /// then anywhere. A field whose default is no number is no limit.
+    fn shown(
+        &self,
+        reader: &Reader,
+        constants: &[(&str, &BTreeMap<String, Expr>)],
+    ) -> Option<Limit> {
         let own_crate = reader.file.split("/src/").next().unwrap_or_default();
         let look = |name: &str| {
             let near = |file: &str| (file != reader.file, !file.starts_with(own_crate));
-            let known = constants.iter().filter_map(|(file, known)| Some((near(file), known.get(name)?)));
+            let known =
+                constants.iter().filter_map(|(file, known)| Some((near(file), known.get(name)?)));
             known.min_by_key(|(near, _)| *near).map(|(_, expression)| expression.clone())
         };
         let mut value = evaluate(&self.expression, &look);
         if let Some(Value::Number(ticks, _)) = value
             && self.name.contains("TICKS")
         {
-            value = look("TICK").and_then(|tick| evaluate(&tick, &look)).and_then(|tick| tick.times(ticks));
+            value = look("TICK")
+                .and_then(|tick| evaluate(&tick, &look))
+                .and_then(|tick| tick.times(ticks));
         }
         let value = match value {
             Some(value) => value.for_people(&self.name, &self.explanation),
@@ -249,8 +278,10 @@ impl Raw {
     }
 
     fn as_written(&self, source: &str) -> String {
-        let behind =
-            source.split(&format!("const {}:", self.name)).nth(1).and_then(|rest| rest.split_once('='));
+        let behind = source
+            .split(&format!("const {}:", self.name))
+            .nth(1)
+            .and_then(|rest| rest.split_once('='));
         behind.and_then(|(_, rest)| rest.split(';').next()).unwrap_or("see there").trim().to_owned()
     }
 }
@@ -273,7 +304,11 @@ mod tests {
         let fresh = renewed(workspace, &page).unwrap();
         let old: Vec<_> = page.lines().collect();
         let changed: Vec<_> = fresh.lines().filter(|line| !old.contains(line)).collect();
-        assert!(page == fresh, "{PAGE} is out of date: run `cargo xtask limits`\n{}", changed.join("\n"));
+        assert!(
+            page == fresh,
+            "{PAGE} is out of date: run `cargo xtask limits`\n{}",
+            changed.join("\n")
+        );
     }
 
     /// A file's limits come with value, unit and explanation, wherever they stand in it.
@@ -311,8 +346,10 @@ mod tests {
         fs::create_dir_all(&sources).unwrap();
         fs::write(sources.join("log.rs"), source).unwrap();
         let found = limits(folder.path()).unwrap();
-        let found: Vec<_> =
-            found.iter().map(|it| (it.name.as_str(), it.value.as_str(), it.explanation.as_str())).collect();
+        let found: Vec<_> = found
+            .iter()
+            .map(|it| (it.name.as_str(), it.value.as_str(), it.explanation.as_str()))
+            .collect();
         assert_eq!(
             found,
             [

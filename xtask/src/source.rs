@@ -1,5 +1,5 @@
-//! Finds the limits of one source file: constants `..._MAX` and `..._MIN`, and such fields that a `Default` or the protocols'
-//! `options!` fills in, each with its doc comment.
+//! Finds the limits of one source file: constants `..._MAX` and `..._MIN`, and such fields that a
+//! `Default` or the protocols' `options!` fills in, each with its doc comment.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use syn::parse::{ParseStream, Parser as _};
 use syn::visit::{self, Visit};
 use syn::{Attribute, Expr, Item};
 
-/// The macros that declare a protocol's options; the second adds those of all protocols with a leader.
+/// The macros that declare a protocol's options; the second adds those of all protocols with a
+/// leader.
 const OPTIONS: [&str; 2] = ["options", "leader_options"];
 
 /// A limit as it stands in its file.
@@ -81,7 +82,8 @@ impl Reader {
             return;
         }
         // Every protocol has its `Options`: its folder tells them apart.
-        let folder = self.file.rsplit('/').skip(1).find(|folder| *folder != "src").unwrap_or_default();
+        let folder =
+            self.file.rsplit('/').skip(1).find(|folder| *folder != "src").unwrap_or_default();
         let name = format!("{}::{name}", if of == "Options" { folder } else { of });
         self.found.push(Raw {
             name,
@@ -112,15 +114,20 @@ impl<'ast> Visit<'ast> for Reader {
             // What such a macro adds for several protocols stands before the protocol's own.
             Item::Macro(item) if item.ident.as_ref().is_some_and(|name| name == OPTIONS[1]) => {
                 let source = std::mem::take(&mut self.source);
-                let defined =
-                    source.split(&format!("macro_rules! {}", OPTIONS[1])).nth(1).unwrap_or_default();
+                let defined = source
+                    .split(&format!("macro_rules! {}", OPTIONS[1]))
+                    .nth(1)
+                    .unwrap_or_default();
                 let added = defined.split("pub struct Options {").nth(2).unwrap_or_default();
                 let added = added.split("$(").next().unwrap_or_default();
-                self.options(declared_options.parse_str(&format!("pub struct Options {{ {added} }}")));
+                self.options(
+                    declared_options.parse_str(&format!("pub struct Options {{ {added} }}")),
+                );
                 self.source = source;
             }
             Item::Impl(item) => {
-                let implemented = item.trait_.as_ref().and_then(|(_, path, _)| path.segments.last());
+                let implemented =
+                    item.trait_.as_ref().and_then(|(_, path, _)| path.segments.last());
                 if implemented.is_some_and(|it| it.ident == "Default")
                     && let syn::Type::Path(of) = &*item.self_ty
                 {
@@ -138,14 +145,17 @@ impl<'ast> Visit<'ast> for Reader {
     }
 
     fn visit_field_value(&mut self, field: &'ast syn::FieldValue) {
-        let (Some(of), syn::Member::Named(name)) = (self.default_of.clone(), &field.member) else { return };
+        let (Some(of), syn::Member::Named(name)) = (self.default_of.clone(), &field.member) else {
+            return;
+        };
         let name = name.to_string();
         let explanation = self.fields.get(&format!("{of}::{name}")).cloned().unwrap_or_default();
         self.filled_in(&of, &name, &explanation, &field.expr);
     }
 }
 
-/// The names, comments and defaults of the protocols' macro `options! { pub struct Options { name: type = default, .. } }`.
+/// The names, comments and defaults of the protocols' macro `options! { pub struct Options { name:
+/// type = default, .. } }`.
 fn declared_options(input: ParseStream) -> syn::Result<Vec<(String, Vec<Attribute>, Expr)>> {
     Attribute::parse_outer(input)?;
     input.parse::<syn::Visibility>()?;
@@ -190,7 +200,9 @@ fn comment(attributes: &[Attribute]) -> String {
     let mut lines = Vec::new();
     for attribute in attributes.iter().filter(|it| it.path().is_ident("doc")) {
         let syn::Meta::NameValue(meta) = &attribute.meta else { continue };
-        let Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) = &meta.value else { continue };
+        let Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) = &meta.value else {
+            continue;
+        };
         lines.push(text.value().trim().to_owned());
     }
     let text = lines.split(String::is_empty).next().unwrap_or_default().join(" ");

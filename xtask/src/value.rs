@@ -12,34 +12,43 @@ pub(crate) enum Value {
     Time(Duration),
 }
 
-/// Evaluates whole numbers, their sums, products and shifts, limits of types, and durations. `look` knows other constants.
-/// Nothing comes of everything else.
+/// Evaluates whole numbers, their sums, products and shifts, limits of types, and durations. `look`
+/// knows other constants. Nothing comes of everything else.
 pub(crate) fn evaluate(expression: &Expr, look: &dyn Fn(&str) -> Option<Expr>) -> Option<Value> {
     match expression {
         Expr::Lit(literal) => match &literal.lit {
-            Lit::Int(number) => number.base10_parse().ok().map(|number| Value::Number(number, false)),
+            Lit::Int(number) => {
+                number.base10_parse().ok().map(|number| Value::Number(number, false))
+            }
             _ => None,
         },
         Expr::Paren(inner) => evaluate(&inner.expr, look),
         Expr::Cast(cast) => evaluate(&cast.expr, look),
         Expr::Unary(unary) => match (unary.op, evaluate(&unary.expr, look)?) {
-            (UnOp::Neg(_), Value::Number(number, bytes)) => Some(Value::Number(number.checked_neg()?, bytes)),
-            _ => None,
-        },
-        Expr::Binary(binary) => match (evaluate(&binary.left, look)?, evaluate(&binary.right, look)?) {
-            (Value::Number(left, first), Value::Number(right, second)) => {
-                let number = calculate(left, &binary.op, right)?;
-                let is_ratio = first && second && matches!(binary.op, BinOp::Div(_));
-                let of_bytes = first || second || in_kibibytes(left, &binary.op, right);
-                Some(Value::Number(number, of_bytes && !is_ratio))
-            }
-            (time @ Value::Time(_), Value::Number(times, _)) if matches!(binary.op, BinOp::Mul(_)) => {
-                time.times(times)
+            (UnOp::Neg(_), Value::Number(number, bytes)) => {
+                Some(Value::Number(number.checked_neg()?, bytes))
             }
             _ => None,
         },
+        Expr::Binary(binary) => {
+            match (evaluate(&binary.left, look)?, evaluate(&binary.right, look)?) {
+                (Value::Number(left, first), Value::Number(right, second)) => {
+                    let number = calculate(left, &binary.op, right)?;
+                    let is_ratio = first && second && matches!(binary.op, BinOp::Div(_));
+                    let of_bytes = first || second || in_kibibytes(left, &binary.op, right);
+                    Some(Value::Number(number, of_bytes && !is_ratio))
+                }
+                (time @ Value::Time(_), Value::Number(times, _))
+                    if matches!(binary.op, BinOp::Mul(_)) =>
+                {
+                    time.times(times)
+                }
+                _ => None,
+            }
+        }
         Expr::Path(path) => {
-            let names: Vec<String> = path.path.segments.iter().map(|it| it.ident.to_string()).collect();
+            let names: Vec<String> =
+                path.path.segments.iter().map(|it| it.ident.to_string()).collect();
             match names.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
                 [kind, "MAX"] => largest(kind).map(|number| Value::Number(number, false)),
                 [.., name] => evaluate(&look(name)?, look),
@@ -100,7 +109,8 @@ impl Value {
         time.checked_mul(u32::try_from(times).ok()?).map(Value::Time)
     }
 
-    /// With its unit: a number's is told by how it is written, by its name, or by the first words of its explanation.
+    /// With its unit: a number's is told by how it is written, by its name, or by the first words
+    /// of its explanation.
     pub(crate) fn for_people(self, name: &str, explanation: &str) -> String {
         let (number, in_kibibytes) = match self {
             Value::Time(time) => return span(time),

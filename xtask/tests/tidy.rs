@@ -1,4 +1,5 @@
-//! The house rules that a program can check: dependencies between crates, file sizes, and what must never be committed.
+//! The house rules that a program can check: dependencies between crates, file sizes, and what must
+//! never be committed.
 
 #[path = "tidy/cycles.rs"]
 mod cycles;
@@ -11,11 +12,14 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// The top-level directories with crates, lowest first. A crate depends only on its own group and on lower ones.
+/// The top-level directories with crates, lowest first. A crate depends only on its own group and
+/// on lower ones.
 const GROUPS: [&str; 6] = ["consensus", "examples", "store", "lab", "cli", "xtask"];
 
-/// Crates that get time and I/O by argument, so that the simulator can run them. They depend only on one another.
-const DETERMINISTIC: [&str; 5] = ["synod-core", "synod-protocols", "synod-replica", "synod-node", "synod-kv"];
+/// Crates that get time and I/O by argument, so that the simulator can run them. They depend only
+/// on one another.
+const DETERMINISTIC: [&str; 5] =
+    ["synod-core", "synod-protocols", "synod-replica", "synod-node", "synod-kv"];
 
 /// Crates that reach files only through a `Disk`, which the simulator replaces.
 const ON_A_DISK: [&str; 2] = ["synod-values", "synod-wal"];
@@ -31,17 +35,22 @@ fn root() -> PathBuf {
 }
 
 fn output(command: &mut Command) -> String {
-    let output = command.current_dir(root()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let output =
+        command.current_dir(root()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8")
 }
 
-/// Every file that git tracks or would track, relative to the root. In a source archive, every file but build output.
+/// Every file that git tracks or would track, relative to the root. In a source archive, every file
+/// but build output.
 fn files() -> Vec<PathBuf> {
     let listed = if root().join(".git").exists() {
         output(Command::new("git").args(["ls-files", "--cached", "--others", "--exclude-standard"]))
     } else {
-        output(Command::new("find").args([".", "-name", "target", "-prune", "-o", "-type", "f", "-print"]))
+        output(
+            Command::new("find")
+                .args([".", "-name", "target", "-prune", "-o", "-type", "f", "-print"]),
+        )
     };
     let paths = listed.lines().map(|line| PathBuf::from(line.trim_start_matches("./")));
     let files: Vec<PathBuf> = paths.filter(|path| root().join(path).is_file()).collect();
@@ -59,26 +68,28 @@ struct Dependency {
 }
 
 fn dependencies() -> Vec<Dependency> {
-    let metadata = output(Command::new(env!("CARGO")).args(["metadata", "--no-deps", "--format-version=1"]));
+    let metadata =
+        output(Command::new(env!("CARGO")).args(["metadata", "--no-deps", "--format-version=1"]));
     let metadata: Value = serde_json::from_str(&metadata).expect("JSON");
     let text = |value: &Value| value.as_str().expect("a string").to_owned();
     let group = |path: &Value| {
         let inside = |group: &&str| {
-            Path::new(&text(path)).starts_with(Path::new(&text(&metadata["workspace_root"])).join(group))
+            Path::new(&text(path))
+                .starts_with(Path::new(&text(&metadata["workspace_root"])).join(group))
         };
         GROUPS.iter().position(inside).unwrap_or_else(|| panic!("{path} is in none of {GROUPS:?}"))
     };
     let mut found = Vec::new();
     for package in metadata["packages"].as_array().expect("packages") {
         let all = package["dependencies"].as_array().expect("dependencies");
-        found.extend(all.iter().filter(|dependency| dependency["path"].is_string()).map(|dependency| {
-            Dependency {
+        found.extend(all.iter().filter(|dependency| dependency["path"].is_string()).map(
+            |dependency| Dependency {
                 from: text(&package["name"]),
                 to: text(&dependency["name"]),
                 groups: (group(&package["manifest_path"]), group(&dependency["path"])),
                 for_tests: dependency["kind"] == "dev",
-            }
-        }));
+            },
+        ));
     }
     assert!(found.len() > 20, "only {} dependencies were found", found.len());
     found
@@ -97,12 +108,17 @@ fn complain(problems: &[String], rule: &str) {
     assert!(problems.is_empty(), "{rule}\n{}", problems.join("\n"));
 }
 
-/// The library knows nothing of the store or the laboratory, and the store nothing of the laboratory.
+/// The library knows nothing of the store or the laboratory, and the store nothing of the
+/// laboratory.
 #[test]
 fn crates_depend_on_their_own_or_lower_groups() {
     let upward = dependencies().into_iter().filter(|it| it.groups.0 < it.groups.1);
-    let problems: Vec<String> = upward.map(|it| format!("{} depends on {}", it.from, it.to)).collect();
-    complain(&problems, "consensus/ depends on nothing in store/ or lab/, and store/ on nothing in lab/");
+    let problems: Vec<String> =
+        upward.map(|it| format!("{} depends on {}", it.from, it.to)).collect();
+    complain(
+        &problems,
+        "consensus/ depends on nothing in store/ or lab/, and store/ on nothing in lab/",
+    );
 }
 
 /// A protocol can never come to know a socket.
@@ -110,9 +126,11 @@ fn crates_depend_on_their_own_or_lower_groups() {
 fn deterministic_crates_depend_only_on_one_another() {
     let is_listed = |name: &String| DETERMINISTIC.contains(&name.as_str());
     let is_allowed = |name: &String| is_listed(name) || ON_A_DISK.contains(&name.as_str());
-    let outward =
-        dependencies().into_iter().filter(|it| is_listed(&it.from) && !is_allowed(&it.to) && !it.for_tests);
-    let problems: Vec<String> = outward.map(|it| format!("{} depends on {}", it.from, it.to)).collect();
+    let outward = dependencies()
+        .into_iter()
+        .filter(|it| is_listed(&it.from) && !is_allowed(&it.to) && !it.for_tests);
+    let problems: Vec<String> =
+        outward.map(|it| format!("{} depends on {}", it.from, it.to)).collect();
     complain(&problems, "deterministic crates depend only on one another");
 }
 
@@ -121,13 +139,16 @@ fn deterministic_crates_depend_only_on_one_another() {
 fn no_module_path_leaves_its_crate() {
     let crate_of = |file: &Path| {
         let file = file.canonicalize().ok()?;
-        file.ancestors().find(|directory| directory.join("Cargo.toml").is_file()).map(Path::to_path_buf)
+        file.ancestors()
+            .find(|directory| directory.join("Cargo.toml").is_file())
+            .map(Path::to_path_buf)
     };
     let mut problems = Vec::new();
     for (path, text) in rust_sources() {
         let file = root().join(&path);
-        for included in
-            text.lines().filter_map(|line| line.trim().strip_prefix("#[path = \"")?.split('"').next())
+        for included in text
+            .lines()
+            .filter_map(|line| line.trim().strip_prefix("#[path = \"")?.split('"').next())
         {
             if crate_of(&file.with_file_name(included)) != crate_of(&file) {
                 problems.push(format!("{}: {included}", path.display()));
@@ -240,7 +261,10 @@ fn ignored_tests_run_somewhere() {
                 false => "long run: just prove",
             };
             if !attribute.contains(reason) {
-                problems.push(format!("{}: {function} expected the reason \"{reason}\"", path.display()));
+                problems.push(format!(
+                    "{}: {function} expected the reason \"{reason}\"",
+                    path.display()
+                ));
             }
         }
     }
@@ -255,8 +279,8 @@ fn unsafe_has_its_reason() {
         let lines: Vec<&str> = text.lines().collect();
         for (number, line) in lines.iter().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
-            let opens =
-                code.contains(&["unsafe", " {"].concat()) || code.contains(&["unsafe", " impl"].concat());
+            let opens = code.contains(&["unsafe", " {"].concat())
+                || code.contains(&["unsafe", " impl"].concat());
             let explained =
                 lines[number.saturating_sub(3)..=number].iter().any(|line| line.contains("SAFETY"));
             if opens && !explained {
@@ -267,12 +291,19 @@ fn unsafe_has_its_reason() {
     complain(&problems, "unsafe code says why it is sound (`// SAFETY:`)");
 }
 
-/// The documents that a newcomer looks for are there, and the README's two commands are the ones that CI runs.
+/// The documents that a newcomer looks for are there, and the README's two commands are the ones
+/// that CI runs.
 #[test]
 fn the_documents_are_there() {
-    for name in
-        ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "LICENSE", "justfile", ".ci/run"]
-    {
+    for name in [
+        "README.md",
+        "ARCHITECTURE.md",
+        "CONTRIBUTING.md",
+        "CHANGELOG.md",
+        "LICENSE",
+        "justfile",
+        ".ci/run",
+    ] {
         assert!(root().join(name).is_file(), "{name} is missing");
     }
     let readme = fs::read_to_string(root().join("README.md")).expect("the README");

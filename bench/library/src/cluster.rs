@@ -26,7 +26,13 @@ pub struct Settings {
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, {} in flight, runtime threads {}", self.library.name(), self.in_flight, self.threads)
+        write!(
+            f,
+            "{}, {} in flight, runtime threads {}",
+            self.library.name(),
+            self.in_flight,
+            self.threads
+        )
     }
 }
 
@@ -39,7 +45,12 @@ struct Process {
 impl Process {
     fn start(settings: Settings, id: usize, ports: &str, dir: &Path) -> Result<Process> {
         let mut child = Command::new(std::env::current_exe()?)
-            .args(["member", settings.library.name(), &id.to_string(), &settings.threads.to_string()])
+            .args([
+                "member",
+                settings.library.name(),
+                &id.to_string(),
+                &settings.threads.to_string(),
+            ])
             .arg(dir.join(id.to_string()))
             .arg(ports)
             .stdin(Stdio::piped())
@@ -55,8 +66,10 @@ impl Process {
 
     fn ask(&mut self, request: &str, timeout: Duration) -> Result<Vec<u64>> {
         writeln!(self.child.stdin.as_mut().context("no pipe")?, "{request}")?;
-        let answer =
-            self.answers.recv_timeout(timeout).with_context(|| format!("no answer to `{request}`"))?;
+        let answer = self
+            .answers
+            .recv_timeout(timeout)
+            .with_context(|| format!("no answer to `{request}`"))?;
         Ok(answer.split(' ').map(str::parse).collect::<Result<_, _>>()?)
     }
 }
@@ -86,7 +99,10 @@ pub fn measure(settings: Settings, duration: Duration, dir: &Path) -> Result<f64
             if counter == [count, checksum] {
                 break;
             }
-            ensure!(Instant::now() < deadline, "member {id} has {counter:?}, expected [{count}, {checksum}]");
+            ensure!(
+                Instant::now() < deadline,
+                "member {id} has {counter:?}, expected [{count}, {checksum}]"
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -108,7 +124,8 @@ fn wait_for_leader(members: &mut [Process]) -> Result<usize> {
 
 /// Three ports, separated by commas.
 fn free_ports() -> Result<String> {
-    let listeners = (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
+    let listeners =
+        (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
     let ports = listeners.iter().map(|listener| Ok(listener.local_addr()?.port().to_string()));
     Ok(ports.collect::<Result<Vec<_>>>()?.join(","))
 }

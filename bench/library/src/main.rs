@@ -1,6 +1,8 @@
-//! Commands per second through three processes on loopback with synced logs: the `synod` crate beside openraft.
+//! Commands per second through three processes on loopback with synced logs: the `synod` crate
+//! beside openraft.
 //!
-//! Short trials find each library's best number of threads. Then both run in turns, each time on a new cluster.
+//! Short trials find each library's best number of threads. Then both run in turns, each time on a
+//! new cluster.
 
 mod cluster;
 mod counter;
@@ -19,7 +21,8 @@ use clap::{Parser, Subcommand, value_parser};
 use crate::cluster::Settings;
 use crate::library::Library;
 
-/// Measures commands per second through three processes with synced logs, for synod and for openraft.
+/// Measures commands per second through three processes with synced logs, for synod and for
+/// openraft.
 #[derive(Parser)]
 struct Args {
     /// Measured rounds for each library.
@@ -79,11 +82,14 @@ fn main() -> Result<()> {
     }
     let dir = match args.dir {
         Some(dir) => dir,
-        None => std::env::current_exe()?.parent().context("the program has no directory")?.to_owned(),
+        None => {
+            std::env::current_exe()?.parent().context("the program has no directory")?.to_owned()
+        }
     };
     let cores = std::thread::available_parallelism()?.get();
     let measure = |settings: Settings, duration| -> Result<f64> {
-        let rate = cluster::measure(settings, duration, &dir).with_context(|| settings.to_string())?;
+        let rate =
+            cluster::measure(settings, duration, &dir).with_context(|| settings.to_string())?;
         eprintln!("{settings}: {rate:.0} commands/s");
         Ok(rate)
     };
@@ -92,13 +98,16 @@ fn main() -> Result<()> {
     for &in_flight in &args.in_flight {
         let mut contenders = Vec::new();
         for library in [Library::Synod, Library::Openraft] {
-            let [one, many] = [1, cores.max(2)].map(|threads| Settings { library, threads, in_flight });
+            let [one, many] =
+                [1, cores.max(2)].map(|threads| Settings { library, threads, in_flight });
             let settings = if measure(one, TRIAL)? >= measure(many, TRIAL)? { one } else { many };
             contenders.push(Contender { settings, rates: Vec::new() });
         }
         for _ in 0..args.rounds {
             for contender in &mut contenders {
-                contender.rates.push(measure(contender.settings, Duration::from_secs(args.seconds))?);
+                contender
+                    .rates
+                    .push(measure(contender.settings, Duration::from_secs(args.seconds))?);
             }
         }
         let ratio = contenders[0].summary()[1] / contenders[1].summary()[1];

@@ -21,7 +21,8 @@ use crate::library::{Args, Library, Member};
 use crate::openraft_side::OpenraftMember;
 use crate::synod_side::SynodMember;
 
-/// Concurrent tasks. Each submits its share of the proposals in flight, waits for all replies, and repeats.
+/// Concurrent tasks. Each submits its share of the proposals in flight, waits for all replies, and
+/// repeats.
 const TASKS: usize = 8;
 const WARM_UP: Duration = Duration::from_millis(500);
 
@@ -47,8 +48,14 @@ async fn serve<M: Member>(args: &Args) -> Result<()> {
             ["leader"] => println!("{}", member.leader().await.unwrap_or(0)),
             ["load", in_flight, millis] => {
                 let duration = Duration::from_millis(millis.parse()?);
-                let (expected, measured, elapsed) = load(&member, in_flight.parse()?, duration).await?;
-                println!("{} {} {measured} {}", expected.count, expected.checksum, elapsed.as_nanos());
+                let (expected, measured, elapsed) =
+                    load(&member, in_flight.parse()?, duration).await?;
+                println!(
+                    "{} {} {measured} {}",
+                    expected.count,
+                    expected.checksum,
+                    elapsed.as_nanos()
+                );
             }
             ["counter"] => {
                 let Counter { count, checksum } = member.counter().await?;
@@ -67,7 +74,8 @@ struct Progress {
     is_stopping: AtomicBool,
 }
 
-/// Returns the counter that all members must reach, and the commands that were answered in the measured time.
+/// Returns the counter that all members must reach, and the commands that were answered in the
+/// measured time.
 async fn load<M: Member>(
     member: &Arc<M>,
     in_flight: usize,

@@ -1,4 +1,5 @@
-//! `synod simulate attack`: the races converge to the exact probability, which differs from the paper's.
+//! `synod simulate attack`: the races converge to the exact probability, which differs from the
+//! paper's.
 
 use std::process::{Command, Output};
 
@@ -18,9 +19,9 @@ fn tables() -> Value {
     serde_json::from_str(text).expect("it is JSON")
 }
 
-/// The formulas give both columns of the tables to the printed precision. The races are within five standard deviations
-/// of the exact value in every row, and far from the paper's value where the two differ. The replica agrees in every
-/// repeated race.
+/// The formulas give both columns of the tables to the printed precision. The races are within five
+/// standard deviations of the exact value in every row, and far from the paper's value where the
+/// two differ. The replica agrees in every repeated race.
 #[test]
 fn races_converge_to_the_exact_column() {
     let output = attack(&["--trials", "200000", "--json"]);
@@ -34,7 +35,10 @@ fn races_converge_to_the_exact_column() {
     for row in rows {
         let table = &tables[&format!("q{}", row["share"])][row["confirmations"].to_string()];
         assert!((number(&row["exact"]) - number(&table["exact"])).abs() < 5.1e-8, "{row} {table}");
-        assert!((number(&row["nakamoto"]) - number(&table["poisson"])).abs() < 5.1e-8, "{row} {table}");
+        assert!(
+            (number(&row["nakamoto"]) - number(&table["poisson"])).abs() < 5.1e-8,
+            "{row} {table}"
+        );
         assert_eq!(row["agreed"], row["replays"], "{row}");
         let (exact, simulated) = (number(&table["exact"]), number(&row["simulated"]));
         let sigma = (exact * (1.0 - exact) / number(&row["trials"])).sqrt();
@@ -43,7 +47,9 @@ fn races_converge_to_the_exact_column() {
     }
     assert!(beside >= 10, "the paper's column would do as well: {beside}");
     for row in found["confirmations_for_one_in_a_thousand"].as_array().expect("rows") {
-        for (ours, theirs) in [("exact", "z_for_0.1pct_exact"), ("nakamoto", "z_for_0.1pct_poisson")] {
+        for (ours, theirs) in
+            [("exact", "z_for_0.1pct_exact"), ("nakamoto", "z_for_0.1pct_poisson")]
+        {
             assert_eq!(row[ours], tables[theirs][&row["share"].to_string()], "{row}");
         }
     }

@@ -1,5 +1,5 @@
-//! Real processes under adverse conditions: large responses during writes, leaders that stop, members without a leader
-//! or with an alarm, and a log file with trailing zeros after a crash.
+//! Real processes under adverse conditions: large responses during writes, leaders that stop,
+//! members without a leader or with an alarm, and a log file with trailing zeros after a crash.
 
 use std::fs::File;
 use std::io;
@@ -37,18 +37,24 @@ impl Writer {
         writer
     }
 
-    /// Checks that no write timed out, and that the key was written as often as acknowledged, plus at most the unknown
-    /// outcomes.
+    /// Checks that no write timed out, and that the key was written as often as acknowledged, plus
+    /// at most the unknown outcomes.
     fn check(&self, client: &mut Client) {
         let Writer { key, acknowledged, errors } = self;
         let is_timeout = |error: &CallError| {
-            ["timed out", "temporarily unavailable"].iter().any(|words| error.to_string().contains(words))
+            ["timed out", "temporarily unavailable"]
+                .iter()
+                .any(|words| error.to_string().contains(words))
         };
         assert!(!errors.iter().any(is_timeout), "{key}: {errors:?}");
-        let reply = client.call("/v3/kv/range", &json!({ "key": base64(key) })).expect("it is read");
+        let reply =
+            client.call("/v3/kv/range", &json!({ "key": base64(key) })).expect("it is read");
         let version = number(&reply["kvs"][0]["version"]);
         let allowed = *acknowledged..=acknowledged + errors.len() as i64;
-        assert!(allowed.contains(&version), "{key} was written {version} times, not {allowed:?}: {errors:?}");
+        assert!(
+            allowed.contains(&version),
+            "{key} was written {version} times, not {allowed:?}: {errors:?}"
+        );
     }
 }
 
@@ -68,15 +74,16 @@ fn write_during(cluster: &Cluster, trouble: impl FnOnce()) {
     });
 }
 
-/// A rolling restart of all members, the leader first: it transfers its leadership, so no write waits for the election
-/// timeout, which is longer than the writers'. Each write is executed once.
+/// A rolling restart of all members, the leader first: it transfers its leadership, so no write
+/// waits for the election timeout, which is longer than the writers'. Each write is executed once.
 #[test]
 fn a_rolling_restart_keeps_serving() {
     let cluster = Cluster::start(3, &["--election-timeout=50000"]);
     write_during(&cluster, || {
         for _ in 0..4 {
             let leader = cluster.await_leader();
-            let transfers = || cluster.members[leader].log().matches("leadership transfer finished").count();
+            let transfers =
+                || cluster.members[leader].log().matches("leadership transfer finished").count();
             let before = transfers();
             assert!(cluster.members[leader].terminate().success());
             assert!(transfers() > before, "{}", cluster.members[leader].log());
@@ -85,13 +92,15 @@ fn a_rolling_restart_keeps_serving() {
     });
 }
 
-/// The leader dies with forwarded writes and requests in flight: they complete once there is a new leader instead of
-/// timing out, and no command is executed twice.
+/// The leader dies with forwarded writes and requests in flight: they complete once there is a new
+/// leader instead of timing out, and no command is executed twice.
 #[test]
 fn requests_survive_a_dead_leader() {
     let cluster = Cluster::start(3, &["--election-timeout=5000"]);
-    let grant =
-        cluster.members[0].client().call("/v3/lease/grant", &json!({ "TTL": 3600 })).expect("granted");
+    let grant = cluster.members[0]
+        .client()
+        .call("/v3/lease/grant", &json!({ "TTL": 3600 }))
+        .expect("granted");
     let lease = json!({ "ID": grant["ID"] });
     let ask = |member: &Member| {
         let left = member.client().call("/v3/lease/timetolive", &lease).expect("it lives");
@@ -113,7 +122,8 @@ fn requests_survive_a_dead_leader() {
     });
 }
 
-/// During large reads of any kind, other clients' small writes continue, and the leader keeps its leadership.
+/// During large reads of any kind, other clients' small writes continue, and the leader keeps its
+/// leadership.
 #[test]
 fn large_reads_do_not_block_writes() {
     const KEYS: usize = 100_000;
@@ -122,7 +132,8 @@ fn large_reads_do_not_block_writes() {
     let leader = cluster.await_leader();
     let port = cluster.members[leader].client;
     let mut client = Client::at(port);
-    let lease = client.call("/v3/lease/grant", &json!({ "TTL": 600 })).expect("granted")["ID"].clone();
+    let lease =
+        client.call("/v3/lease/grant", &json!({ "TTL": 600 })).expect("granted")["ID"].clone();
     for first in (0..KEYS).step_by(AT_ONCE) {
         let put = |number| {
             let (key, value) = (base64(format!("a/{number:07}")), base64([b'v'; 30]));
@@ -131,8 +142,9 @@ fn large_reads_do_not_block_writes() {
         let puts: Vec<Value> = (first..first + AT_ONCE).map(put).collect();
         client.call("/v3/kv/txn", &json!({ "success": puts })).expect("written");
     }
-    let revision =
-        number(&client.call("/v3/kv/range", &json!({ "key": "YQ==" })).expect("read")["header"]["revision"]);
+    let revision = number(
+        &client.call("/v3/kv/range", &json!({ "key": "YQ==" })).expect("read")["header"]["revision"],
+    );
     // A revision after the newest one that has all keys.
     let revision = revision.max(client.put("b", "x").expect("written"));
     let all = |more: Value| {
@@ -141,13 +153,15 @@ fn large_reads_do_not_block_writes() {
         range.as_object_mut().expect("fields").extend(more);
         range
     };
-    let compare =
-        json!({ "key": base64("a/"), "range_end": base64("a0"), "target": "VERSION", "result": "GREATER" });
+    let compare = json!({ "key": base64("a/"), "range_end": base64("a0"), "target": "VERSION", "result": "GREATER" });
     let put = json!({ "request_put": { "key": "YQ==" } });
     let asked = [
         ("/v3/kv/range", all(json!({}))),
         ("/v3/kv/range", all(json!({ "keys_only": true }))),
-        ("/v3/kv/range", all(json!({ "sort_target": "VALUE", "sort_order": "DESCEND", "limit": 10 }))),
+        (
+            "/v3/kv/range",
+            all(json!({ "sort_target": "VALUE", "sort_order": "DESCEND", "limit": 10 })),
+        ),
         ("/v3/kv/range", all(json!({ "revision": revision - 1, "limit": 400 }))),
         ("/v3/kv/range", all(json!({ "revision": revision - 1, "count_only": true }))),
         ("/v3/kv/txn", json!({ "success": [{ "request_range": all(json!({})) }] })),
@@ -173,13 +187,18 @@ fn large_reads_do_not_block_writes() {
             match *path {
                 "/v3/kv/range" => assert_eq!(count(&reply), KEYS as i64),
                 "/v3/kv/txn" => {
-                    let range = &reply["responses"].as_array().and_then(|all| all.last()).expect("one")["response_range"];
+                    let range = &reply["responses"]
+                        .as_array()
+                        .and_then(|all| all.last())
+                        .expect("one")["response_range"];
                     assert_eq!(
                         (count(range), range["kvs"].as_array().map(Vec::len)),
                         (KEYS as i64, Some(KEYS))
                     );
                 }
-                "/v3/lease/timetolive" => assert_eq!(reply["keys"].as_array().map(Vec::len), Some(KEYS)),
+                "/v3/lease/timetolive" => {
+                    assert_eq!(reply["keys"].as_array().map(Vec::len), Some(KEYS))
+                }
                 _ => assert!(reply["hash"].is_number()),
             }
         }
@@ -188,7 +207,8 @@ fn large_reads_do_not_block_writes() {
     assert_eq!(term(&mut client), before, "another leader was elected");
 }
 
-/// A member without a majority is live and readable, because a restart would not help; also under the CORRUPT alarm.
+/// A member without a majority is live and readable, because a restart would not help; also under
+/// the CORRUPT alarm.
 #[test]
 fn a_member_without_a_majority_is_live() {
     let cluster = Cluster::start(3, &["--log-level=info"]);
@@ -205,11 +225,14 @@ fn a_member_without_a_majority_is_live() {
 
     cluster.members[1].kill();
     cluster.members[2].kill();
-    until("there is no leader", || client.page("/health").is_ok_and(|page| page.contains("RAFT NO LEADER")));
+    until("there is no leader", || {
+        client.page("/health").is_ok_and(|page| page.contains("RAFT NO LEADER"))
+    });
     assert_eq!(client.page("/livez").expect("a page"), "ok\n");
     assert!(client.page("/health?serializable=true").expect("a page").contains("\"true\""));
-    let read =
-        client.call("/v3/kv/range", &json!({ "key": "YQ==", "serializable": true })).expect("it is read");
+    let read = client
+        .call("/v3/kv/range", &json!({ "key": "YQ==", "serializable": true }))
+        .expect("it is read");
     assert_eq!(number(&read["count"]), 1);
 }
 
@@ -222,10 +245,13 @@ fn trailing_zeros_are_no_damage() {
             cluster.members[0].client().put(&format!("k{round}-{number}"), "x").expect("written");
         }
         cluster.members[0].kill();
-        let files = std::fs::read_dir(cluster.members[0].data.join("member/wal")).expect("a folder");
+        let files =
+            std::fs::read_dir(cluster.members[0].data.join("member/wal")).expect("a folder");
         let names = files.map(|entry| entry.expect("an entry").path());
         let last = names
-            .filter(|path| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-")))
+            .filter(|path| {
+                path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("log-"))
+            })
             .max();
         let file = File::options().write(true).open(last.expect("a log")).expect("it is ours");
         let length = file.metadata().expect("it is there").len();

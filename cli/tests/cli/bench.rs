@@ -1,4 +1,5 @@
-//! `synod bench` against real members: every kind of load, members that die or hang, and invalid flags.
+//! `synod bench` against real members: every kind of load, members that die or hang, and invalid
+//! flags.
 
 use std::process::{Command, Stdio};
 
@@ -16,7 +17,11 @@ fn bench(words: &[&str]) -> Command {
 fn measured(words: &[&str]) -> Value {
     let output = quiet(bench(words).arg("--json")).output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{words:?}: {said}{}", String::from_utf8_lossy(&output.stdout));
+    assert!(
+        output.status.success(),
+        "{words:?}: {said}{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
@@ -29,15 +34,18 @@ fn endless_puts(cluster: &Cluster) -> Process {
     let endpoints = cluster.endpoints();
     let one = ["--connections=1", "--streams=1", "--keys=1", "--key-bytes=1"];
     started(
-        &[&["load", "--endpoints", &endpoints, "--seconds=3600", "--warmup=0", "--json"], &one[..]].concat(),
+        &[&["load", "--endpoints", &endpoints, "--seconds=3600", "--warmup=0", "--json"], &one[..]]
+            .concat(),
     )
 }
 
-/// Whether the load has had an answer: only then does it put the key again. A connection that never had one is given up.
+/// Whether the load has had an answer: only then does it put the key again. A connection that never
+/// had one is given up.
 fn is_answered(cluster: &Cluster) -> bool {
     let key = serde_json::json!({ "key": base64("0") });
     let found = cluster.members[0].client().call("/v3/kv/range", &key);
-    let version = found.ok().and_then(|found| found["kvs"][0]["version"].as_str()?.parse::<u64>().ok());
+    let version =
+        found.ok().and_then(|found| found["kvs"][0]["version"].as_str()?.parse::<u64>().ok());
     version > Some(1)
 }
 
@@ -49,7 +57,8 @@ fn interrupted(mut run: Process) -> Value {
     serde_json::from_str(&output).expect("JSON")
 }
 
-/// Every kind of request works with a real member, in the requested number, and its page has its plots.
+/// Every kind of request works with a real member, in the requested number, and its page has its
+/// plots.
 #[test]
 fn all_kinds_of_load() {
     let cluster = Cluster::start(1, &[]);
@@ -83,7 +92,8 @@ fn all_kinds_of_load() {
             told["errors"]
         );
         assert!(
-            told["server_cpu_us_per_request"].is_number() && told["latency_us"]["p99"].as_f64() > Some(0.0)
+            told["server_cpu_us_per_request"].is_number()
+                && told["latency_us"]["p99"].as_f64() > Some(0.0)
         );
         if kind == "mixed" {
             let count = |of: &str| told[of]["succeeded"].as_u64().expect("a number");
@@ -104,8 +114,7 @@ fn all_kinds_of_load() {
 #[test]
 fn an_open_loop_keeps_its_rate() {
     let cluster = Cluster::start(1, &[]);
-    let flags =
-        "load mixed --rate=200 --seconds=1 --warmup=0 --connections=3 --fill --keys=100 --choice=zipf:0.9";
+    let flags = "load mixed --rate=200 --seconds=1 --warmup=0 --connections=3 --fill --keys=100 --choice=zipf:0.9";
     let endpoints = format!("--endpoints={}", cluster.endpoints());
     // A generator that is held up at the end of its second does not make up for it.
     until("a run makes 200 requests", || {
@@ -121,7 +130,8 @@ fn an_open_loop_keeps_its_rate() {
 fn missing_keys_cause_a_warning() {
     let cluster = Cluster::start(1, &[]);
     let endpoint = cluster.endpoints();
-    let words = ["load", "get", "--endpoints", &endpoint, "--requests=10", "--warmup=0", "--keys=70"];
+    let words =
+        ["load", "get", "--endpoints", &endpoint, "--requests=10", "--warmup=0", "--keys=70"];
     assert!(ended(&mut bench(&words)).1.contains("0 of 70 keys exist"));
     let filled = [&words[..], &["--fill"]].concat();
     assert!(!ended(&mut bench(&filled)).1.contains("keys exist"));
@@ -158,7 +168,8 @@ fn a_hanging_member() {
     assert!(told["unanswered"].as_u64() > Some(0) && told["failed"] == 0, "{told}");
 }
 
-/// Each watcher gets each event, at the requested rate; the results have the same fields as those of requests.
+/// Each watcher gets each event, at the requested rate; the results have the same fields as those
+/// of requests.
 #[test]
 fn watchers_get_every_event() {
     let cluster = Cluster::start(1, &[]);
@@ -180,7 +191,9 @@ fn watchers_get_every_event() {
     let count = |name: &str| told[name].as_u64().expect(name);
     assert_eq!(count("puts") + count("dropped"), 200, "{told}");
     assert_eq!((count("events"), count("events_lost")), (30 * count("puts"), 0));
-    assert!(told["delivery_us"]["p99.99"].is_number() && told["server_cpu_us_per_event"].is_number());
+    assert!(
+        told["delivery_us"]["p99.99"].is_number() && told["server_cpu_us_per_event"].is_number()
+    );
     assert_eq!(std::fs::read_to_string(page).expect("a page").matches("<svg").count(), 3);
 }
 
@@ -189,7 +202,8 @@ fn watchers_get_every_event() {
 fn watchers_of_a_dead_member() {
     let cluster = Cluster::start(1, &[]);
     let endpoint = cluster.endpoints();
-    let mut run = started(&["watch", "--endpoints", &endpoint, "--watchers=10", "--seconds=3600", "--json"]);
+    let mut run =
+        started(&["watch", "--endpoints", &endpoint, "--watchers=10", "--seconds=3600", "--json"]);
     let prefix = format!("watched/{}/0", run.rig.id());
     until("something is put", || {
         cluster.members[0].client().read(&prefix).is_ok_and(|value| value.is_some())
@@ -213,12 +227,23 @@ fn compaction_of_a_running_cluster_is_opt_in() {
     let load = ["load", "--endpoints", &endpoint, "--rate=100", "--connections=1", "--warmup=0"];
     let told = measured(&[&load[..], &["--seconds=0.2"]].concat());
     assert!(told["compactions"] == 0 && told["deadline_seconds"] == 60.0, "{told}");
-    let kube = ["kube", "--endpoints", &endpoint, "--pods=20", "--nodes=20", "--seconds=0.5", "--period=0.1"];
+    let kube = [
+        "kube",
+        "--endpoints",
+        &endpoint,
+        "--pods=20",
+        "--nodes=20",
+        "--seconds=0.5",
+        "--period=0.1",
+    ];
     let told = measured(&[&kube[..], &["--random"]].concat());
     assert!(told["compactions"] == 0 && told["restart_us"].is_null(), "{told}");
     assert!(client.call("/v3/kv/range", &old).is_ok());
     let objects = serde_json::json!({ "key": base64("/"), "range_end": base64("0") });
-    assert!(client.call("/v3/kv/range", &objects).expect("read")["kvs"].is_null(), "its objects are deleted");
+    assert!(
+        client.call("/v3/kv/range", &objects).expect("read")["kvs"].is_null(),
+        "its objects are deleted"
+    );
     until("a run is long enough for a compaction", || {
         let told = measured(&[&load[..], &["--seconds=0.5", "--compact-every=0.05"]].concat());
         told["compactions"].as_u64() > Some(0)
@@ -226,7 +251,8 @@ fn compaction_of_a_running_cluster_is_opt_in() {
     assert!(client.call("/v3/kv/range", &old).is_err());
 }
 
-/// The Kubernetes load on three members of its own: every write is accounted for, and every watcher gets it.
+/// The Kubernetes load on three members of its own: every write is accounted for, and every watcher
+/// gets it.
 #[test]
 fn the_load_of_kubernetes() {
     let folder = tempfile::tempdir().expect("a place for files");
@@ -240,17 +266,21 @@ fn the_load_of_kubernetes() {
     let count = |name: &str| told[name].as_u64().expect(name);
     assert!(count("succeeded") + count("dropped") >= 200 && count("failed") == 0, "{told}");
     assert_eq!((count("events"), count("events_lost")), (3 * count("succeeded"), 0), "{told}");
-    for figure in ["/latency_us/p99", "/list_us", "/anonymous_bytes/2", "/disk_bytes/2", "/restart_us"] {
+    for figure in
+        ["/latency_us/p99", "/list_us", "/anonymous_bytes/2", "/disk_bytes/2", "/restart_us"]
+    {
         assert!(told.pointer(figure).and_then(Value::as_f64) > Some(0.0), "{figure}: {told}");
     }
     assert_eq!(std::fs::read_dir(data).expect("the directory").count(), 0);
 }
 
-/// A member that cannot keep up does not prolong the run: requests are dropped, and the rate that was reached is reported.
+/// A member that cannot keep up does not prolong the run: requests are dropped, and the rate that
+/// was reached is reported.
 #[test]
 fn too_large_a_kubernetes() {
     let cluster = Cluster::start(1, &[]);
-    let flags = "kube --nodes=0 --pods=1 --pod-bytes=100 --pod-rate=1000000 --seconds=0.3 --endpoints";
+    let flags =
+        "kube --nodes=0 --pods=1 --pod-bytes=100 --pod-rate=1000000 --seconds=0.3 --endpoints";
     let endpoint = cluster.endpoints();
     let told = measured(&flags.split(' ').chain([endpoint.as_str()]).collect::<Vec<_>>());
     assert!(told["kept_up"] == false && told["dropped"].as_u64() > Some(100_000), "{told}");
@@ -303,7 +333,8 @@ fn invalid_flags() {
     }
 }
 
-/// A recorded history is linearizable, also if the leader dies during the run; loads without a history are refused.
+/// A recorded history is linearizable, also if the leader dies during the run; loads without a
+/// history are refused.
 #[test]
 fn a_load_leaves_a_history() {
     let cluster = Cluster::start(3, &[]);
@@ -331,7 +362,8 @@ fn a_load_leaves_a_history() {
     cluster.await_leader();
     await_writes();
     interrupted(load);
-    let (status, said) = ended(Command::new(SYNOD).args(["check", "--require", "linearizable", file]));
+    let (status, said) =
+        ended(Command::new(SYNOD).args(["check", "--require", "linearizable", file]));
     assert!(status.success(), "{said}");
     let (status, said) = ended(&mut bench(&[&["load", "txn"][..], &record[..]].concat()));
     assert!(!status.success() && said.contains("a history of txn"), "{said}");
@@ -348,7 +380,8 @@ fn an_older_program_is_compared_row_by_row() {
     let (status, said) = ended(&mut compare);
     assert!(status.success(), "{said}");
     let outcome: serde_json::Value =
-        serde_json::from_str(&std::fs::read_to_string(&file).expect("it was written")).expect("JSON");
+        serde_json::from_str(&std::fs::read_to_string(&file).expect("it was written"))
+            .expect("JSON");
     assert_eq!(outcome["failures"], serde_json::json!([]));
     let turns = said.lines().filter(|line| line.starts_with("round 1: "));
     let turns: Vec<bool> = turns.map(|line| line.contains("other: ")).collect();
@@ -365,13 +398,20 @@ fn an_older_program_is_compared_row_by_row() {
 fn an_interrupted_comparison_leaves_nothing() {
     let folder = tempfile::tempdir().expect("a place for files");
     let data = folder.path().to_str().expect("UTF-8");
-    let words =
-        ["compare", "--synod", SYNOD, "--only=scale: put, 1 members", "--seconds=0.1", "--data-dir", data];
+    let words = [
+        "compare",
+        "--synod",
+        SYNOD,
+        "--only=scale: put, 1 members",
+        "--seconds=0.1",
+        "--data-dir",
+        data,
+    ];
     let mut run = Process::start(bench(&words).stderr(Stdio::null()));
     let of_members = || {
         let processes = std::fs::read_dir("/proc").expect("processes").flatten();
-        let lines =
-            processes.filter_map(|process| std::fs::read_to_string(process.path().join("cmdline")).ok());
+        let lines = processes
+            .filter_map(|process| std::fs::read_to_string(process.path().join("cmdline")).ok());
         lines.filter(|line| line.contains(&format!("--data-dir={data}"))).count()
     };
     until("the second cluster, while the first is paused", || of_members() == 2);

@@ -1,4 +1,5 @@
-//! What `synod check` tells a person: the answer first, then the levels, then the reason, all within 100 columns.
+//! What `synod check` tells a person: the answer first, then the levels, then the reason, all
+//! within 100 columns.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,7 +28,10 @@ fn the_first_line_names_the_level_and_the_next_one() {
     for (file, answer) in [
         ("textbook/linearizable.txt", "linearizable"),
         ("textbook/sequential.txt", "sequentially consistent"),
-        ("textbook/sequential-not-linearizable.txt", "sequentially consistent, but not linearizable"),
+        (
+            "textbook/sequential-not-linearizable.txt",
+            "sequentially consistent, but not linearizable",
+        ),
         ("textbook/causal.txt", "causally consistent, but not sequentially consistent"),
         ("textbook/eventual.txt", "eventually consistent, but not causally consistent"),
         ("textbook/pram-not-causal.txt", "not causally consistent"),
@@ -108,12 +112,17 @@ fn an_argument_is_a_history_or_a_file() {
         first_line(&["P1: Wx1 Ry0", "P2: Wy1 Rx0"]),
         "causally consistent, but not sequentially consistent"
     );
-    for name in ["histroy", "run 2 (a,b).edn", "store/2031-01-01T10:00:00/history", "notes: 3", "P1"] {
+    for name in
+        ["histroy", "run 2 (a,b).edn", "store/2031-01-01T10:00:00/history", "notes: 3", "P1"]
+    {
         let (status, said) = check(&[name]);
         assert!(status == 2 && said.starts_with(&format!("{name}: No such file")), "{said}");
     }
     let (status, said) = check(&["P1: w(x,1) raed(x,0)"]);
-    assert!(status == 2 && said.contains("column 12") && said.contains("found \"raed(x,0)\""), "{said}");
+    assert!(
+        status == 2 && said.contains("column 12") && said.contains("found \"raed(x,0)\""),
+        "{said}"
+    );
 }
 
 /// Another command gets the same text, with its own notes and its own knowledge of convergence.

@@ -1,4 +1,5 @@
-//! The claims' commands, run small: each holds, says so in every form, and ends with the status that scripts look at.
+//! The claims' commands, run small: each holds, says so in every form, and ends with the status
+//! that scripts look at.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -20,8 +21,8 @@ fn holds(arguments: &[&str]) -> serde_json::Value {
     let said = String::from_utf8_lossy(&output.stdout);
     let complaint = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {complaint}");
-    let json: serde_json::Value =
-        serde_json::from_str(&said).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {said}"));
+    let json: serde_json::Value = serde_json::from_str(&said)
+        .unwrap_or_else(|error| panic!("{arguments:?}: {error}: {said}"));
     assert_eq!(json["holds"], true, "{arguments:?}");
     let page = std::fs::read_to_string(page).expect("a page");
     assert!(
@@ -50,7 +51,8 @@ fn number(value: &serde_json::Value) -> f64 {
     value.as_f64().expect("a number")
 }
 
-/// One protocol at every level. With a second network it loses nothing, but only if its members switch.
+/// One protocol at every level. With a second network it loses nothing, but only if its members
+/// switch.
 #[test]
 fn cap_gives_something_up() {
     let told = holds(&["cap", "--protocol", "raft", "--members", "5"]);
@@ -63,19 +65,27 @@ fn cap_gives_something_up() {
     assert!(rows.iter().all(|row| row["lost"] == 0));
 }
 
-/// A run that loses acknowledged writes is not linearizable, even if it refuses the reads that would show it.
+/// A run that loses acknowledged writes is not linearizable, even if it refuses the reads that
+/// would show it.
 #[test]
 fn cap_judges_the_final_reads() {
     let told = holds(&["cap", "--protocol", "primary-backup async"]);
     let rows = told["data"]["rows"].as_array().expect("rows");
     assert!(rows[0]["reading"] == "linearizable" && rows[0]["lost"] != 0, "{}", rows[0]["lost"]);
     for row in rows {
-        assert_eq!(row["linearizable"], row["lost"] == 0, "{}, {}", row["protocol"], row["reading"]);
+        assert_eq!(
+            row["linearizable"],
+            row["lost"] == 0,
+            "{}, {}",
+            row["protocol"],
+            row["reading"]
+        );
     }
     assert!(found(&told).contains("0 consistency and 5 both"), "{}", found(&told));
 }
 
-/// The schedules are loops in which everybody hears something, and the coin takes the rounds that it should.
+/// The schedules are loops in which everybody hears something, and the coin takes the rounds that
+/// it should.
 #[test]
 fn flp_has_its_schedule() {
     let told = holds(&["flp", "--laps", "20", "--runs", "100", "--replicas", "5"]);
@@ -93,12 +103,14 @@ fn flp_has_its_schedule() {
 fn agreement_is_not_consistency() {
     let told = holds(&["agreement", "--seconds", "4"]);
     let rows = told["data"]["rows"].as_array().expect("four levels");
-    let linearizable: Vec<bool> = rows.iter().filter_map(|row| row["linearizable"].as_bool()).collect();
+    let linearizable: Vec<bool> =
+        rows.iter().filter_map(|row| row["linearizable"].as_bool()).collect();
     assert_eq!(linearizable, [true, false, false, false]);
     assert_eq!(told["data"]["agree"], true);
 }
 
-/// Writers count up, so the value that a stale read returned is lower than the one that had replaced it.
+/// Writers count up, so the value that a stale read returned is lower than the one that had
+/// replaced it.
 #[test]
 fn agreement_accuses_the_stale_read() {
     let told = holds(&["agreement"]);
@@ -123,7 +135,8 @@ fn windows_and_nines() {
     assert!((four["seconds"].as_f64().expect("a figure") / 60.0 - 52.56).abs() < 1e-6, "{four}");
 }
 
-/// The headline names the worst lag of any read, and says nothing of linearizable reads where there were none.
+/// The headline names the worst lag of any read, and says nothing of linearizable reads where there
+/// were none.
 #[test]
 fn the_window_is_the_worst_lag() {
     let told = holds(&["window", "--seconds", "3", "--protocol", "raft"]);
@@ -131,14 +144,22 @@ fn the_window_is_the_worst_lag() {
     let rows = runs.iter().flat_map(|run| run["rows"].as_array().expect("rows"));
     let worst = rows.map(|row| number(&row["staleness"]["behind_ms"][3])).fold(0.0, f64::max);
     let [healthy, faulty] = [0, 1].map(|run| number(&runs[run]["settled_ms"]));
-    assert!(faulty > healthy && runs[1]["cuts"] == 4, "the last cut delays the convergence: {faulty} ms");
-    assert!(found(&told).starts_with(&format!("reads were up to {worst:.0} ms behind")), "{}", found(&told));
+    assert!(
+        faulty > healthy && runs[1]["cuts"] == 4,
+        "the last cut delays the convergence: {faulty} ms"
+    );
+    assert!(
+        found(&told).starts_with(&format!("reads were up to {worst:.0} ms behind")),
+        "{}",
+        found(&told)
+    );
     assert!(found(&told).ends_with("No linearizable read was stale."));
     let told = holds(&["window", "--seconds", "1", "--protocol", "causal"]);
     assert!(!found(&told).contains("linearizable"), "{}", found(&told));
 }
 
-/// Simulates a year whose faults do not overlap: there is always a majority, and no outage is longer than a few elections.
+/// Simulates a year whose faults do not overlap: there is always a majority, and no outage is
+/// longer than a few elections.
 fn has_short_outages(arguments: &[&str], broken_machines: u64) {
     let told = holds(&[&["nines", "--years", "1"], arguments].concat());
     let year = &told["data"]["years"][0];
@@ -156,14 +177,16 @@ fn faults_that_are_days_apart_do_not_overlap() {
     has_short_outages(&arguments, 16);
 }
 
-/// At the usual rates, seed 4 pauses one follower for 4.2 s, and 28 hours later breaks the machine of the other for 8 hours.
+/// At the usual rates, seed 4 pauses one follower for 4.2 s, and 28 hours later breaks the machine
+/// of the other for 8 hours.
 #[test]
 #[ignore = "long run: just prove"]
 fn faults_that_are_hours_apart_do_not_overlap() {
     has_short_outages(&["--seed", "4"], 5);
 }
 
-/// Downtime is skipped only without a majority: while a broken machine leaves one of two members, but not two of three.
+/// Downtime is skipped only without a majority: while a broken machine leaves one of two members,
+/// but not two of three.
 #[test]
 fn only_time_without_a_majority_is_skipped() {
     let year = |members: &str| {
@@ -175,7 +198,10 @@ fn only_time_without_a_majority_is_skipped() {
     let (two, three) = (year("2"), year("3"));
     let (faults, skipped) = (number(&two["causes"]["machine"]), number(&two["down_skipped"]));
     assert!(skipped > 1790.0 * faults, "each lasts half an hour at least: {two}");
-    assert!((0.0..number(&two["simulated"])).contains(&(number(&two["down"]["machine"]) - skipped)), "{two}");
+    assert!(
+        (0.0..number(&two["simulated"])).contains(&(number(&two["down"]["machine"]) - skipped)),
+        "{two}"
+    );
     assert!(number(&three["causes"]["machine"]) > 0.0 && three["down_skipped"] == 0.0, "{three}");
 }
 
@@ -185,18 +211,21 @@ fn tickets_are_sold_once() {
     let told = holds(&["tickets", "--seats", "60", "--seeds", "5", "--way", "third-party"]);
     assert_eq!(told["data"]["ways"][0]["large"]["customers"], 60);
     let told = holds(&["tickets", "--seats", "60", "--way", "weak-read"]);
-    let sales = told["data"]["ways"][0]["first_sold_twice"]["twice"].as_array().expect("sales").clone();
+    let sales =
+        told["data"]["ways"][0]["first_sold_twice"]["twice"].as_array().expect("sales").clone();
     assert!(sales.len() > 1 && sales.iter().all(|sale| sale["seat"] == sales[0]["seat"]));
 }
 
-/// Stamps cost the sender about 2^bits hashes and the server one, and neither guessing nor copying avoids the price.
+/// Stamps cost the sender about 2^bits hashes and the server one, and neither guessing nor copying
+/// avoids the price.
 #[test]
 fn stamps_limit_a_spammer() {
     let told = holds(&["spam", "--bits", "8", "--budget", "51200"]);
     let runs = told["data"]["runs"].as_array().expect("runs");
     let [free, paying, guessing, copying] = &runs[..] else { panic!("four runs: {told}") };
     assert!(free["spammer"]["accepted"] == 10_000 && free["server_hashes"] == 0, "{free}");
-    // 200 stamps are expected for the budget, and 39 lucky guesses. The bounds are four standard deviations.
+    // 200 stamps are expected for the budget, and 39 lucky guesses. The bounds are four standard
+    // deviations.
     assert!((143.0..257.0).contains(&number(&paying["spammer"]["accepted"])), "{paying}");
     assert!((14.0..64.0).contains(&number(&guessing["spammer"]["accepted"])), "{guessing}");
     assert_eq!(copying["spammer"]["accepted"], 1);
@@ -204,10 +233,15 @@ fn stamps_limit_a_spammer() {
         assert_eq!(run["user"]["accepted"], 10);
         assert_eq!(number(&run["server_hashes"]), number(&run["spammer"]["sent"]) + 10.0);
     }
-    assert_eq!(synod(&["spam", "--bits", "2"]).status.code(), Some(1), "such cheap stamps stop no spam");
+    assert_eq!(
+        synod(&["spam", "--bits", "2"]).status.code(),
+        Some(1),
+        "such cheap stamps stop no spam"
+    );
 }
 
-/// Independent slots gain nothing on a healthy network, and save time and bytes when messages overtake each other.
+/// Independent slots gain nothing on a healthy network, and save time and bytes when messages
+/// overtake each other.
 #[test]
 fn independent_slots_help_against_reordering() {
     let told = holds(&["slots", "--seeds", "2"]);
@@ -262,7 +296,10 @@ fn recorded_runs_are_counted() {
     };
     std::fs::write(&path, (0..50).map(line).collect::<String>()).expect("a file");
     let told = holds(&["nines", "--history", &path]);
-    assert_eq!((told["data"]["requests"].as_u64(), told["data"]["failed"].as_u64()), (Some(50), Some(0)));
+    assert_eq!(
+        (told["data"]["requests"].as_u64(), told["data"]["failed"].as_u64()),
+        (Some(50), Some(0))
+    );
     let page = folder.path().join("page.html").display().to_string();
     assert!(synod(&["nines", "--history", &path, "--html", &page]).status.success());
     assert!(!std::fs::read_to_string(page).expect("a page").contains("<b>run"));

@@ -1,9 +1,10 @@
-//! Kills one, two and all members under load: acknowledged writes remain, revisions never decrease, and all members
-//! agree.
+//! Kills one, two and all members under load: acknowledged writes remain, revisions never decrease,
+//! and all members agree.
 //!
 //! Also, an isolated leader does not renew leases.
 //!
-//! The ordinary run has five rounds; `just prove crash` sets `SYNOD_CRASH_ROUNDS=50`. Prints how long each new leader took.
+//! The ordinary run has five rounds; `just prove crash` sets `SYNOD_CRASH_ROUNDS=50`. Prints how
+//! long each new leader took.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -45,7 +46,8 @@ fn an_isolated_leader_renews_no_lease() {
 /// See the module's documentation.
 #[test]
 fn no_acknowledged_write_is_lost() {
-    let rounds = std::env::var("SYNOD_CRASH_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(5);
+    let rounds =
+        std::env::var("SYNOD_CRASH_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(5);
     let cluster = Cluster::start(3, &FLAGS);
     let load = Load::start(&cluster);
     let mut takeovers = Vec::new();
@@ -80,7 +82,8 @@ fn no_acknowledged_write_is_lost() {
     let newest = acknowledged.values().map(|(_, revision)| *revision).max().expect("some writes");
     for member in &cluster.members {
         let all = json!({ "key": "AA==", "range_end": "AA==" });
-        let reply = eventually("a range of everything", || member.client().call("/v3/kv/range", &all).ok());
+        let reply =
+            eventually("a range of everything", || member.client().call("/v3/kv/range", &all).ok());
         let found: BTreeMap<&str, (&str, i64)> = reply["kvs"]
             .as_array()
             .expect("keys")
@@ -91,7 +94,12 @@ fn no_acknowledged_write_is_lost() {
             .collect();
         for (key, (value, revision)) in acknowledged.iter() {
             let kept = found.get(base64(key).as_str());
-            assert_eq!(kept, Some(&(base64(value).as_str(), *revision)), "{key} at {}", member.name);
+            assert_eq!(
+                kept,
+                Some(&(base64(value).as_str(), *revision)),
+                "{key} at {}",
+                member.name
+            );
         }
     }
     cluster.hash(newest);

@@ -9,7 +9,9 @@ use std::process::{Command, Output, Stdio};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
-use crate::common::{CallError, Cluster, Process, SYNOD, Signal, base64, eventually, free_ports, until};
+use crate::common::{
+    CallError, Cluster, Process, SYNOD, Signal, base64, eventually, free_ports, until,
+};
 
 struct Shell {
     endpoints: String,
@@ -37,7 +39,8 @@ impl Shell {
 
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(SYNOD);
-        // Global options come first: arguments after the command's own belong to the program that it runs.
+        // Global options come first: arguments after the command's own belong to the program that
+        // it runs.
         command.arg("--endpoints").arg(&self.endpoints).args(words).env_remove("ETCDCTL_ENDPOINTS");
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -70,7 +73,8 @@ impl Shell {
     }
 }
 
-/// Every command works with three members, in every output format, and reports a clear error if it cannot.
+/// Every command works with three members, in every output format, and reports a clear error if it
+/// cannot.
 #[test]
 fn commands_on_three_members() {
     let cluster = Cluster::start(3, &[]);
@@ -81,7 +85,16 @@ fn commands_on_three_members() {
     assert_eq!(shell.says(&["get", "a"]), "a\n2\n");
     assert_eq!(shell.says(&["get", "", "--prefix", "--keys-only"]), "a\nb\n");
     assert_eq!(
-        shell.says(&["get", "a", "z", "--print-value-only", "--sort-by", "key", "--order", "descend"]),
+        shell.says(&[
+            "get",
+            "a",
+            "z",
+            "--print-value-only",
+            "--sort-by",
+            "key",
+            "--order",
+            "descend"
+        ]),
         "from stdin\n2\n"
     );
     assert_eq!(shell.says(&["get", "a", "--from-key", "--count-only"]), "2\n");
@@ -103,9 +116,13 @@ fn commands_on_three_members() {
     let granted = shell.says(&["lease", "grant", "60"]);
     let lease = granted.split(' ').nth(1).expect("an id");
     shell.says(&["put", "leased", "x", "--lease", lease]);
-    assert!(shell.says(&["lease", "timetolive", lease, "--keys"]).contains("attached keys([leased])"));
+    assert!(
+        shell.says(&["lease", "timetolive", lease, "--keys"]).contains("attached keys([leased])")
+    );
     assert!(shell.says(&["lease", "list"]).contains(lease));
-    assert!(shell.says(&["lease", "keep-alive", lease, "--once"]).contains("keepalived with TTL(60)"));
+    assert!(
+        shell.says(&["lease", "keep-alive", lease, "--once"]).contains("keepalived with TTL(60)")
+    );
     shell.says(&["lease", "revoke", lease]);
     assert_eq!(shell.says(&["get", "leased"]), "");
     assert!(shell.fails(&["lease", "timetolive", lease]).contains("there is no lease"));
@@ -146,8 +163,12 @@ fn commands_on_three_members() {
     let dead_first = format!("{silent},no..where:1,{}", shell.endpoints);
     assert_eq!(at(&dead_first).says(&["get", "a"]), "a\n3\n");
     let hashes = at(&dead_first).run(&["hashkv"]);
-    assert!(!hashes.status.success() && String::from_utf8_lossy(&hashes.stdout).lines().count() == 3);
-    assert!(at(&silent).fails(&["get", "a"]).contains(&format!("is a member running at {silent}?")));
+    assert!(
+        !hashes.status.success() && String::from_utf8_lossy(&hashes.stdout).lines().count() == 3
+    );
+    assert!(
+        at(&silent).fails(&["get", "a"]).contains(&format!("is a member running at {silent}?"))
+    );
 }
 
 /// The options and the JSON of etcdctl work as well.
@@ -171,14 +192,29 @@ fn options_of_etcdctl() {
         "n\n-5\n"
     );
     assert_eq!(json(&["get", "n"])["kvs"][0]["mod_revision"], 2);
-    assert_eq!(json(&["status"])[2]["Endpoint"], format!("127.0.0.1:{}", cluster.members[2].client));
+    assert_eq!(
+        json(&["status"])[2]["Endpoint"],
+        format!("127.0.0.1:{}", cluster.members[2].client)
+    );
     let hash = cluster.hash(2);
     assert_eq!(json(&["hashkv"])[1]["HashKV"]["hash"], hash);
     let txn = "\nput n 1 --prev-kv\nput m 2\n\n";
     assert_eq!(shell.says_to(&["txn"], txn), "SUCCESS\n\nOK\nn\n-5\n\nOK\n");
-    assert_eq!(shell.says_to(&["txn"], "\nget m --from-key --keys-only\n"), "SUCCESS\n\nm\n\nn\n\n");
     assert_eq!(
-        shell.says(&["watch", "n", "--rev=3", "--events=1", "--", "sh", "-c", "cat; echo $ETCD_WATCH_KEY"]),
+        shell.says_to(&["txn"], "\nget m --from-key --keys-only\n"),
+        "SUCCESS\n\nm\n\nn\n\n"
+    );
+    assert_eq!(
+        shell.says(&[
+            "watch",
+            "n",
+            "--rev=3",
+            "--events=1",
+            "--",
+            "sh",
+            "-c",
+            "cat; echo $ETCD_WATCH_KEY"
+        ]),
         "PUT\nn\n1\n1\"n\"\n"
     );
     assert_eq!(shell.says(&["alarm", "list"]), "");
@@ -187,7 +223,8 @@ fn options_of_etcdctl() {
     assert_eq!(one.says(&["status", "--cluster"]).lines().count(), 3);
     let late = format!("http://127.0.0.1:{}", free_ports(1)[0]);
     let added = eventually("the members have been connected for a while", || {
-        let output = one.run(&["member", "add", "late", &format!("--peer-urls={late}"), "--learner"]);
+        let output =
+            one.run(&["member", "add", "late", &format!("--peer-urls={late}"), "--learner"]);
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() || said.contains("unhealthy cluster"), "{said}");
         output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
@@ -201,7 +238,8 @@ fn options_of_etcdctl() {
     );
 }
 
-/// Commands that talk to no cluster accept the three flags that were global once, and do not list them.
+/// Commands that talk to no cluster accept the three flags that were global once, and do not list
+/// them.
 #[cfg(feature = "lab")]
 #[test]
 fn commands_without_a_cluster_accept_its_flags() {
@@ -211,10 +249,14 @@ fn commands_without_a_cluster_accept_its_flags() {
         // The parser would refuse the flags before it reaches --help.
         let (status, help) = run(&[&[command], &flags[..], &["--help"]].concat());
         assert!(status.success(), "{command}: {help}");
-        assert!(!help.contains("--command-timeout") && !help.contains("--write-out"), "{command}: {help}");
+        assert!(
+            !help.contains("--command-timeout") && !help.contains("--write-out"),
+            "{command}: {help}"
+        );
     }
     let directory = tempfile::tempdir().expect("a directory");
-    let (status, said) = run(&[&["man", &*directory.path().to_string_lossy()], &flags[..]].concat());
+    let (status, said) =
+        run(&[&["man", &*directory.path().to_string_lossy()], &flags[..]].concat());
     assert!(status.success() && directory.path().join("synod.1").exists(), "{said}");
 }
 
@@ -224,30 +266,48 @@ fn bytes_in_and_out() {
     let cluster = Cluster::start(1, &[]);
     let shell = Shell::of(&cluster);
     let key = OsStr::from_bytes(b"k\xfe");
-    assert!(shell.command(&["put"]).arg(key).arg("v\x1b[2J").output().expect("synod runs").status.success());
+    assert!(
+        shell
+            .command(&["put"])
+            .arg(key)
+            .arg("v\x1b[2J")
+            .output()
+            .expect("synod runs")
+            .status
+            .success()
+    );
     assert_eq!(shell.run(&["get", "k", "--prefix"]).stdout, b"k\xfe\nv\x1b[2J\n");
     let full = File::options().write(true).open("/dev/full").expect("there is one");
-    let unwritten = shell.command(&["get", "k", "--prefix"]).stdout(full).output().expect("synod runs");
+    let unwritten =
+        shell.command(&["get", "k", "--prefix"]).stdout(full).output().expect("synod runs");
     assert!(!unwritten.status.success());
     assert!(String::from_utf8_lossy(&unwritten.stderr).contains("cannot write the output"));
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let closed = shell.command(&["completions", "bash"]).stdout(writer).output().expect("synod runs");
+    let closed =
+        shell.command(&["completions", "bash"]).stdout(writer).output().expect("synod runs");
     assert!(closed.status.success() && closed.stderr.is_empty(), "{closed:?}");
 }
 
-/// On a terminal, each part of a transaction has a prompt, and control characters in values are escaped.
+/// On a terminal, each part of a transaction has a prompt, and control characters in values are
+/// escaped.
 #[test]
 fn transactions_on_a_terminal() {
     let cluster = Cluster::start(1, &[]);
     let shell = Shell::of(&cluster);
     shell.says(&["put", "k", "v\x1b[2J"]);
-    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).expect("a terminal");
+    let master =
+        openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).expect("a terminal");
     grantpt(&master).and_then(|()| unlockpt(&master)).expect("a terminal");
     let name = ptsname(&master, Vec::new()).expect("a name").into_string().expect("a path");
     let other = || File::options().read(true).write(true).open(&name).expect("the other end");
     let mut command = shell.command(&["txn"]);
-    command.stdin(other()).stdout(other()).stderr(other()).env("TERM", "xterm").env("NO_COLOR", "1");
+    command
+        .stdin(other())
+        .stdout(other())
+        .stderr(other())
+        .env("TERM", "xterm")
+        .env("NO_COLOR", "1");
     let mut child = command.spawn().expect("synod runs");
     // It holds the other end open as long as it exists.
     drop(command);
@@ -262,8 +322,8 @@ fn transactions_on_a_terminal() {
     assert!(seen.contains("v\\u{1b}[2J") && !seen.contains('\x1b'), "{seen:?}");
 }
 
-/// When a member dies, long-running commands continue at another one: a watch misses no event, a lock is kept, and a
-/// waiting client still gets it.
+/// When a member dies, long-running commands continue at another one: a watch misses no event, a
+/// lock is kept, and a waiting client still gets it.
 #[test]
 fn a_member_dies_meanwhile() {
     let cluster = Cluster::start(3, &[]);
@@ -276,7 +336,9 @@ fn a_member_dies_meanwhile() {
     let key = holder.line();
     assert!(key.starts_with("gate/"), "{key}");
     let mut waiter = shell.start(&["lock", "gate", "--ttl=6", "echo", "in"]);
-    until("two stand in the queue", || shell.says(&["get", "gate/", "--prefix", "--count-only"]) == "2\n");
+    until("two stand in the queue", || {
+        shell.says(&["get", "gate/", "--prefix", "--count-only"]) == "2\n"
+    });
     let granted = shell.says(&["lease", "grant", "6"]);
     let lease = granted.split(' ').nth(1).expect("an id");
     let mut renewer = shell.start(&["lease", "keep-alive", lease]);
@@ -286,7 +348,8 @@ fn a_member_dies_meanwhile() {
     assert_eq!(shell.says(&["put", "k", "2"]), "OK\n");
     assert_eq!(watch.lines(3), "PUT k 2");
     assert!(watch.wait().success());
-    // After this many thirds of its TTL, the holder's lease would have expired without renewals at another member.
+    // After this many thirds of its TTL, the holder's lease would have expired without renewals at
+    // another member.
     for _ in 0..4 {
         assert!(renewer.line().contains("keepalived"));
     }
@@ -300,12 +363,14 @@ fn a_member_dies_meanwhile() {
     // One endpoint is enough to list all members, including dead ones.
     let living = &cluster.members[(first + 1) % 3];
     let one = Shell { endpoints: format!("127.0.0.1:{}", living.client) };
-    let seen = String::from_utf8_lossy(&one.run(&["top", "--once", "--every=0.1"]).stdout).into_owned();
+    let seen =
+        String::from_utf8_lossy(&one.run(&["top", "--once", "--every=0.1"]).stdout).into_owned();
     let dead = seen.lines().find(|line| line.contains("silent")).unwrap_or_default();
     assert!(dead.contains(&cluster.members[first].name) && seen.contains("leads"), "{seen}");
 }
 
-/// A request that a member refuses for lack of a quorum goes to the next endpoint, or is retried until the timeout.
+/// A request that a member refuses for lack of a quorum goes to the next endpoint, or is retried
+/// until the timeout.
 #[test]
 fn a_member_without_a_quorum_is_skipped() {
     let cluster = Cluster::start(3, &[]);
@@ -313,24 +378,30 @@ fn a_member_without_a_quorum_is_skipped() {
     cluster.members[1..].iter().for_each(|member| member.kill());
     let isolated = Shell { endpoints: format!("127.0.0.1:{}", cluster.members[0].client) };
     let error = |words: &[&str]| isolated.fails(&[&["--command-timeout=1"], words].concat());
-    until("writes are refused", || error(&["put", "k", "1"]).contains("the request was not carried out"));
+    until("writes are refused", || {
+        error(&["put", "k", "1"]).contains("the request was not carried out")
+    });
     for words in [&["put", "k", "1"][..], &["get", "k"], &["get", "k", "--stream"]] {
         // On a busy machine the timeout may cut off the first attempt, with another message.
         let started = eventually("the reason is given", || {
             let started = std::time::Instant::now();
-            error(words).contains("has no quorum; the request was not carried out").then_some(started)
+            error(words)
+                .contains("has no quorum; the request was not carried out")
+                .then_some(started)
         });
         assert!(started.elapsed().as_millis() >= 700, "{words:?} was not retried");
     }
 
     // Another cluster stands in for a member on the majority's side of a partition.
     let other = Cluster::start(1, &[]);
-    let both = Shell { endpoints: format!("{},{}", isolated.endpoints, Shell::of(&other).endpoints) };
+    let both =
+        Shell { endpoints: format!("{},{}", isolated.endpoints, Shell::of(&other).endpoints) };
     assert_eq!(both.says(&["put", "k", "2"]), "OK\n");
     assert_eq!(both.says(&["get", "k"]), "k\n2\n");
 }
 
-/// A lock command that gets a signal forwards it, and releases the lock after its program has ended.
+/// A lock command that gets a signal forwards it, and releases the lock after its program has
+/// ended.
 #[test]
 fn a_lock_outlives_its_command() {
     let cluster = Cluster::start(1, &[]);
@@ -345,14 +416,16 @@ fn a_lock_outlives_its_command() {
     assert_eq!(shell.run(&["lock", "gate", "sh", "-c", "kill -9 $$"]).status.code(), Some(137));
 }
 
-/// `usage` prints a tree in which any key is one line of text, and counts only what a user may read.
+/// `usage` prints a tree in which any key is one line of text, and counts only what a user may
+/// read.
 #[test]
 fn usage_by_prefix() {
     let cluster = Cluster::start(1, &["--bcrypt-cost=4"]);
     let shell = Shell::of(&cluster);
     let mut client = cluster.members[0].client();
     assert!(shell.says(&["usage"]).contains("No recent writes"));
-    let puts = [(&b"app/big/1"[..], 5000), (b"app/hot", 900), (b"app/hot", 900), (b"\x1b[2J\n\xff", 0)];
+    let puts =
+        [(&b"app/big/1"[..], 5000), (b"app/hot", 900), (b"app/hot", 900), (b"\x1b[2J\n\xff", 0)];
     for (key, length) in puts {
         let put = json!({ "key": base64(key), "value": base64(vec![0; length]) });
         client.call("/v3/kv/put", &put).expect("a put");
@@ -380,7 +453,8 @@ fn usage_by_prefix() {
     assert_eq!(lines(&["usage", "--recent=3"]), expected);
     assert!(shell.says(&["usage", "-w", "table"]).contains("|   app/big/ "));
     let report = |words: &[&str]| -> Value {
-        serde_json::from_str(&shell.says(&[&["usage", "-w", "json"], words].concat())).expect("JSON")
+        serde_json::from_str(&shell.says(&[&["usage", "-w", "json"], words].concat()))
+            .expect("JSON")
     };
     let history = report(&["app/", "--sort-by=history", "--top=1"]);
     assert_eq!(history["largest"][0]["prefix"], base64("app/hot"));
@@ -389,7 +463,9 @@ fn usage_by_prefix() {
     for wrong in ["--depth=0", "--depth=17", "--top=1001", "--separator=ab", "--recent=0"] {
         assert_eq!(shell.run(&["usage", wrong]).status.code(), Some(2), "{wrong}");
     }
-    for wrong in [json!({ "depth": 17 }), json!({ "top": 1001 }), json!({ "separator": base64("ab") })] {
+    for wrong in
+        [json!({ "depth": 17 }), json!({ "top": 1001 }), json!({ "separator": base64("ab") })]
+    {
         let refused = client.call("/v3/synod/usage", &wrong);
         assert!(matches!(refused, Err(CallError::Refused(why)) if why["code"] == 3), "{wrong}");
     }
@@ -406,7 +482,9 @@ fn usage_by_prefix() {
         shell.says(&line.split(' ').collect::<Vec<_>>());
     }
     assert!(shell.fails(&["usage"]).contains("user name is empty"));
-    assert!(shell.fails(&["--user=anna:secret", "usage", "app/big/"]).contains("permission denied"));
+    assert!(
+        shell.fails(&["--user=anna:secret", "usage", "app/big/"]).contains("permission denied")
+    );
     let seen = lines(&["--user=anna:secret", "usage"]);
     let sums = "1.9 kB 100.0% 950 B 950 B 1 1";
     assert_eq!(seen[2..5], ["app/", "app/hot", "(total)"].map(|name| format!("{name} {sums}")));

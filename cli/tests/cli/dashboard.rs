@@ -5,7 +5,8 @@ use serde_json::json;
 use crate::common::browser::Browser;
 use crate::common::{Cluster, base64, installed_or_skip, until};
 
-/// The page finds all members through one of them, and charts their latencies, and says when one is lost.
+/// The page finds all members through one of them, and charts their latencies, and says when one is
+/// lost.
 #[test]
 fn the_dashboard_shows_all_members() {
     if !installed_or_skip("chromium", "--version") {
@@ -30,7 +31,8 @@ fn the_dashboard_shows_all_members() {
     browser.until("document.body.innerText.includes('2 of 3 members serve, ')");
 }
 
-/// Keys stay text, the store is scanned once and then on request, and a user sees only what they may read.
+/// Keys stay text, the store is scanned once and then on request, and a user sees only what they
+/// may read.
 #[test]
 fn the_dashboard_shows_usage() {
     if !installed_or_skip("chromium", "--version") {
@@ -39,14 +41,15 @@ fn the_dashboard_shows_usage() {
     let cluster = Cluster::start(1, &["--bcrypt-cost=4"]);
     let mut client = cluster.members[0].client();
     let mut call = |path: &str, request| client.call(path, &request).expect(path);
-    for key in [&b"<img src=x onerror=alert(1)>/a"[..], b"odd\xff/\x1b\n\xe2\x80\xae\xc3\xa9", b"mine/a/b"] {
+    for key in
+        [&b"<img src=x onerror=alert(1)>/a"[..], b"odd\xff/\x1b\n\xe2\x80\xae\xc3\xa9", b"mine/a/b"]
+    {
         call("/v3/kv/put", json!({ "key": base64(key) }));
     }
     let mut browser = Browser::start(1200, 900);
     browser.open(&format!("http://127.0.0.1:{}/dashboard", cluster.members[0].client));
     let shows = |browser: &mut Browser, keys: &[&str]| {
-        let shown =
-            "[...document.querySelectorAll('#usage .panel:first-child .key')].map((it) => it.textContent)";
+        let shown = "[...document.querySelectorAll('#usage .panel:first-child .key')].map((it) => it.textContent)";
         until(&format!("the table has {keys:?}"), || browser.eval(shown) == json!(keys));
     };
     let (image, odd) = ("<img src=x onerror=alert(1)>/", r"odd\xff/\x1b\x0a\xe2\x80\xaeé");
@@ -66,7 +69,8 @@ fn the_dashboard_shows_usage() {
     let perm = json!({ "permType": "READ", "key": base64("mine/"), "range_end": base64("mine0") });
     call("/v3/auth/role/grant", json!({ "name": "anna", "perm": perm }));
     call("/v3/auth/enable", json!({}));
-    // The form moves the rest of the page when it appears, so an earlier click could miss its button.
+    // The form moves the rest of the page when it appears, so an earlier click could miss its
+    // button.
     browser.until("!byId('login').hidden");
     browser.click("#path button", "All keys");
     shows(&mut browser, &[]);

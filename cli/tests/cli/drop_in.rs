@@ -1,4 +1,5 @@
-//! Deployments that work with etcd: wildcard and respelled addresses, compose files, and an empty `--auth-token`.
+//! Deployments that work with etcd: wildcard and respelled addresses, compose files, and an empty
+//! `--auth-token`.
 
 use std::net::{Ipv6Addr, TcpListener};
 use std::process::{Command, Stdio};
@@ -6,7 +7,8 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 
 use crate::common::{
-    Client, Cluster, Process, SYNOD, ended, free_ports, installed_or_skip, quiet, skip, synod, until,
+    Client, Cluster, Process, SYNOD, ended, free_ports, installed_or_skip, quiet, skip, synod,
+    until,
 };
 
 /// Either wildcard serves both families, and one address counts once however it is spelled.
@@ -15,7 +17,9 @@ fn addresses_count_by_value() {
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
         return skip("there is no IPv6");
     }
-    for (any, listed, advertised) in [("0.0.0.0", "[0::0:1]", "[::1]"), ("[::]", "LOCALHOST", "127.0.0.1")] {
+    for (any, listed, advertised) in
+        [("0.0.0.0", "[0::0:1]", "[::1]"), ("[::]", "LOCALHOST", "127.0.0.1")]
+    {
         let cluster = Cluster::prepare(1, &[]);
         let member = &cluster.members[0];
         member.add_flags([
@@ -25,7 +29,8 @@ fn addresses_count_by_value() {
         ]);
         cluster.revive(0);
         assert!(synod(&["put", "a", "1", &format!("--endpoints=[::1]:{}", member.client)]).0);
-        let again = format!("http://{}:{}", listed.to_lowercase().replace("0::", "::"), member.peer);
+        let again =
+            format!("http://{}:{}", listed.to_lowercase().replace("0::", "::"), member.peer);
         let added = member
             .client()
             .call("/v3/cluster/member/add", &json!({ "peerURLs": [again], "isLearner": true }));
@@ -33,17 +38,23 @@ fn addresses_count_by_value() {
     }
 }
 
-/// The image's entry point takes etcd's variables with its own command, and with one that names etcd's programs.
+/// The image's entry point takes etcd's variables with its own command, and with one that names
+/// etcd's programs.
 #[test]
 fn the_image_takes_commands_and_variables_for_etcd() {
     let file = include_str!("../../../packages/container/Containerfile").replace("\\\n", "");
     let default = file.lines().rev().find_map(|line| line.strip_prefix("CMD ")).expect("a command");
-    for words in [serde_json::from_str::<Vec<&str>>(default).expect("a list"), vec!["/usr/local/bin/etcd"]] {
+    for words in
+        [serde_json::from_str::<Vec<&str>>(default).expect("a list"), vec!["/usr/local/bin/etcd"]]
+    {
         let directory = tempfile::tempdir().expect("a directory");
         let ports = free_ports(2);
         let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
         let mut command = Command::new(SYNOD);
-        quiet(&mut command).args(words).env("ETCD_DATA_DIR", directory.path()).stderr(Stdio::null());
+        quiet(&mut command)
+            .args(words)
+            .env("ETCD_DATA_DIR", directory.path())
+            .stderr(Stdio::null());
         command.envs([
             ("ETCD_LISTEN_CLIENT_URLS", &client),
             ("ETCD_ADVERTISE_CLIENT_URLS", &client),
@@ -52,7 +63,10 @@ fn the_image_takes_commands_and_variables_for_etcd() {
         let _member = Process::start(&mut command);
         until("the member serves", || Client::at(ports[0]).put("a", "1").is_ok());
         assert!(directory.path().join("member").is_dir());
-        assert_eq!(synod(&["etcdctl", "--endpoints", &client, "get", "a"]), (true, "a\n1\n".to_owned()));
+        assert_eq!(
+            synod(&["etcdctl", "--endpoints", &client, "get", "a"]),
+            (true, "a\n1\n".to_owned())
+        );
     }
 }
 
@@ -72,7 +86,8 @@ fn the_chart_checks_and_uses_its_values() {
         return;
     }
     let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/../packages/helm/synod");
-    let render = |values: &str| ended(Command::new("helm").args(["template", "db", chart, "--set", values]));
+    let render =
+        |values: &str| ended(Command::new("helm").args(["template", "db", chart, "--set", values]));
     let (_, text) = render(
         r"imagePullSecrets[0].name=pull,priorityClassName=urgent,podAnnotations.prometheus\.io/scrape=false",
     );

@@ -1,4 +1,5 @@
-//! etcd's own command-line client with three members: Debian's `etcd-client`; skipped if it is not installed.
+//! etcd's own command-line client with three members: Debian's `etcd-client`; skipped if it is not
+//! installed.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -23,7 +24,8 @@ impl Ctl {
     /// Runs a command that must succeed; returns its output.
     fn ok(&self, words: &[&str]) -> String {
         let out = self.command(words).output().expect("etcdctl runs");
-        let (said, wrong) = (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+        let (said, wrong) =
+            (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
         assert!(out.status.success(), "{words:?}: {said}{wrong}");
         said.trim_end().to_owned()
     }
@@ -49,8 +51,8 @@ impl Ctl {
     }
 }
 
-/// etcdctl works for puts, gets with every flag, deletions, transactions, compaction, leases, watches, endpoint status,
-/// snapshots and leadership transfer.
+/// etcdctl works for puts, gets with every flag, deletions, transactions, compaction, leases,
+/// watches, endpoint status, snapshots and leadership transfer.
 #[test]
 fn etcdctl_works() {
     if !installed_or_skip("etcdctl", "--help") {
@@ -99,13 +101,22 @@ fn keys(ctl: &Ctl) {
     assert_eq!(ctl.ok(&["get", "k1", "k3"]), "k1\nc\nk2\na");
     assert_eq!(ctl.ok(&["get", "k3", "--from-key"]), "k3\nd\nother\nx");
     assert_eq!(ctl.ok(&["get", "k", "--prefix", "--limit=1"]), "k1\nc");
-    assert_eq!(ctl.ok(&["get", "k", "--prefix", "--sort-by=value", "--order=DESCEND", "--limit=1"]), "k3\nd");
-    assert_eq!(ctl.ok(&["get", "k", "--prefix", "--sort-by=modify", "--order=ASCEND", "--limit=1"]), "k1\nc");
+    assert_eq!(
+        ctl.ok(&["get", "k", "--prefix", "--sort-by=value", "--order=DESCEND", "--limit=1"]),
+        "k3\nd"
+    );
+    assert_eq!(
+        ctl.ok(&["get", "k", "--prefix", "--sort-by=modify", "--order=ASCEND", "--limit=1"]),
+        "k1\nc"
+    );
     assert_eq!(ctl.ok(&["get", "k1", "--rev=2"]), "k1\nb");
     assert_eq!(ctl.ok(&["get", "k1", "--consistency=s"]), "k1\nc");
     assert!(ctl.ok(&["get", "k", "--prefix", "-w=json"]).contains("\"count\":3"));
     assert!(ctl.ok(&["get", "k", "--prefix", "-w=fields"]).contains("\"Count\" : 3"));
-    assert!(ctl.fails(&["get", "k1", "--rev=1000000"]).contains("required revision is a future revision"));
+    assert!(
+        ctl.fails(&["get", "k1", "--rev=1000000"])
+            .contains("required revision is a future revision")
+    );
     assert_eq!(ctl.ok(&["put", "k1", "--ignore-value", "--lease=0"]), "OK");
     assert!(ctl.fails(&["put", "absent", "--ignore-value"]).contains("key not found"));
     assert_eq!(ctl.ok(&["del", "k2", "--prev-kv"]), "1\nk2\na");
@@ -155,7 +166,10 @@ fn put(ctl: &Ctl, key: &str, value: &str) -> String {
 fn compaction(ctl: &Ctl) {
     ctl.ok(&["put", "c", "1"]);
     let revision = put(ctl, "c", "2");
-    assert_eq!(ctl.ok(&["compaction", &revision, "--physical"]), format!("compacted revision {revision}"));
+    assert_eq!(
+        ctl.ok(&["compaction", &revision, "--physical"]),
+        format!("compacted revision {revision}")
+    );
     assert!(ctl.fails(&["compaction", &revision]).contains("required revision has been compacted"));
     assert!(ctl.fails(&["get", "c", "--rev=2"]).contains("required revision has been compacted"));
     assert_eq!(ctl.ok(&["get", "c"]), "c\n2");

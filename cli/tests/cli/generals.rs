@@ -24,33 +24,58 @@ fn the_page_is_what_is_printed() {
     is_the_page("generals.md", &output.stdout);
 }
 
-/// A violation is described, and the printed command reproduces it, for exhaustive and for random games.
+/// A violation is described, and the printed command reproduces it, for exhaustive and for random
+/// games.
 #[test]
 fn a_broken_game_is_replayed() {
     for arguments in [
         &["--generals", "3", "--exhaustive"][..],
         &["--generals", "6", "--traitors", "2", "--seeds", "500"],
-        &["--generals", "4", "--traitors", "2", "--rounds", "1", "--algorithm", "signed", "--exhaustive"],
-        &["--generals", "5", "--traitors", "3", "--rounds", "2", "--algorithm", "signed", "--seeds", "500"],
+        &[
+            "--generals",
+            "4",
+            "--traitors",
+            "2",
+            "--rounds",
+            "1",
+            "--algorithm",
+            "signed",
+            "--exhaustive",
+        ],
+        &[
+            "--generals",
+            "5",
+            "--traitors",
+            "3",
+            "--rounds",
+            "2",
+            "--algorithm",
+            "signed",
+            "--seeds",
+            "500",
+        ],
     ] {
         let output = generals(arguments);
         let said = text(&output.stdout);
         assert_eq!(output.status.code(), Some(1), "{said}");
-        let (_, rest) = said.split_once("The first game that the traitors won:\n").expect("a game is told");
-        let (story, command) =
-            rest.split_once("\nTo replay it:\n  synod simulate generals ").expect("with its command");
+        let (_, rest) =
+            said.split_once("The first game that the traitors won:\n").expect("a game is told");
+        let (story, command) = rest
+            .split_once("\nTo replay it:\n  synod simulate generals ")
+            .expect("with its command");
         // A long command is continued on a second line.
         let again: Vec<&str> = command.split_whitespace().filter(|word| *word != "\\").collect();
         let replayed = generals(&again);
         let replayed_text = text(&replayed.stdout);
-        let (replayed_story, _) = replayed_text.split_once("\nThe traitors won: ").expect("a conclusion");
+        let (replayed_story, _) =
+            replayed_text.split_once("\nThe traitors won: ").expect("a conclusion");
         assert_eq!(replayed_story, story, "{arguments:?}");
         assert_eq!(replayed.status.code(), Some(1), "{arguments:?}");
     }
 }
 
-/// A run without violations reports the number of messages, in JSON too; a run of one seed reports whether there was a
-/// violation.
+/// A run without violations reports the number of messages, in JSON too; a run of one seed reports
+/// whether there was a violation.
 #[test]
 fn what_holds_is_counted() {
     let output = generals(&["--generals", "7", "--traitors", "2", "--exhaustive", "--json"]);

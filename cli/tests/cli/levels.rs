@@ -1,5 +1,5 @@
-//! The four consistency levels with real members: what a session reads from a replica that was suspended, and which
-//! reads have no such guarantee.
+//! The four consistency levels with real members: what a session reads from a replica that was
+//! suspended, and which reads have no such guarantee.
 
 use serde_json::json;
 
@@ -22,9 +22,9 @@ fn refused<T: std::fmt::Debug>(outcome: Result<T, CallError>) -> (i64, String) {
     }
 }
 
-/// With a token, a session sees its own writes and earlier reads at a replica that was suspended meanwhile; without
-/// one, that replica may return an old state. An isolated replica answers only reads that it can guarantee, and refuses
-/// the others with the reason.
+/// With a token, a session sees its own writes and earlier reads at a replica that was suspended
+/// meanwhile; without one, that replica may return an old state. An isolated replica answers only
+/// reads that it can guarantee, and refuses the others with the reason.
 #[test]
 fn sessions_read_their_writes_at_any_replica() {
     let cluster = Cluster::start(3, &["--election-timeout=10000"]);
@@ -35,11 +35,18 @@ fn sessions_read_their_writes_at_any_replica() {
     let mut tokens = Vec::new();
     for round in 0..20 {
         cluster.members[sleeper].pause();
-        let token = client(&cluster, leader, &[]).put_for_header("k", &format!("v{round}"), "synod-session");
+        let token = client(&cluster, leader, &[]).put_for_header(
+            "k",
+            &format!("v{round}"),
+            "synod-session",
+        );
         cluster.members[sleeper].resume();
         for level in ["sequential", "causal", "eventual"] {
-            let mut reader =
-                client(&cluster, sleeper, &[("synod-consistency", level), ("synod-session", &token)]);
+            let mut reader = client(
+                &cluster,
+                sleeper,
+                &[("synod-consistency", level), ("synod-session", &token)],
+            );
             assert_eq!(
                 reader.read("k").expect("it comes so far"),
                 Some(base64(format!("v{round}"))),
@@ -50,7 +57,8 @@ fn sessions_read_their_writes_at_any_replica() {
     }
     // All tokens received, in one request.
     let all = tokens.join(",");
-    let mut reader = client(&cluster, third, &[("synod-session", &all), ("synod-consistency", "causal")]);
+    let mut reader =
+        client(&cluster, third, &[("synod-session", &all), ("synod-consistency", "causal")]);
     assert_eq!(reader.read("k").expect("it has all"), Some(base64("v19")));
     let bounded = [("synod-max-staleness", "1m")];
     assert_eq!(client(&cluster, sleeper, &bounded).read("k").expect("fresh"), Some(base64("v19")));
@@ -63,19 +71,27 @@ fn sessions_read_their_writes_at_any_replica() {
         cluster.members[other].pause();
     }
     cluster.members[sleeper].resume();
-    // The replica may still receive what was in its sockets when it was suspended, but nothing that the others never
-    // sent.
+    // The replica may still receive what was in its sockets when it was suspended, but nothing that
+    // the others never sent.
     assert!(
-        client(&cluster, sleeper, &[("synod-consistency", "eventual")]).read("k").expect("local").is_some()
+        client(&cluster, sleeper, &[("synod-consistency", "eventual")])
+            .read("k")
+            .expect("local")
+            .is_some()
     );
     let mut strict = client(&cluster, sleeper, &[("synod-max-staleness", "1ms")]);
-    let (code, why) =
-        refused(eventually("the replica is stale", || Some(strict.read("k")).filter(Result::is_err)));
+    let (code, why) = refused(eventually("the replica is stale", || {
+        Some(strict.read("k")).filter(Result::is_err)
+    }));
     assert!(code == 14 && why.contains("may lag more than 1ms behind"), "{why}");
     let ahead = client(
         &cluster,
         sleeper,
-        &[("synod-session", &unseen), ("synod-consistency", "sequential"), ("grpc-timeout", "500m")],
+        &[
+            ("synod-session", &unseen),
+            ("synod-consistency", "sequential"),
+            ("grpc-timeout", "500m"),
+        ],
     )
     .read("k");
     match ahead {
@@ -91,8 +107,8 @@ fn sessions_read_their_writes_at_any_replica() {
     });
 }
 
-/// A leader with lease reads that is suspended until another one is elected does not return overwritten values when it
-/// resumes.
+/// A leader with lease reads that is suspended until another one is elected does not return
+/// overwritten values when it resumes.
 #[test]
 fn a_lease_does_not_outlive_a_pause() {
     let cluster = Cluster::start(3, &["--lease-reads=true", "--election-timeout=1000"]);
@@ -108,11 +124,15 @@ fn a_lease_does_not_outlive_a_pause() {
             client(&cluster, (leader + 1) % 3, &[("grpc-timeout", "1000m")]).put("k", &new).is_ok()
         });
         cluster.members[leader].resume();
-        assert_eq!(eventually("it asks the new leader", || reader.read("k").ok()), Some(base64(&new)));
+        assert_eq!(
+            eventually("it asks the new leader", || reader.read("k").ok()),
+            Some(base64(&new))
+        );
     }
 }
 
-/// Tokens of another cluster and invalid levels or durations are refused by name, and the connection stays usable.
+/// Tokens of another cluster and invalid levels or durations are refused by name, and the
+/// connection stays usable.
 #[test]
 fn nonsense_is_refused_by_name() {
     let cluster = Cluster::start(1, &["--log-level=warn"]);
@@ -131,8 +151,9 @@ fn nonsense_is_refused_by_name() {
         let (code, output) = refused(client.put("a", "c"));
         assert!(code == 3 && output.contains(why), "{header}: {value}: {output}");
         client.headers.clear();
-        let reply =
-            client.call("/v3/kv/range", &json!({ "key": base64("a") })).expect("the connection lives on");
+        let reply = client
+            .call("/v3/kv/range", &json!({ "key": base64("a") }))
+            .expect("the connection lives on");
         assert_eq!(reply["count"].as_str(), None, "nothing was written: {reply}");
     }
 }

@@ -1,8 +1,9 @@
 //! Tests of the built `synod` program, with real processes on loopback.
 //!
-//! Several tests run at once on each core. So a test waits for a condition, never for a fixed time, and sets no upper
-//! bound on how long something takes. It changes nothing that the whole process shares, such as the environment or the
-//! current directory, and uses no fixed port. `common` has the clusters, clients and processes.
+//! Several tests run at once on each core. So a test waits for a condition, never for a fixed time,
+//! and sets no upper bound on how long something takes. It changes nothing that the whole process
+//! shares, such as the environment or the current directory, and uses no fixed port. `common` has
+//! the clusters, clients and processes.
 
 mod common;
 

@@ -26,7 +26,8 @@ fn the_start_page_works() {
     }
 }
 
-/// The page's commands succeed, and its table has the tour's stops in order, with the same terms and commands.
+/// The page's commands succeed, and its table has the tour's stops in order, with the same terms
+/// and commands.
 #[test]
 fn the_tour_page_works() {
     let page = include_str!("../../../docs/tour.md");
@@ -34,11 +35,16 @@ fn the_tour_page_works() {
     let outputs: Vec<String> = commands(page).into_iter().map(|line| shell.run(line)).collect();
     let mut stops = String::new();
     for row in page.lines().filter(|line| line.contains("| `synod tour ")) {
-        let cells: Vec<String> =
-            row.split(" | ").map(|cell| cell.trim_matches(['|', ' ', '`']).replace("\\|", "|")).collect();
+        let cells: Vec<String> = row
+            .split(" | ")
+            .map(|cell| cell.trim_matches(['|', ' ', '`']).replace("\\|", "|"))
+            .collect();
         let [_, chinese, _, stop, deeper] = &cells[..] else { panic!("five cells: {row}") };
         let text = shell.run(stop);
-        assert!(text.contains(chinese) && text.contains(&format!("More: {deeper}\n")), "{row}\n{text}");
+        assert!(
+            text.contains(chinese) && text.contains(&format!("More: {deeper}\n")),
+            "{row}\n{text}"
+        );
         shell.run(deeper);
         stops += &text;
     }
@@ -47,7 +53,8 @@ fn the_tour_page_works() {
     assert_eq!(html.matches("<figure>").count(), stops.matches("More: ").count());
 }
 
-/// An experiment that would take days prints its claim and its computed tables, and then its progress, also into a pipe.
+/// An experiment that would take days prints its claim and its computed tables, and then its
+/// progress, also into a pipe.
 #[test]
 fn a_long_experiment_is_not_silent() {
     let shell = Shell::new();

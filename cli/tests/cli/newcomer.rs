@@ -1,5 +1,6 @@
-//! The first impression of the command line: help that says what a command does, clear errors, colours only when
-//! wanted, and a live view that restores the terminal. The commands work with etcd, too.
+//! The first impression of the command line: help that says what a command does, clear errors,
+//! colours only when wanted, and a live view that restores the terminal. The commands work with
+//! etcd, too.
 
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
@@ -8,7 +9,9 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 use synod_rig::Program;
 
-use crate::common::{Cluster, PATIENCE, Process, SYNOD, ended, free_ports, installed_or_skip, synod};
+use crate::common::{
+    Cluster, PATIENCE, Process, SYNOD, ended, free_ports, installed_or_skip, synod,
+};
 
 const COMMANDS: [&str; 22] = [
     "demo",
@@ -60,7 +63,10 @@ fn wrong_arguments_are_explained() {
         (&["put", "a", "b", endpoint], silent),
         (&["get", "a", endpoint], silent),
         (&["get", "a", "--endpoints=nonsense"], "--endpoints: 'nonsense' is not HOST:PORT"),
-        (&["get", "a", "--write-out=xml"], "[possible values: simple, json, table, fields, protobuf]"),
+        (
+            &["get", "a", "--write-out=xml"],
+            "[possible values: simple, json, table, fields, protobuf]",
+        ),
         (&["del"], "<KEY>"),
         (&["txn", endpoint], silent),
         (&["watch", "a", "--rev=x"], "invalid value 'x' for '--rev"),
@@ -103,13 +109,14 @@ struct Terminal {
 
 impl Terminal {
     fn run(command: &mut Command) -> Terminal {
-        let master =
-            openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).expect("a terminal");
+        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)
+            .expect("a terminal");
         grantpt(&master).and_then(|()| unlockpt(&master)).expect("a terminal");
         let size = Winsize { ws_row: 30, ws_col: 140, ws_xpixel: 0, ws_ypixel: 0 };
         tcsetwinsize(&master, size).expect("a size");
         let name = ptsname(&master, Vec::new()).expect("a name").into_string().expect("a path");
-        let slave = || std::fs::File::options().read(true).write(true).open(&name).expect("the other end");
+        let slave =
+            || std::fs::File::options().read(true).write(true).open(&name).expect("the other end");
         let process = Process::start(command.stdin(slave()).stdout(slave()).stderr(slave()));
         Terminal { master: master.into(), process, seen: String::new() }
     }
@@ -133,14 +140,18 @@ impl Terminal {
     }
 }
 
-/// `synod top` shows the members on a terminal, in colour unless NO_COLOR is set; `q` ends it and restores the screen.
+/// `synod top` shows the members on a terminal, in colour unless NO_COLOR is set; `q` ends it and
+/// restores the screen.
 #[test]
 fn top_in_a_terminal() {
     let cluster = Cluster::start(1, &[]);
     for no_colour in ["", "1"] {
         let mut command = Command::new(SYNOD);
         command.args(["top", "--every=0.2", "--endpoints", &cluster.endpoints()]);
-        command.env("TERM", "xterm-256color").env("NO_COLOR", no_colour).env_remove("CLICOLOR_FORCE");
+        command
+            .env("TERM", "xterm-256color")
+            .env("NO_COLOR", no_colour)
+            .env_remove("CLICOLOR_FORCE");
         let mut terminal = Terminal::run(&mut command);
         let shown = terminal.shows("leads").to_owned();
         assert!(shown.contains("watchers"), "{shown}");
@@ -154,8 +165,8 @@ fn top_in_a_terminal() {
     }
 }
 
-/// `lock` and `elect` with a real etcd, if one is installed: one holder at a time, the exit status of the command, and
-/// no key left afterwards.
+/// `lock` and `elect` with a real etcd, if one is installed: one holder at a time, the exit status
+/// of the command, and no key left afterwards.
 #[test]
 fn lock_and_elect_on_a_real_etcd() {
     if !installed_or_skip("etcd", "--version") {
@@ -176,8 +187,13 @@ fn lock_and_elect_on_a_real_etcd() {
     for mut holder in holders {
         assert!(holder.wait().success());
     }
-    assert_eq!(std::fs::read_to_string(&log).expect("a log"), "in\nout\n".repeat(4), "one at a time");
-    let (status, _) = ended(Command::new(SYNOD).args([endpoint, "lock", "gate", "--", "sh", "-c", "exit 7"]));
+    assert_eq!(
+        std::fs::read_to_string(&log).expect("a log"),
+        "in\nout\n".repeat(4),
+        "one at a time"
+    );
+    let (status, _) =
+        ended(Command::new(SYNOD).args([endpoint, "lock", "gate", "--", "sh", "-c", "exit 7"]));
     assert_eq!(status.code(), Some(7));
     assert_eq!(synod(&[endpoint, "get", "gate/", "--prefix", "--keys-only"]).1.trim(), "");
     let mut elected = Process::piped(Command::new(SYNOD).args([endpoint, "elect", "chair", "me"]));

@@ -23,8 +23,8 @@ fn dashboards_and_alerts_read_metrics_that_exist() {
     let served: BTreeSet<&str> =
         page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
     for file in ["alerts.yaml", "dashboard.json"] {
-        let text =
-            fs::read_to_string(packages().join("monitoring").join(file)).expect("a file of the package");
+        let text = fs::read_to_string(packages().join("monitoring").join(file))
+            .expect("a file of the package");
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let prefixes = ["etcd_", "synod_", "process_", "grpc_server_"];
         let read: BTreeSet<&str> =
@@ -59,14 +59,18 @@ fn the_packaged_configuration_starts_a_member() {
     assert!(folder.path().join("data").is_dir(), "the data lies where the service may write");
 }
 
-/// With `autoReplace=false`, pods that a larger `replicas` adds never create a second cluster: they wait for the first pod,
-/// are refused until they are added, and then join. A learner among them passes the startup probe.
+/// With `autoReplace=false`, pods that a larger `replicas` adds never create a second cluster: they
+/// wait for the first pod, are refused until they are added, and then join. A learner among them
+/// passes the startup probe.
 #[test]
 fn more_replicas_do_not_create_a_second_cluster() {
-    let chart = fs::read_to_string(packages().join("helm/synod/templates/members.yaml")).expect("the chart");
+    let chart = fs::read_to_string(packages().join("helm/synod/templates/members.yaml"))
+        .expect("the chart");
     assert!(chart.contains("- --initial-cluster-founder={{ .Release.Name }}-0\n"));
-    let probe =
-        chart.split("startupProbe:").nth(1).and_then(|rest| rest.split("path: ").nth(1)?.split(',').next());
+    let probe = chart
+        .split("startupProbe:")
+        .nth(1)
+        .and_then(|rest| rest.split("path: ").nth(1)?.split(',').next());
 
     let founder = "--initial-cluster-founder=m0";
     let cluster = Cluster::prepare(3, &[founder]);
@@ -87,11 +91,15 @@ fn more_replicas_do_not_create_a_second_cluster() {
     assert!(cluster.members[1].log().contains("add it first"), "{}", cluster.members[1].log());
 
     let add = json!({ "peerURLs": [urls[1]], "isLearner": true });
-    until("a learner is added", || cluster.members[0].client().call("/v3/cluster/member/add", &add).is_ok());
+    until("a learner is added", || {
+        cluster.members[0].client().call("/v3/cluster/member/add", &add).is_ok()
+    });
     cluster.members[1].start();
     let read = json!({ "key": base64("key"), "serializable": true });
     let mut learner = cluster.members[1].client();
-    until("it has the data", || learner.call("/v3/kv/range", &read).is_ok_and(|reply| reply["count"] == "1"));
+    until("it has the data", || {
+        learner.call("/v3/kv/range", &read).is_ok_and(|reply| reply["count"] == "1")
+    });
     assert_eq!(learner.page(probe.expect("a startup probe")).expect("a page"), "ok\n");
 }
 
@@ -103,8 +111,9 @@ fn the_first_pods_create_one_cluster() {
     assert_eq!(cluster.members[2].client().read("key").expect("read"), Some(base64("value")));
 }
 
-/// Does what `helm upgrade` and the kubelet would: runs the hook, stops the surplus pods at once, and starts the missing
-/// ones. Returns when all are ready, have the first write, and are the only members.
+/// Does what `helm upgrade` and the kubelet would: runs the hook, stops the surplus pods at once,
+/// and starts the missing ones. Returns when all are ready, have the first write, and are the only
+/// members.
 fn upgrade(cluster: &Cluster, replicas: usize) {
     let mut helm = Command::new("helm");
     helm.args(["template", "db", "--namespace=default", &format!("--set=replicas={replicas}")])
@@ -120,14 +129,20 @@ fn upgrade(cluster: &Cluster, replicas: usize) {
     if is_installed {
         let hook = lines().find_map(|line| line.strip_prefix("args: ")).expect("a hook");
         assert!(!hook.contains(".svc"), "{hook}");
-        let (status, said) =
-            ended(Command::new(SYNOD).args(serde_json::from_str::<Vec<String>>(hook).expect("a list")));
+        let (status, said) = ended(
+            Command::new(SYNOD).args(serde_json::from_str::<Vec<String>>(hook).expect("a list")),
+        );
         assert!(status.success() && said.contains("Scaled to"), "{said}");
     }
     cluster.members[replicas..].iter().for_each(Member::kill);
-    for (number, pod) in cluster.members[..replicas].iter().enumerate().filter(|(_, it)| !it.is_running()) {
-        let flags = lines().filter_map(|line| line.strip_prefix("- ")).filter(|flag| flag.starts_with("--"));
-        let flags = flags.filter(|flag| !flag.contains("-urls=") && !flag.starts_with("--data-dir"));
+    for (number, pod) in
+        cluster.members[..replicas].iter().enumerate().filter(|(_, it)| !it.is_running())
+    {
+        let flags = lines()
+            .filter_map(|line| line.strip_prefix("- "))
+            .filter(|flag| flag.starts_with("--"));
+        let flags =
+            flags.filter(|flag| !flag.contains("-urls=") && !flag.starts_with("--data-dir"));
         pod.add_flags(flags.map(|flag| flag.replace("$(POD)", &format!("db-{number}"))));
         pod.start();
     }
@@ -137,11 +152,13 @@ fn upgrade(cluster: &Cluster, replicas: usize) {
         until("it takes a write", || pod.client().put(key, "x").is_ok());
         until("it has the data", || pod.client().read("first").is_ok_and(|value| value.is_some()));
     }
-    let list = cluster.members[0].client().call("/v3/cluster/member/list", &json!({})).expect("a list");
+    let list =
+        cluster.members[0].client().call("/v3/cluster/member/list", &json!({})).expect("a list");
     assert_eq!(list["members"].as_array().map(Vec::len), Some(replicas), "{list}");
 }
 
-/// The chart grows, survives a deleted volume, shrinks to one member, and grows again onto old volumes.
+/// The chart grows, survives a deleted volume, shrinks to one member, and grows again onto old
+/// volumes.
 #[test]
 fn the_chart_scales_by_replicas_alone() {
     if !installed_or_skip("helm", "version") {

@@ -35,7 +35,9 @@ impl Playground {
     }
 
     fn client(&self) -> Client {
-        Client::at(self.address.rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port"))
+        Client::at(
+            self.address.rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port"),
+        )
     }
 }
 
@@ -44,7 +46,10 @@ fn simulate_script(protocol: &str, script: &str) -> Output {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("game.trace");
     fs::write(&file, script).expect("a file");
-    let output = Command::new(SYNOD).args(["simulate", "script", "--protocol", protocol]).arg(&file).output();
+    let output = Command::new(SYNOD)
+        .args(["simulate", "script", "--protocol", protocol])
+        .arg(&file)
+        .output();
     output.expect("synod runs")
 }
 
@@ -66,10 +71,12 @@ fn visit(width: u32, height: u32) -> Option<(Playground, Browser)> {
 
 const SETTLED: &str = "queue.then(() => game.at === game.lines.length && !$('problem').textContent && !$('violation').textContent)";
 
-/// The text of the first element that matches the selector, once the page is idle. A hidden element has no text.
+/// The text of the first element that matches the selector, once the page is idle. A hidden element
+/// has no text.
 fn text_of(browser: &mut Browser, selector: &str) -> String {
     let element = format!("document.querySelector({})", json!(selector));
-    let text = browser.eval(&format!("queue.then(() => {element}.offsetWidth ? {element}.textContent : '')"));
+    let text = browser
+        .eval(&format!("queue.then(() => {element}.offsetWidth ? {element}.textContent : '')"));
     text.as_str().expect("a text").trim().to_owned()
 }
 
@@ -78,8 +85,8 @@ fn open_file(browser: &mut Browser, script: &str) {
     browser.eval(&format!("openFile({}).then(() => true)", json!(script)));
 }
 
-/// A visitor finds the leader, cuts it off, sees the logs differ and agree again, goes back in time, and passes the
-/// game on by its address; `synod simulate script` sees the same run.
+/// A visitor finds the leader, cuts it off, sees the logs differ and agree again, goes back in
+/// time, and passes the game on by its address; `synod simulate script` sees the same run.
 #[test]
 fn a_visitor_plays_with_raft() {
     let Some((playground, mut browser)) = visit(1400, 1000) else { return };
@@ -120,11 +127,17 @@ fn a_visitor_plays_with_raft() {
     browser.click("#menu button", "Write");
     browser.eval("act('run 200ms')");
     browser.until(SETTLED);
-    // What a user typed is text, and it is about to be lost: the others have decided something else there.
-    let doomed =
-        format!("[...document.querySelectorAll('{}')].map((it) => it.firstChild.data)", of(".doomed"));
+    // What a user typed is text, and it is about to be lost: the others have decided something else
+    // there.
+    let doomed = format!(
+        "[...document.querySelectorAll('{}')].map((it) => it.firstChild.data)",
+        of(".doomed")
+    );
     assert!(browser.eval(&doomed).as_array().expect("a list").contains(&json!("<b>lost</b>")));
-    assert_eq!(browser.eval("document.querySelectorAll('#logs b, #requests span b').length"), json!(0));
+    assert_eq!(
+        browser.eval("document.querySelectorAll('#logs b, #requests span b').length"),
+        json!(0)
+    );
 
     let parted = browser.eval("game.at");
     browser.click("#heal", "");
@@ -146,8 +159,8 @@ fn a_visitor_plays_with_raft() {
     browser.until(&format!("stage.frame?.hash === {hash}"));
 }
 
-/// The command that a failed simulation ends with opens its run at the moment before the violation; it can be watched
-/// to the end and backwards, and left for a game.
+/// The command that a failed simulation ends with opens its run at the moment before the violation;
+/// it can be watched to the end and backwards, and left for a game.
 #[test]
 fn a_failed_run_opens_before_its_violation() {
     if !installed_or_skip("chromium", "--version") {
@@ -226,8 +239,8 @@ settle
 read n1
 ";
 
-/// An opened counter-example selects its protocol, names its mutant, and shows its comments. The violation is shown on
-/// the violating step only.
+/// An opened counter-example selects its protocol, names its mutant, and shows its comments. The
+/// violation is shown on the violating step only.
 #[test]
 fn a_counter_example_explains_itself() {
     let Some((playground, mut browser)) = visit(1280, 800) else { return };
@@ -240,7 +253,10 @@ fn a_counter_example_explains_itself() {
     assert_eq!(text_of(&mut browser, "#comment"), "A client reads at n1.");
     browser.click("#steps [aria-current] button", "Why?");
     let why = text_of(&mut browser, ".why");
-    assert!(why.starts_with("This step violates a property") && !why.contains("it is linearizable"), "{why}");
+    assert!(
+        why.starts_with("This step violates a property") && !why.contains("it is linearizable"),
+        "{why}"
+    );
 
     browser.click("#back", "");
     assert_eq!(text_of(&mut browser, "#violation"), "");
@@ -272,7 +288,10 @@ fn a_file_for_another_protocol_gets_a_hint() {
     browser.until("stage.frame && game.protocol === 'pbft'");
     open_file(&mut browser, "# protocol: zab\ncluster 4 append_bytes_max=1\n");
     let problem = text_of(&mut browser, "#problem");
-    assert!(problem.contains("no such option") && problem.contains("selected protocol, pbft"), "{problem}");
+    assert!(
+        problem.contains("no such option") && problem.contains("selected protocol, pbft"),
+        "{problem}"
+    );
     open_file(&mut browser, "cluster 4\njump\n");
     let problem = text_of(&mut browser, "#problem");
     assert!(problem.contains("`jump`") && !problem.contains("selected protocol"), "{problem}");
@@ -323,7 +342,11 @@ fn every_protocol_tells_a_story() {
         browser.click("#reveal", "");
         assert_ne!(browser.eval("$('answer').textContent"), json!(""));
         // Nothing is wider than the screen.
-        assert_eq!(browser.eval("document.documentElement.scrollWidth <= 500"), json!(true), "{story}");
+        assert_eq!(
+            browser.eval("document.documentElement.scrollWidth <= 500"),
+            json!(true),
+            "{story}"
+        );
     }
 }
 
@@ -336,7 +359,8 @@ fn the_server_guards_itself() {
     let page = page.text();
     assert!(page.len() < 300_000, "the page has {} bytes", page.len());
     assert!(!page.contains("src=\"") && !page.contains("@import"), "the page loads something");
-    for (header, value, status) in [("Host", "rebound.example", 421), ("Origin", "http://other.example", 403)]
+    for (header, value, status) in
+        [("Host", "rebound.example", 421), ("Origin", "http://other.example", 403)]
     {
         let response = playground.client().with_header(header, value).get("/");
         assert_eq!(response.expect("a response").status, status, "{header}");
@@ -347,19 +371,32 @@ fn the_server_guards_itself() {
         (r#"{"protocol": "zab", "script": ""}"#, 400, "`zab`"),
         (r#"{"protocol": "raft"}"#, 400, "`script`"),
         (r#"{"protocol": "raft", "script": "cluster 3\njump"}"#, 200, "`jump` is not a command"),
-        (r#"{"protocol": "raft", "script": "cluster 3\nrun 100000s"}"#, 200, "the script is too long"),
+        (
+            r#"{"protocol": "raft", "script": "cluster 3\nrun 100000s"}"#,
+            200,
+            "the script is too long",
+        ),
         (r#"{"protocol": "raft", "script": "cluster 3\nliar n1"}"#, 200, "tolerates no liars"),
     ] {
         let answer = post(body);
-        assert!(answer.status == status && answer.text().contains(word), "{body}: {}", answer.text());
+        assert!(
+            answer.status == status && answer.text().contains(word),
+            "{body}: {}",
+            answer.text()
+        );
     }
-    let long = format!(r#"{{"protocol": "raft", "script": "cluster 3\n{}"}}"#, "step\\n".repeat(6_000));
+    let long =
+        format!(r#"{{"protocol": "raft", "script": "cluster 3\n{}"}}"#, "step\\n".repeat(6_000));
     assert!(post(&long).text().contains("at most 5000 commands"));
-    let wide = format!(r#"{{"protocol": "raft", "script": "cluster 3\nsubmit n1 {}"}}"#, "x".repeat(2_000));
+    let wide = format!(
+        r#"{{"protocol": "raft", "script": "cluster 3\nsubmit n1 {}"}}"#,
+        "x".repeat(2_000)
+    );
     assert!(post(&wide).text().contains("at most 1000 bytes"));
 }
 
-/// The site is small and needs no server. The tour leads to its lessons, and each ends with the native trace hash.
+/// The site is small and needs no server. The tour leads to its lessons, and each ends with the
+/// native trace hash.
 #[test]
 #[ignore = "long run: just prove"]
 fn the_static_site_plays_every_lesson() {
@@ -385,13 +422,16 @@ fn the_static_site_plays_every_lesson() {
     browser.click("a[href='play.html#lesson=flp']", "");
     browser.until("document.getElementById('course-title')?.textContent.startsWith('FLP')");
     assert_eq!(
-        browser.eval(&format!("{linked}.filter((story) => !lessons().some((it) => it.story === story))")),
+        browser.eval(&format!(
+            "{linked}.filter((story) => !lessons().some((it) => it.story === story))"
+        )),
         json!([])
     );
 
     let lessons = browser.eval("lessons()");
     let lessons = lessons.as_array().expect("lessons");
-    // Some lessons end with a violation, for which `synod simulate script` prints no hash. The server gives one.
+    // Some lessons end with a violation, for which `synod simulate script` prints no hash. The
+    // server gives one.
     let playground = Playground::start();
     for lesson in lessons {
         let story = &lesson["story"];
@@ -399,14 +439,16 @@ fn the_static_site_plays_every_lesson() {
         let request = json!({"protocol": lesson["protocol"], "script": script}).to_string();
         let response = playground.client().post("/play", request.as_str()).expect("a response");
         let played: serde_json::Value = serde_json::from_str(&response.text()).expect("JSON");
-        let last_frame = played["frames"].as_array().and_then(|frames| frames.last()).expect("a frame");
+        let last_frame =
+            played["frames"].as_array().and_then(|frames| frames.last()).expect("a frame");
         let native = last_frame["hash"].as_str().expect("a hash");
         let shown = browser.eval(&format!(
             "learn({story}, Infinity).then(() => [$('problem').textContent, $('hash').textContent])"
         ));
         assert_eq!(shown, json!(["", format!("Trace hash {native}")]), "{story}");
     }
-    let mut requests = browser.events.iter().filter_map(|event| event["params"]["request"]["url"].as_str());
+    let mut requests =
+        browser.events.iter().filter_map(|event| event["params"]["request"]["url"].as_str());
     assert_eq!(requests.find(|url| !url.starts_with("file:") && !url.starts_with("data:")), None);
     println!("{} lessons have their native hashes; the site has {bytes} bytes", lessons.len());
 }

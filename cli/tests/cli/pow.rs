@@ -1,4 +1,5 @@
-//! Proof of work with real processes: the behaviour that only this protocol has. `family.rs` tests the rest.
+//! Proof of work with real processes: the behaviour that only this protocol has. `family.rs` tests
+//! the rest.
 
 use std::fs;
 
@@ -10,7 +11,8 @@ use crate::common::browser::Browser;
 use crate::common::{Client, Cluster, base64, eventually, installed_or_skip, number, synod, until};
 
 /// The shortest block interval.
-const QUICK: [&str; 4] = ["--log-level=warn", "--protocol=pow", "--block-spacing=250ms", "--confirmations=2"];
+const QUICK: [&str; 4] =
+    ["--log-level=warn", "--protocol=pow", "--block-spacing=250ms", "--confirmations=2"];
 
 fn client(cluster: &Cluster, member: usize) -> Client {
     cluster.members[member].client().with_header("synod-consistency", Level::Eventual.name())
@@ -18,14 +20,16 @@ fn client(cluster: &Cluster, member: usize) -> Client {
 
 /// The height of a member's best block, and the store's revision at it.
 fn standing(cluster: &Cluster, member: usize) -> (i64, i64) {
-    let status = || cluster.members[member].client().call("/v3/maintenance/status", &json!({})).ok();
+    let status =
+        || cluster.members[member].client().call("/v3/maintenance/status", &json!({})).ok();
     let status = eventually("a member says where it stands", status);
     (number(&status["raftIndex"]), number(&status["header"]["revision"]))
 }
 
-/// Two members mine separately, each without a connection to the other. When they are connected, the one with less work
-/// reorganizes: its revision decreases, its watch is cancelled with that reason, and its acknowledged writes are mined
-/// again. The responses carried the number of confirmations.
+/// Two members mine separately, each without a connection to the other. When they are connected,
+/// the one with less work reorganizes: its revision decreases, its watch is cancelled with that
+/// reason, and its acknowledged writes are mined again. The responses carried the number of
+/// confirmations.
 #[test]
 fn a_reorganisation_is_reported() {
     let cluster = Cluster::start(2, &QUICK);
@@ -36,10 +40,15 @@ fn a_reorganisation_is_reported() {
     }
     assert_eq!(first.read("c").expect("read"), Some(base64("alone")));
     let read = first.post("/v3/kv/range", json!({ "key": base64("c") }).to_string()).expect("read");
-    assert_eq!(read.header("synod-confirmations"), None, "a read's answer says nothing of the kind");
+    assert_eq!(
+        read.header("synod-confirmations"),
+        None,
+        "a read's answer says nothing of the kind"
+    );
     let (height, revision) = standing(&cluster, 0);
     cluster.members[0].kill();
-    // The other member, alone as well, finds more than twice as many blocks, which is more work at any difficulty.
+    // The other member, alone as well, finds more than twice as many blocks, which is more work at
+    // any difficulty.
     cluster.revive(1);
     until("the other chain is longer", || standing(&cluster, 1).0 > height + 25);
     let (_, other_revision) = standing(&cluster, 1);
@@ -64,8 +73,8 @@ fn a_reorganisation_is_reported() {
     }
 }
 
-/// A member that lost its disk starts with the same flags and an empty folder, catches up by itself, and serves
-/// clients.
+/// A member that lost its disk starts with the same flags and an empty folder, catches up by
+/// itself, and serves clients.
 #[test]
 fn a_lost_disk_is_replaced_by_an_empty_one() {
     let cluster = Cluster::start(3, &QUICK);
@@ -82,8 +91,8 @@ fn a_lost_disk_is_replaced_by_an_empty_one() {
     });
 }
 
-/// Values out of range are refused with the allowed range; a chain keeps its block interval, and a start with another
-/// one is refused; a member that does not mine follows.
+/// Values out of range are refused with the allowed range; a chain keeps its block interval, and a
+/// start with another one is refused; a member that does not mine follows.
 #[test]
 fn flags_are_refused_by_name() {
     let cluster = Cluster::prepare(1, &["--log-level=warn", "--protocol=pow"]);
@@ -95,20 +104,27 @@ fn flags_are_refused_by_name() {
         ("--mining-hashes=9999999", "expected a whole number from 0 to 8192"),
     ] {
         let (status, output) = cluster.members[0].run_to_the_end(flag);
-        assert!(!status.success() && output.contains(flag) && output.contains(why), "{flag}: {output}");
+        assert!(
+            !status.success() && output.contains(flag) && output.contains(why),
+            "{flag}: {output}"
+        );
     }
     cluster.members[0].start_with("--block-spacing=250ms");
     until("it serves", || client(&cluster, 0).put("a", "1").is_ok());
     cluster.members[0].kill();
     let (status, output) = cluster.members[0].run_to_the_end("--block-spacing=300ms");
-    assert!(!status.success() && output.contains("--block-spacing must keep its original value"), "{output}");
+    assert!(
+        !status.success() && output.contains("--block-spacing must keep its original value"),
+        "{output}"
+    );
     cluster.members[0].start_with("--mining-hashes=0");
     until("it shows what it had", || {
         client(&cluster, 0).read("a").is_ok_and(|found| found == Some(base64("1")))
     });
 }
 
-/// `synod chain` finds the blocks of a key, also behind more blocks than one response holds. Its hashes can be recomputed.
+/// `synod chain` finds the blocks of a key, also behind more blocks than one response holds. Its
+/// hashes can be recomputed.
 #[test]
 fn the_chain_shows_the_block_of_a_write() {
     let cluster = Cluster::start(1, &QUICK);
@@ -129,12 +145,18 @@ fn the_chain_shows_the_block_of_a_write() {
     assert_eq!(chain["verified"], chain["height"]);
     for block in blocks {
         let header = block["header"].as_str().expect("hexadecimal");
-        let bytes: Vec<u8> =
-            (0..80).map(|at| u8::from_str_radix(&header[2 * at..][..2], 16).expect("a byte")).collect();
-        let hash: String =
-            Sha256::digest(Sha256::digest(bytes)).iter().rev().map(|byte| format!("{byte:02x}")).collect();
+        let bytes: Vec<u8> = (0..80)
+            .map(|at| u8::from_str_radix(&header[2 * at..][..2], 16).expect("a byte"))
+            .collect();
+        let hash: String = Sha256::digest(Sha256::digest(bytes))
+            .iter()
+            .rev()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
         assert!(
-            block["hash"] == hash && hash.starts_with("00") && block["confirmations"].as_u64() >= Some(2),
+            block["hash"] == hash
+                && hash.starts_with("00")
+                && block["confirmations"].as_u64() >= Some(2),
             "{block}"
         );
     }

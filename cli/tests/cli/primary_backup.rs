@@ -1,5 +1,5 @@
-//! Primary-backup with real processes: synchronous replication loses nothing when members are killed; asynchronous
-//! replication reports possible losses.
+//! Primary-backup with real processes: synchronous replication loses nothing when members are
+//! killed; asynchronous replication reports possible losses.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,12 @@ use serde_json::{Value, json};
 use crate::common::load::{Acknowledged, Load};
 use crate::common::{CallError, Client, Cluster, base64, eventually, until};
 
-const FLAGS: [&str; 4] =
-    ["--protocol=primary-backup", "--snapshot-count=100", "--snapshot-bytes=4096", "--log-level=warn"];
+const FLAGS: [&str; 4] = [
+    "--protocol=primary-backup",
+    "--snapshot-count=100",
+    "--snapshot-bytes=4096",
+    "--log-level=warn",
+];
 
 fn flags(more: &'static str) -> Vec<&'static str> {
     FLAGS.iter().copied().chain([more]).collect()
@@ -25,11 +29,14 @@ fn contents(client: &mut Client) -> BTreeMap<String, String> {
 }
 
 fn lost(acknowledged: &Acknowledged, held: &BTreeMap<String, String>) -> usize {
-    acknowledged.iter().filter(|(key, (value, _))| held.get(&base64(key)) != Some(&base64(value))).count()
+    acknowledged
+        .iter()
+        .filter(|(key, (value, _))| held.get(&base64(key)) != Some(&base64(value)))
+        .count()
 }
 
-/// Synchronous: a backup, the primary, and all three are killed under load, and every member has every acknowledged
-/// write.
+/// Synchronous: a backup, the primary, and all three are killed under load, and every member has
+/// every acknowledged write.
 #[test]
 fn sync_loses_nothing() {
     let cluster = Cluster::start(3, &flags("--replication=sync"));
@@ -54,8 +61,9 @@ fn sync_loses_nothing() {
     println!("{} acknowledged writes, none lost", acknowledged.len());
 }
 
-/// Asynchronous: the primary is killed under load, and a backup takes over without access to its disk. Linearizable
-/// reads are then refused with the reason. The old primary returns, all members agree, and the lost writes are counted.
+/// Asynchronous: the primary is killed under load, and a backup takes over without access to its
+/// disk. Linearizable reads are then refused with the reason. The old primary returns, all members
+/// agree, and the lost writes are counted.
 #[test]
 fn async_reports_possible_losses() {
     let cluster = Cluster::start(3, &flags("--replication=async"));
@@ -72,13 +80,20 @@ fn async_reports_possible_losses() {
     let acknowledged = load.stop();
     let survivor = (old + 1) % 3;
     match cluster.members[survivor].client().read("w0-00000000") {
-        Err(CallError::Refused(said)) => assert!(format!("{said:?}").contains("after-loss"), "{said:?}"),
+        Err(CallError::Refused(said)) => {
+            assert!(format!("{said:?}").contains("after-loss"), "{said:?}")
+        }
         other => panic!("a linearizable read after a loss was answered: {other:?}"),
     }
     cluster.revive(old);
     let held = eventually("all hold the same", || {
-        let held: Vec<_> = cluster.members.iter().map(|member| contents(&mut member.client())).collect();
+        let held: Vec<_> =
+            cluster.members.iter().map(|member| contents(&mut member.client())).collect();
         held.iter().all(|other| *other == held[0]).then_some(held)
     });
-    println!("{} acknowledged writes, {} of them lost", acknowledged.len(), lost(&acknowledged, &held[0]));
+    println!(
+        "{} acknowledged writes, {} of them lost",
+        acknowledged.len(),
+        lost(&acknowledged, &held[0])
+    );
 }

@@ -1,5 +1,5 @@
-//! `synod proxy` with real processes: four members of a PBFT cluster, some of which die, do not answer, or lie with
-//! valid signatures.
+//! `synod proxy` with real processes: four members of a PBFT cluster, some of which die, do not
+//! answer, or lie with valid signatures.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -22,7 +22,8 @@ use synod_rig::Program;
 use crate::common::authority::Authority;
 use crate::common::relay;
 use crate::common::{
-    CallError, Client, Cluster, Member, Process, SYNOD, TIMING, base64, ended, free_ports, number, until,
+    CallError, Client, Cluster, Member, Process, SYNOD, TIMING, base64, ended, free_ports, number,
+    until,
 };
 
 /// A cluster with its keys.
@@ -38,7 +39,8 @@ impl Four {
 
     /// Starts members with additional flags, which may depend on the client port.
     fn start_with(flags: impl Fn(u16) -> Vec<String>) -> Four {
-        let program = Program::synod(SYNOD).with_flags(TIMING).with_flags(["--protocol=pbft"]).with_keys();
+        let program =
+            Program::synod(SYNOD).with_flags(TIMING).with_flags(["--protocol=pbft"]).with_keys();
         let cluster = Cluster::of(program, 4);
         let keys = cluster.directory().join("keys");
         for member in &cluster.members {
@@ -60,7 +62,8 @@ impl Four {
     }
 
     fn proxy(&self, endpoints: &[String], extra: &[&str]) -> Proxy {
-        let proxy = Proxy::start(&self.keys.join("pbft.keys"), endpoints, self.cluster.directory(), extra);
+        let proxy =
+            Proxy::start(&self.keys.join("pbft.keys"), endpoints, self.cluster.directory(), extra);
         until("the proxy serves", || {
             proxy.client().page("/health").is_ok_and(|page| page.contains("\"true\""))
         });
@@ -80,7 +83,8 @@ impl Proxy {
         let port = free_ports(1)[0];
         let log = folder.join(format!("proxy-{port}.log"));
         let mut command = proxy_command(keys, endpoints, port);
-        let process = Process::start(command.args(extra).stderr(File::create(&log).expect("a log")));
+        let process =
+            Process::start(command.args(extra).stderr(File::create(&log).expect("a log")));
         Proxy { _process: process, port, log }
     }
 
@@ -119,7 +123,8 @@ fn a_client_is_served_and_goes_on() {
     let first = client.put("a", "1").expect("put");
     assert_eq!(client.read("a").expect("read"), Some(base64("1")));
     let compare = json!({ "key": base64("a"), "target": "MOD", "mod_revision": first.to_string() });
-    let put = json!({ "request_put": { "key": base64("a"), "value": base64("2"), "prev_kv": true } });
+    let put =
+        json!({ "request_put": { "key": base64("a"), "value": base64("2"), "prev_kv": true } });
     let get = json!({ "request_range": { "key": base64("a") } });
     let txn = json!({ "compare": [compare], "success": [put, get], "failure": [] });
     let reply = client.call("/v3/kv/txn", &txn).expect("txn");
@@ -139,14 +144,23 @@ fn a_client_is_served_and_goes_on() {
     client.put("w", "one").expect("put");
     watching.next_with(&base64("one"));
 
-    let lease = client.call("/v3/lease/grant", &json!({ "TTL": "3600" })).expect("grant")["ID"].clone();
+    let lease =
+        client.call("/v3/lease/grant", &json!({ "TTL": "3600" })).expect("grant")["ID"].clone();
     let put = json!({ "key": base64("leased"), "value": base64("x"), "lease": lease });
     client.call("/v3/kv/put", &put).expect("put");
     let alive = client.call("/v3/lease/keepalive", &json!({ "ID": lease })).expect("renewed");
     assert_eq!(alive["result"]["TTL"], "3600", "{alive}");
-    let time = client.call("/v3/lease/timetolive", &json!({ "ID": lease, "keys": true })).expect("time");
-    assert_eq!((&time["grantedTTL"], &time["keys"][0]), (&json!("3600"), &json!(base64("leased"))), "{time}");
-    assert_eq!(client.call("/v3/lease/leases", &json!({})).expect("leases")["leases"][0]["ID"], lease);
+    let time =
+        client.call("/v3/lease/timetolive", &json!({ "ID": lease, "keys": true })).expect("time");
+    assert_eq!(
+        (&time["grantedTTL"], &time["keys"][0]),
+        (&json!("3600"), &json!(base64("leased"))),
+        "{time}"
+    );
+    assert_eq!(
+        client.call("/v3/lease/leases", &json!({})).expect("leases")["leases"][0]["ID"],
+        lease
+    );
 
     four.cluster.members[1].kill();
     client.call("/v3/lease/revoke", &json!({ "ID": lease })).expect("revoked, without one member");
@@ -160,9 +174,13 @@ fn a_client_is_served_and_goes_on() {
     four.cluster.members[2].kill();
     let last = client.put("w", "last").expect("put, with the one that came back");
     watching.next_with(&base64("last"));
-    let gone =
-        client.call("/v3/kv/deleterange", &json!({ "key": base64("w"), "prev_kv": true })).expect("gone");
-    assert_eq!((&gone["deleted"], &gone["prev_kvs"][0]["value"]), (&json!("1"), &json!(base64("last"))));
+    let gone = client
+        .call("/v3/kv/deleterange", &json!({ "key": base64("w"), "prev_kv": true }))
+        .expect("gone");
+    assert_eq!(
+        (&gone["deleted"], &gone["prev_kvs"][0]["value"]),
+        (&json!("1"), &json!(base64("last")))
+    );
     assert!(watching.next_with("DELETE").contains(&base64("last")));
 
     client.call("/v3/kv/compaction", &json!({ "revision": last.to_string() })).expect("compacted");
@@ -175,8 +193,8 @@ fn a_client_is_served_and_goes_on() {
     assert!(!proxy.log().contains("signed a different answer"), "nobody lied: {}", proxy.log());
 }
 
-/// A member with a valid key that answers every request falsely, also unsolicited, or authenticates itself and then
-/// sends nothing.
+/// A member with a valid key that answers every request falsely, also unsolicited, or authenticates
+/// itself and then sends nothing.
 struct Fake {
     address: SocketAddr,
     /// Stops it when dropped.
@@ -187,7 +205,8 @@ impl Fake {
     fn start(four: &Four, name: &str, lies: bool) -> Fake {
         let mut client = four.cluster.members[0].client();
         let status = client.call("/v3/maintenance/status", &json!({})).expect("status");
-        let cluster: u64 = status["header"]["cluster_id"].as_str().expect("an id").parse().expect("a number");
+        let cluster: u64 =
+            status["header"]["cluster_id"].as_str().expect("an id").parse().expect("a number");
         let text = fs::read_to_string(four.keys.join(format!("{name}.key"))).expect("the key");
         let mut secret = [0; 32];
         for (place, byte) in secret.iter_mut().enumerate() {
@@ -233,7 +252,8 @@ async fn fake(
     let said = body.data().await?.ok()?;
     let words = Words::decode(said.slice(5..)).ok()?;
     let Ok(Ask::Hello { client, nonce }) = Ask::decode_all(words.words) else { return None };
-    let head = http::Response::builder().header("content-type", "application/grpc").body(()).ok()?;
+    let head =
+        http::Response::builder().header("content-type", "application/grpc").body(()).ok()?;
     let mut out = respond.send_response(head, false).ok()?;
     // A put's result with revision 999, which fits no request.
     let lie = Bytes::from_static(&[0xe7, 0x07, 1, 0xe7, 0x07, 0]);
@@ -276,14 +296,19 @@ async fn fake(
                 break;
             }
             let message: Vec<u8> = arrived.drain(..5 + length).skip(5).collect();
-            let asked = Words::decode(&message[..]).ok().and_then(|words| Ask::decode_all(words.words).ok());
+            let asked = Words::decode(&message[..])
+                .ok()
+                .and_then(|words| Ask::decode_all(words.words).ok());
             if let Some(Ask::Request { number, .. }) = &asked {
                 newest = *number;
             }
             if let (true, Some(Ask::Watch(request))) = (lies, asked) {
                 let watch = request.watch_id;
-                let event =
-                    |revision| Item::Event { watch, revision, bytes: Bytes::from_static(b"Z\x02\x12\0") };
+                let event = |revision| Item::Event {
+                    watch,
+                    revision,
+                    bytes: Bytes::from_static(b"Z\x02\x12\0"),
+                };
                 say(&[
                     Item::Watching(watch),
                     event(request.start_revision),
@@ -296,8 +321,9 @@ async fn fake(
     }
 }
 
-/// One member of four lies with a valid key: responses and events are correct, and the log names the member. With two
-/// more silent ones, fewer than f + 1 agree: the proxy refuses, and the error lists the members' answers.
+/// One member of four lies with a valid key: responses and events are correct, and the log names
+/// the member. With two more silent ones, fewer than f + 1 agree: the proxy refuses, and the error
+/// lists the members' answers.
 #[test]
 fn liars_are_outvoted_and_named() {
     let four = Four::start();
@@ -318,7 +344,9 @@ fn liars_are_outvoted_and_named() {
     // Each command was executed once: the key's version counts them.
     let read = client.call("/v3/kv/range", &json!({ "key": base64("k") })).expect("read");
     assert_eq!(number(&read["kvs"][0]["version"]), 40, "{read}");
-    until("it is named", || proxy.log().contains("signed a different answer") && proxy.log().contains("m3"));
+    until("it is named", || {
+        proxy.log().contains("signed a different answer") && proxy.log().contains("m3")
+    });
     drop(proxy);
 
     let (one, two) = (Fake::start(&four, "m1", false), Fake::start(&four, "m2", false));
@@ -338,7 +366,8 @@ fn garble(port: u16) -> u16 {
     let responses = |mut member: &TcpStream, mut client: &TcpStream| {
         let mut buffer = [0; 1024];
         while let count @ 1.. = member.read(&mut buffer)? {
-            // Longer than the control frames of HTTP/2: a signed answer, which ends with its signature.
+            // Longer than the control frames of HTTP/2: a signed answer, which ends with its
+            // signature.
             if count > 60 {
                 buffer[count - 1] ^= 1;
             }
@@ -349,7 +378,8 @@ fn garble(port: u16) -> u16 {
     relay::start(port, relay::unchanged(), Arc::new(responses))
 }
 
-/// Data changed in transit is rejected: with one such connection the proxy serves, with three it does not start.
+/// Data changed in transit is rejected: with one such connection the proxy serves, with three it
+/// does not start.
 #[test]
 fn corrupted_answers_are_rejected() {
     let four = Four::start();
@@ -380,14 +410,19 @@ fn fails(keys: &Path, endpoints: &[String], extra: &[&str]) -> String {
 fn wrong_starts_are_refused() {
     let raft = Cluster::start(1, &["--log-level=warn"]);
     let folder = raft.directory();
-    let made = Command::new(SYNOD).args(["keygen", "a", "b", "c", "d", "--into"]).arg(folder).output();
+    let made =
+        Command::new(SYNOD).args(["keygen", "a", "b", "c", "d", "--into"]).arg(folder).output();
     assert!(made.expect("keygen runs").status.success());
     let keys = folder.join("pbft.keys");
-    let nobody: Vec<String> = free_ports(4).iter().map(|port| format!("127.0.0.1:{port}")).collect();
+    let nobody: Vec<String> =
+        free_ports(4).iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let said = fails(&folder.join("none"), &nobody, &[]);
     assert!(said.contains("`synod keygen` creates both files"), "{said}");
     let said = fails(&keys, &nobody[..3], &[]);
-    assert!(said.contains("--endpoints names 3 member(s)") && said.contains("the keys of 4"), "{said}");
+    assert!(
+        said.contains("--endpoints names 3 member(s)") && said.contains("the keys of 4"),
+        "{said}"
+    );
     let twice: Vec<String> = vec![nobody[0].clone(); 4];
     assert!(fails(&keys, &twice, &[]).contains("is listed twice"));
     assert!(
@@ -403,7 +438,8 @@ fn wrong_starts_are_refused() {
     assert!(said.contains("it cannot be reached"), "{said}");
 }
 
-/// The proxy reaches members over TLS, and serves clients that show a certificate; without one it refuses them.
+/// The proxy reaches members over TLS, and serves clients that show a certificate; without one it
+/// refuses them.
 #[test]
 fn tls_on_both_sides() {
     let certificates = tempfile::tempdir().expect("a folder");
@@ -417,15 +453,29 @@ fn tls_on_both_sides() {
             format!("--key-file={}", server[1]),
         ]
     });
-    let endpoints: Vec<_> = four.endpoints().iter().map(|endpoint| format!("https://{endpoint}")).collect();
+    let endpoints: Vec<_> =
+        four.endpoints().iter().map(|endpoint| format!("https://{endpoint}")).collect();
     let secure = format!("https://127.0.0.1:{}", free_ports(1)[0]);
-    let (listen, file) = (format!("--listen-client-urls={secure}"), authority.file.display().to_string());
-    let extra =
-        ["--cacert", &file, "--trusted-ca-file", &file, "--cert-file", &server[0], "--key-file", &server[1]];
+    let (listen, file) =
+        (format!("--listen-client-urls={secure}"), authority.file.display().to_string());
+    let extra = [
+        "--cacert",
+        &file,
+        "--trusted-ca-file",
+        &file,
+        "--cert-file",
+        &server[0],
+        "--key-file",
+        &server[1],
+    ];
     let proxy = four.proxy(&endpoints, &[&extra[..], &[&listen]].concat());
     let put = |identity: &[&str]| {
         let mut command = Command::new(SYNOD);
-        ended(command.args(["put", "a", "b", "--endpoints", &secure, "--cacert", &file]).args(identity))
+        ended(
+            command
+                .args(["put", "a", "b", "--endpoints", &secure, "--cacert", &file])
+                .args(identity),
+        )
     };
     let (status, said) = put(&["--cert", &alice[0], "--key", &alice[1]]);
     assert!(status.success(), "{said} {}", proxy.log());

@@ -1,4 +1,5 @@
-//! The quotas of prefixes beside the store's own quota, and the warnings about quotas that can stop Kubernetes.
+//! The quotas of prefixes beside the store's own quota, and the warnings about quotas that can stop
+//! Kubernetes.
 
 use serde_json::{Value, json};
 use synod_api::Method;
@@ -36,7 +37,8 @@ fn has_alarm(cluster: &Cluster) -> bool {
     alarms.contains("NOSPACE")
 }
 
-/// Writes that would fail anyway get their own error and raise no alarm; a write that fills the store does.
+/// Writes that would fail anyway get their own error and raise no alarm; a write that fills the
+/// store does.
 #[test]
 fn futile_writes_raise_no_alarm() {
     let cluster = nearly_full_cluster();
@@ -67,8 +69,8 @@ fn futile_writes_raise_no_alarm() {
     assert!(has_alarm(&cluster));
 }
 
-/// Concurrent puts fit when they are proposed, but the second exceeds both quotas when it is applied.
-/// Its alarm is disarmed.
+/// Concurrent puts fit when they are proposed, but the second exceeds both quotas when it is
+/// applied. Its alarm is disarmed.
 #[test]
 fn the_alarm_of_a_lost_race_is_disarmed() {
     let cluster = Cluster::start(1, &["--quota-backend-bytes=100000"]);
@@ -80,7 +82,8 @@ fn the_alarm_of_a_lost_race_is_disarmed() {
         assert!(outcomes.iter().any(|(code, _)| *code != 0), "only one put fits");
         until("no alarm is left", || !has_alarm(&cluster));
         assert!(run(&cluster, "del tenant/a").0);
-        let revision = member.client().put("other", "small").expect("other prefixes are not affected");
+        let revision =
+            member.client().put("other", "small").expect("other prefixes are not affected");
         assert!(run(&cluster, &format!("compact {revision}")).0);
         member.log().contains("disarmed the NOSPACE alarm")
     });
@@ -92,9 +95,14 @@ fn unsafe_quotas_get_a_warning() {
     let cluster = Cluster::start(1, &[]);
     let (is_success, output) = run(&cluster, "quota set /registry/events/ --bytes=1GB");
     assert!(is_success && !output.contains("warning"), "{output}");
-    for (prefix, consequence) in [("/registry/", "pods cannot be deleted"), ("", "compaction stops")] {
+    for (prefix, consequence) in
+        [("/registry/", "pods cannot be deleted"), ("", "compaction stops")]
+    {
         let (is_success, output) = run(&cluster, &format!("quota set {prefix} --bytes=1GB"));
-        assert!(is_success && output.contains("synod: warning") && output.contains(consequence), "{output}");
+        assert!(
+            is_success && output.contains("synod: warning") && output.contains(consequence),
+            "{output}"
+        );
         cluster.members[0].await_log(consequence);
     }
 }

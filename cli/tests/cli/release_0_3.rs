@@ -1,4 +1,5 @@
-//! Today's server opens the files that release 0.3 wrote. `testdata/README.md` says how they were made.
+//! Today's server opens the files that release 0.3 wrote. `testdata/README.md` says how they were
+//! made.
 //!
 //! The expected values are those that release 0.3 reported just before it stopped.
 
@@ -22,7 +23,8 @@ fn copy_directory(from: &Path, to: &Path) {
         if entry.path().is_dir() {
             copy_directory(&entry.path(), &to.join(name));
         } else if let Some((segment, length)) = name.split_once(".zeros-to-") {
-            // The repository has a log segment without its preallocated zeros, and with its true length in its name.
+            // The repository has a log segment without its preallocated zeros, and with its true
+            // length in its name.
             let mut bytes = fs::read(entry.path()).expect("readable");
             bytes.resize(length.parse().expect("a length"), 0);
             fs::write(to.join(segment), bytes).expect("written");
@@ -42,7 +44,13 @@ fn run_for_json(member: &Member, words: &[&str]) -> Value {
 }
 
 /// A key as `synod get -w json` prints it.
-fn key_value(key: &str, value: &str, create_revision: i64, mod_revision: i64, version: i64) -> Value {
+fn key_value(
+    key: &str,
+    value: &str,
+    create_revision: i64,
+    mod_revision: i64,
+    version: i64,
+) -> Value {
     json!({
         "key": base64(key),
         "value": base64(value),
@@ -72,7 +80,8 @@ fn assert_refused_by_quota(member: &Member, key: &str, value: &str) {
     assert_eq!(error["message"], "etcdserver: mvcc: database space exceeded", "{key}");
 }
 
-/// Checks the keys, the history and the quotas of the fixture `quotas`, and that each limit is enforced.
+/// Checks the keys, the history and the quotas of the fixture `quotas`, and that each limit is
+/// enforced.
 fn assert_state_with_quotas(cluster: &Cluster) {
     let member = &cluster.members[0];
     let expected_keys = json!([
@@ -99,7 +108,8 @@ fn assert_state_with_quotas(cluster: &Cluster) {
     assert_refused_by_quota(member, "keys/c", "v");
 }
 
-/// The quotas of a data directory are kept: some are in its snapshot, and its log adds one and removes another.
+/// The quotas of a data directory are kept: some are in its snapshot, and its log adds one and
+/// removes another.
 #[test]
 fn a_data_directory_with_quotas_opens() {
     let cluster = Cluster::prepare(1, &[]);
@@ -129,7 +139,8 @@ fn a_saved_snapshot_with_quotas_is_restored() {
     assert_state_with_quotas(&cluster);
 }
 
-/// Two of three members start. They accept the first quota, because their directories say that the third knows quotas.
+/// Two of three members start. They accept the first quota, because their directories say that the
+/// third knows quotas.
 #[test]
 fn the_feature_level_of_a_stopped_member_is_kept() {
     let cluster = Cluster::prepare(2, &[]);
@@ -138,8 +149,10 @@ fn the_feature_level_of_a_stopped_member_is_kept() {
         copy_directory(&fixture("feature-levels").join(&member.name), &member.data);
         // The stored peer URLs are Unix sockets in the current directory.
         let url = format!("unix://{}:1", member.name);
-        member
-            .add_flags([format!("--listen-peer-urls={url}"), format!("--initial-advertise-peer-urls={url}")]);
+        member.add_flags([
+            format!("--listen-peer-urls={url}"),
+            format!("--initial-advertise-peer-urls={url}"),
+        ]);
         let mut command = member.command();
         command.current_dir(cluster.directory()).arg("--log-level=error");
         processes.push(Process::start(&mut command));

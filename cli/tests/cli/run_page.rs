@@ -39,7 +39,9 @@ fn record(browser: &mut Browser, folder: &Path, arguments: &[&str]) {
 
 fn open(browser: &mut Browser, file: &Path) {
     browser.open(&format!("file://{}", file.display()));
-    browser.until("location.protocol === 'file:' && document.readyState === 'complete' && pending === 0");
+    browser.until(
+        "location.protocol === 'file:' && document.readyState === 'complete' && pending === 0",
+    );
 }
 
 fn text(browser: &mut Browser, selector: &str) -> String {
@@ -55,7 +57,10 @@ fn press(browser: &mut Browser, key: &str) {
 
 /// Sets what the reader prefers.
 fn prefer(browser: &mut Browser, name: &str, value: &str) {
-    browser.call("Emulation.setEmulatedMedia", json!({ "features": [{ "name": name, "value": value }] }));
+    browser.call(
+        "Emulation.setEmulatedMedia",
+        json!({ "features": [{ "name": name, "value": value }] }),
+    );
 }
 
 /// Nothing was loaded from elsewhere, and nothing went wrong.
@@ -73,8 +78,8 @@ fn is_at_peace(browser: &mut Browser) {
 const OVERLAPS: &str = "written.filter((a, i) => written.some((b, j) => i < j && a[0] < b[0] + b[2] && b[0] < a[0] + a[2] \
                         && a[1] < b[1] + b[3] && b[1] < a[1] + a[3])).length";
 
-/// A run that passed: verdict and story come first, the buttons lead to elections and faults, where single events can be
-/// read, and no label covers another one at any scale.
+/// A run that passed: verdict and story come first, the buttons lead to elections and faults, where
+/// single events can be read, and no label covers another one at any scale.
 #[test]
 fn a_run_is_told_and_drawn() {
     let Some(mut browser) = browser(1400, 900) else { return };
@@ -83,7 +88,8 @@ fn a_run_is_told_and_drawn() {
     let run = ["--seed", "12", "--nodes", "5", "--seconds", "15", "--faults=-members"];
     record(&mut browser, folder.path(), &run);
     assert_eq!(text(&mut browser, "h1"), "Passed: the cluster kept every promise of raft.");
-    let lines = browser.eval("document.querySelectorAll('#story li').length").as_u64().expect("a number");
+    let lines =
+        browser.eval("document.querySelectorAll('#story li').length").as_u64().expect("a number");
     assert!((5..=10).contains(&lines), "{lines} lines");
     let story = text(&mut browser, "#story");
     assert!(
@@ -108,19 +114,25 @@ fn a_run_is_told_and_drawn() {
     press(&mut browser, "ArrowRight");
     assert_ne!(text(&mut browser, "#chosen"), before);
     for width in [1400, 500] {
-        let size = json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
+        let size =
+            json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
         browser.call("Emulation.setDeviceMetricsOverride", size);
         for part in [1.0, 0.3, 0.1, 0.03, 0.01, 0.001, 0.000_1] {
             browser.eval(&format!("look(END * .4, END * {part})"));
             browser.until("pending === 0");
             assert_eq!(browser.eval(OVERLAPS), 0, "{part} of the run on {width} pixels");
         }
-        assert_eq!(browser.eval("document.documentElement.scrollWidth <= innerWidth"), true, "{width}");
+        assert_eq!(
+            browser.eval("document.documentElement.scrollWidth <= innerWidth"),
+            true,
+            "{width}"
+        );
     }
     is_at_peace(&mut browser);
 }
 
-/// A run that failed says so first, with the evidence, and leads to the moment. More replicas lie than PBFT tolerates.
+/// A run that failed says so first, with the evidence, and leads to the moment. More replicas lie
+/// than PBFT tolerates.
 #[test]
 fn a_failure_is_told_first() {
     let Some(mut browser) = browser(1400, 900) else { return };
@@ -179,14 +191,17 @@ fn texts_stay_texts() {
     std::fs::write(&file, page(&run, &Filter::default())).expect("a file");
     open(&mut browser, &file);
     assert_eq!(text(&mut browser, "#command"), hostile);
-    assert_eq!(text(&mut browser, "#events li:nth-child(2) span:last-child"), format!("1 {hostile}"));
+    assert_eq!(
+        text(&mut browser, "#events li:nth-child(2) span:last-child"),
+        format!("1 {hostile}")
+    );
     assert_eq!(browser.eval("document.images.length"), 0);
     assert_ne!(browser.eval("document.title"), "taken");
     is_at_peace(&mut browser);
 }
 
-/// Texts have the contrast that WCAG asks for, 4.5 to 1, on light and on dark pages; everything that can be used has a
-/// name.
+/// Texts have the contrast that WCAG asks for, 4.5 to 1, on light and on dark pages; everything
+/// that can be used has a name.
 #[test]
 fn the_page_can_be_read_by_all() {
     const CONTRASTS: &str = "(() => {

@@ -55,7 +55,8 @@ fn the_summary_is_short_unless_details_are_requested() {
     assert!(details.lines().count() > 25 && details.contains("crash points hit"), "{details}");
 
     let directory = tempfile::tempdir().expect("a temporary directory");
-    let file = write(directory.path(), "all.json", &simulate(&[&seeds[..], &["--json"]].concat()).stdout);
+    let file =
+        write(directory.path(), "all.json", &simulate(&[&seeds[..], &["--json"]].concat()).stdout);
     assert_eq!(text(&simulate(&["merge", &file]).stdout), summary);
     assert_eq!(text(&simulate(&["merge", "--details", &file]).stdout), details);
 }
@@ -86,21 +87,24 @@ fn mistakes_are_named() {
     }
 }
 
-/// A run can be recorded as text, as a self-contained page, and for ShiViz; a filter selects parts of it.
+/// A run can be recorded as text, as a self-contained page, and for ShiViz; a filter selects parts
+/// of it.
 #[test]
 fn a_run_is_recorded() {
     let folder = tempfile::tempdir().expect("a temporary folder can be made");
     let run = |name: &str, more: &[&str]| {
         let path = folder.path().join(name).to_string_lossy().into_owned();
-        let output =
-            simulate(&[&["--seed", "7", "--nodes", "3", "--seconds", "3", "--trace", &path], more].concat());
+        let output = simulate(
+            &[&["--seed", "7", "--nodes", "3", "--seconds", "3", "--trace", &path], more].concat(),
+        );
         assert!(output.status.success(), "{}", text(&output.stderr));
         std::fs::read_to_string(&path).expect("it was written")
     };
     let all = run("run.txt", &[]);
     let roles = run("roles.txt", &["--only", "stands"]);
     assert!(
-        all.lines().count() > 10 * roles.lines().count() && roles.lines().all(|line| line.contains(" is "))
+        all.lines().count() > 10 * roles.lines().count()
+            && roles.lines().all(|line| line.contains(" is "))
     );
     let page = run("run.html", &[]);
     assert!(page.starts_with("<!doctype html>") && !page.contains("http"));
@@ -115,7 +119,8 @@ fn a_pass_names_its_properties() {
         ("causal", ["validity:", "convergence:", "causal delivery:"], "agreement"),
         ("pow", ["validity:", "convergence:", "no silent loss:"], "linearizability"),
     ] {
-        let said = text(&simulate(&["--protocol", protocol, "--seconds=1", "--faults=none"]).stderr);
+        let said =
+            text(&simulate(&["--protocol", protocol, "--seconds=1", "--faults=none"]).stderr);
         assert!(named.iter().all(|name| said.contains(name)) && !said.contains(absent), "{said}");
     }
 }

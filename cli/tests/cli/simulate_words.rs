@@ -1,4 +1,5 @@
-//! What `synod simulate` tells a person: the number of members, sentences that fit a terminal, and a page in words.
+//! What `synod simulate` tells a person: the number of members, sentences that fit a terminal, and
+//! a page in words.
 
 use std::process::Command;
 
@@ -18,7 +19,10 @@ fn the_number_of_members_is_named() {
     let many = simulate(&["--nodes", "3", "--seeds", "6", "--seconds", "1", "--faults", "none"]);
     assert!(many.contains("Each seed starts with 3 members."), "{many}");
     let alone = simulate(&["--seed", "7", "--seconds", "1"]);
-    assert!(alone.contains("Seed 7 starts with 1 member.") && alone.contains("--nodes 3"), "{alone}");
+    assert!(
+        alone.contains("Seed 7 starts with 1 member.") && alone.contains("--nodes 3"),
+        "{alone}"
+    );
 }
 
 /// A change to the debug text of a message needs a change to its phrase, and this test shows where.
@@ -47,7 +51,10 @@ fn every_protocol_has_a_page_in_words() {
             "--trace",
             &path,
         ]);
-        assert!(said.lines().all(|line| line.contains(&path) || line.chars().count() <= 100), "{said}");
+        assert!(
+            said.lines().all(|line| line.contains(&path) || line.chars().count() <= 100),
+            "{said}"
+        );
         let page = std::fs::read_to_string(&path).expect("the page");
         let (_, data) = page.split_once(r#"type="application/json">"#).expect("the data");
         let (data, _) = data.split_once("</script>").expect("the end of the data");
@@ -56,7 +63,10 @@ fn every_protocol_has_a_page_in_words() {
             serde_json::from_value(data["forms"].clone()).expect("the texts of the events");
         assert!(texts.iter().any(|text| text.contains(phrase)), "{protocol}: {texts:#?}");
         for text in texts {
-            assert!(!text.contains(['{', '[', '@']) && !text.contains("Some("), "{protocol}: {text}");
+            assert!(
+                !text.contains(['{', '[', '@']) && !text.contains("Some("),
+                "{protocol}: {text}"
+            );
         }
     }
 }

@@ -1,15 +1,17 @@
-//! After failures, members serve no older state than before, and a single survivor is enough to continue.
+//! After failures, members serve no older state than before, and a single survivor is enough to
+//! continue.
 
 use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::common::{CallError, Client, Cluster, SYNOD, base64, ended, eventually, number, synod, until};
+use crate::common::{
+    CallError, Client, Cluster, SYNOD, base64, ended, eventually, number, synod, until,
+};
 
 /// The number of keys in a member's local state.
 fn shown(client: &mut Client) -> Result<i64, CallError> {
-    let all =
-        json!({ "key": base64("k"), "range_end": base64("l"), "count_only": true, "serializable": true });
+    let all = json!({ "key": base64("k"), "range_end": base64("l"), "count_only": true, "serializable": true });
     client.call("/v3/kv/range", &all).map(|reply| number(&reply["count"]))
 }
 
@@ -25,12 +27,14 @@ fn filled(cluster: &Cluster, keys: i64) {
         client.put(&format!("k{key}"), "v").expect("put");
     }
     for member in &cluster.members {
-        until("all members show all", || shown(&mut member.client()).is_ok_and(|count| count == keys));
+        until("all members show all", || {
+            shown(&mut member.client()).is_ok_and(|count| count == keys)
+        });
     }
 }
 
-/// All members are killed right after the last write; in every protocol, the first response of each includes everything
-/// that it had returned before.
+/// All members are killed right after the last write; in every protocol, the first response of each
+/// includes everything that it had returned before.
 #[test]
 fn no_member_shows_less_than_before() {
     for protocol in ["raft", "multipaxos", "paxos", "primary-backup", "causal"] {
@@ -44,8 +48,8 @@ fn no_member_shows_less_than_before() {
     }
 }
 
-/// One of three members is left: it has all data, its snapshot is complete, and it continues as a cluster of one on
-/// request, but not while another member runs.
+/// One of three members is left: it has all data, its snapshot is complete, and it continues as a
+/// cluster of one on request, but not while another member runs.
 #[test]
 fn one_survivor_is_enough() {
     let cluster = Cluster::start(3, &[]);
@@ -69,11 +73,15 @@ fn one_survivor_is_enough() {
     assert!(!busy && output.contains("in use"), "{output}");
 
     let (status, output) = cluster.members[0].run_to_the_end("--force-new-cluster");
-    assert!(!status.success() && output.contains("another member of this cluster is running at"), "{output}");
+    assert!(
+        !status.success() && output.contains("another member of this cluster is running at"),
+        "{output}"
+    );
     cluster.members[1].kill();
     cluster.members[1].start_with("--force-new-cluster");
     until("it takes writes alone", || cluster.members[1].client().put("k50", "v").is_ok());
-    let members = cluster.members[1].client().call("/v3/cluster/member/list", &json!({})).expect("members");
+    let members =
+        cluster.members[1].client().call("/v3/cluster/member/list", &json!({})).expect("members");
     assert_eq!(members["members"].as_array().map(Vec::len), Some(1));
     assert_eq!(first_answer(&cluster, 1), 51);
 }
@@ -84,14 +92,16 @@ fn a_folder_founds_a_new_cluster() {
     let cluster = Cluster::start(3, &["--protocol=paxos"]);
     filled(&cluster, 20);
     cluster.kill_all();
-    let (data, saved) = (cluster.members[2].data.display().to_string(), cluster.directory().join("last"));
+    let (data, saved) =
+        (cluster.members[2].data.display().to_string(), cluster.directory().join("last"));
     let saved = saved.to_str().expect("text");
     let (well, output) = synod(&["recover", &data, "--save", saved]);
     assert!(well && output.contains("committed           up to revision 21, 20 keys"), "{output}");
 
     let new = Cluster::prepare(1, &[]);
-    let (status, output) =
-        ended(Command::new(SYNOD).args(["snapshot", "restore", saved]).args(new.members[0].flags()));
+    let (status, output) = ended(
+        Command::new(SYNOD).args(["snapshot", "restore", saved]).args(new.members[0].flags()),
+    );
     assert!(status.success(), "{output}");
     new.revive(0);
     assert_eq!(first_answer(&new, 0), 20);
@@ -99,16 +109,19 @@ fn a_folder_founds_a_new_cluster() {
     assert!(!well && output.contains("not a member's data directory"), "{output}");
 }
 
-/// Without a total order, no cluster can be created from a state: this is reported before a file is written.
+/// Without a total order, no cluster can be created from a state: this is reported before a file is
+/// written.
 #[test]
 fn a_causal_state_is_not_saved() {
     let cluster = Cluster::start(1, &["--protocol=causal"]);
     filled(&cluster, 3);
     cluster.members[0].kill();
-    let (data, saved) = (cluster.members[0].data.display().to_string(), cluster.directory().join("last"));
+    let (data, saved) =
+        (cluster.members[0].data.display().to_string(), cluster.directory().join("last"));
     let (well, output) = synod(&["recover", &data, "--save", saved.to_str().expect("text")]);
     assert!(
-        !well && output.contains("a new cluster cannot be created from the state of a causal member"),
+        !well
+            && output.contains("a new cluster cannot be created from the state of a causal member"),
         "{output}"
     );
     assert!(!saved.exists() && synod(&["recover", &data]).1.contains("3 keys"));

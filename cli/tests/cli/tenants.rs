@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use crate::common::browser::Browser;
-use crate::common::{CallError, Cluster, base64, eventually, free_ports, installed_or_skip, synod, until};
+use crate::common::{
+    CallError, Cluster, base64, eventually, free_ports, installed_or_skip, synod, until,
+};
 
 /// Runs a command at the first member; returns whether it succeeded, and its output.
 fn run(cluster: &Cluster, line: &str) -> (bool, String) {
@@ -22,7 +24,11 @@ fn says(cluster: &Cluster, line: &str) -> String {
 fn is_refused(cluster: &Cluster, key: &str) -> bool {
     match cluster.members.last().expect("a member").client().put(key, &"v".repeat(1000)) {
         Ok(_) => false,
-        Err(CallError::Refused(why)) if why["message"] == "etcdserver: mvcc: database space exceeded" => true,
+        Err(CallError::Refused(why))
+            if why["message"] == "etcdserver: mvcc: database space exceeded" =>
+        {
+            true
+        }
         Err(other) => panic!("{other}"),
     }
 }
@@ -32,7 +38,8 @@ fn add_users(cluster: &Cluster) {
     lines.split(',').for_each(|line| _ = says(cluster, line));
 }
 
-/// Rewriting one key fills only its prefix, on every member and across a restart, and raises no alarm.
+/// Rewriting one key fills only its prefix, on every member and across a restart, and raises no
+/// alarm.
 #[test]
 fn a_quota_refuses_only_its_prefix() {
     let cluster = Cluster::start(3, &[]);
@@ -53,7 +60,9 @@ fn a_quota_refuses_only_its_prefix() {
     assert!(is_refused(&cluster, "a/other") && !is_refused(&cluster, "a/hot"));
     says(&cluster, "quota remove a/");
     assert!(!is_refused(&cluster, "a/other"));
-    for wrong in ["remove a/", "set a/", "set a/ --bytes=0", "set a/ --bytes=1,5GB", "set a/ --keys=-1"] {
+    for wrong in
+        ["remove a/", "set a/", "set a/ --bytes=0", "set a/ --bytes=1,5GB", "set a/ --keys=-1"]
+    {
         assert!(!run(&cluster, &format!("quota {wrong}")).0, "{wrong}");
     }
 }
@@ -77,17 +86,23 @@ fn quotas_are_restored() {
             "--name={0} --initial-cluster={0}={url} --initial-advertise-peer-urls={url}",
             member.name
         );
-        says(&new, &format!("snapshot restore {path}/{file} --data-dir={} {flags}", member.data.display()));
+        says(
+            &new,
+            &format!("snapshot restore {path}/{file} --data-dir={} {flags}", member.data.display()),
+        );
         new.revive(0);
         assert_eq!(["a/1", "a/2"].map(|key| is_refused(&new, key)), [false, true], "{file}");
     }
 }
 
-/// `top` and the log name user, address and key, and never a value or a password; a user sees only their own quotas.
+/// `top` and the log name user, address and key, and never a value or a password; a user sees only
+/// their own quotas.
 #[test]
 fn clients_are_named() {
-    let cluster =
-        Cluster::start(1, &["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"]);
+    let cluster = Cluster::start(
+        1,
+        &["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"],
+    );
     let member = &cluster.members[0];
     says(&cluster, "put b/first confidential");
     says(&cluster, "quota set a/ --bytes=1");
@@ -95,12 +110,16 @@ fn clients_are_named() {
     add_users(&cluster);
     let anna = eventually("anna is listed", || {
         assert!(!run(&cluster, "put a/key confidential --user=anna:hunter2").0);
-        let top: Value =
-            serde_json::from_str(&run(&cluster, "top --once --every=0.1 -w json --user=root:hunter2").1)
-                .ok()?;
+        let top: Value = serde_json::from_str(
+            &run(&cluster, "top --once --every=0.1 -w json --user=root:hunter2").1,
+        )
+        .ok()?;
         top["clients"].as_array()?.iter().find(|client| client["user"] == "anna").cloned()
     });
-    assert!(anna["address"].to_string().contains("127.0.0.1") && anna["refused/s"] != "0", "{anna}");
+    assert!(
+        anna["address"].to_string().contains("127.0.0.1") && anna["refused/s"] != "0",
+        "{anna}"
+    );
     let usage = says(&cluster, "usage --user=anna:hunter2");
     assert!(usage.contains("full") && !usage.contains("b/"), "{usage}");
     member.await_log("a quota has refused writes");
@@ -112,7 +131,8 @@ fn clients_are_named() {
         ["debug", "b/first"],
     ] {
         assert!(
-            log.lines().any(|line| words.iter().chain(&["127.0.0.1:"]).all(|word| line.contains(word))),
+            log.lines()
+                .any(|line| words.iter().chain(&["127.0.0.1:"]).all(|word| line.contains(word))),
             "{words:?}: {log}"
         );
     }
@@ -123,7 +143,8 @@ fn clients_are_named() {
     );
 }
 
-/// The page shows quotas and clients as text, and counts members that only the browser cannot reach.
+/// The page shows quotas and clients as text, and counts members that only the browser cannot
+/// reach.
 #[test]
 fn the_dashboard_shows_tenants_and_unreachable_members() {
     if !installed_or_skip("chromium", "--version") {
@@ -131,7 +152,9 @@ fn the_dashboard_shows_tenants_and_unreachable_members() {
     }
     let cluster = Cluster::prepare(3, &[]);
     // One address is closed, and at the other a different member answers.
-    for (member, port) in cluster.members[1..].iter().zip([free_ports(1)[0], cluster.members[0].client]) {
+    for (member, port) in
+        cluster.members[1..].iter().zip([free_ports(1)[0], cluster.members[0].client])
+    {
         member.add_flags([format!("--advertise-client-urls=http://127.0.0.1:{port}")]);
     }
     cluster.start_all();
@@ -140,7 +163,9 @@ fn the_dashboard_shows_tenants_and_unreachable_members() {
     browser.open(&format!("http://127.0.0.1:{}/dashboard", cluster.members[0].client));
     browser.until("byId('verdict').textContent.includes('All 3 members are up, ')");
     browser.until("byId('facts').textContent.includes('cannot reach 2')");
-    browser.until("['<img>/', '127.0.0.1'].every((text) => byId('tenants').textContent.includes(text))");
+    browser.until(
+        "['<img>/', '127.0.0.1'].every((text) => byId('tenants').textContent.includes(text))",
+    );
     cluster.members[2].kill();
     browser.until("byId('verdict').textContent.includes('2 of 3 members are up, ')");
 }

@@ -1,4 +1,5 @@
-//! `synod test --cluster` on this program: a correct cluster passes, a broken one fails, and no member is left behind.
+//! `synod test --cluster` on this program: a correct cluster passes, a broken one fails, and no
+//! member is left behind.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -35,7 +36,8 @@ impl Sandbox {
     /// A script that runs `prelude` and then Synod, as its child.
     fn wrapper(&self, prelude: &str) -> &'static str {
         let text = format!("#!/bin/sh\n{prelude}\n'{SYNOD}' \"$@\"\nexit\n");
-        // A file that this process writes can be open in another test's child, and then cannot be executed.
+        // A file that this process writes can be open in another test's child, and then cannot be
+        // executed.
         let mut write = Command::new("sh");
         write.args(["-c", "printf %s \"$0\" > wrapper", &text]).current_dir(self.0.path());
         assert!(write.status().expect("a shell").success());
@@ -49,7 +51,10 @@ impl Sandbox {
         let tmp = self.0.path().join("tmp");
         for process in fs::read_dir("/proc").expect("the processes").flatten() {
             let words = text(&fs::read(process.path().join("cmdline")).unwrap_or_default());
-            assert!(!words.contains(&format!("--data-dir={}", tmp.display())), "still running: {words}");
+            assert!(
+                !words.contains(&format!("--data-dir={}", tmp.display())),
+                "still running: {words}"
+            );
         }
         assert_eq!(fs::read_dir(tmp).expect("a directory").count(), 0);
     }
@@ -65,12 +70,12 @@ fn result(output: &Output, status: i32) -> Value {
     serde_json::from_str(text(&output.stdout).lines().last().expect("a result")).expect("JSON")
 }
 
-/// All four workloads hold under all four kinds of fault, and `synod check` agrees with the verdict.
+/// All four workloads hold under all four kinds of fault, and `synod check` agrees with the
+/// verdict.
 #[test]
 fn a_correct_cluster_is_valid() {
     let sandbox = Sandbox::new();
-    let schedule =
-        "kill@0.5+0.5:busiest,pause@1.5+0.7:ack,partition:one-alone@2.5+1.2:busiest,members@4.5+1:n1";
+    let schedule = "kill@0.5+0.5:busiest,pause@1.5+0.7:ack,partition:one-alone@2.5+1.2:busiest,members@4.5+1:n1";
     let arguments = format!(
         "--time-limit 5 --seed 1 --schedule {schedule} -- --heartbeat-interval=50 --election-timeout=500"
     );
@@ -79,8 +84,9 @@ fn a_correct_cluster_is_valid() {
         assert!(result["workloads"][workload].as_u64() > Some(0), "{workload}: {result}");
     }
     let faults = result["faults"].as_array().expect("faults");
-    let has_effect =
-        |start| faults.iter().any(|it| it["effect"].as_str().is_some_and(|it| it.starts_with(start)));
+    let has_effect = |start| {
+        faults.iter().any(|it| it["effect"].as_str().is_some_and(|it| it.starts_with(start)))
+    };
     assert!(
         faults.len() == 4 && has_effect("killed 1 member") && has_effect("replaced it with n1-1"),
         "{result}"
@@ -99,15 +105,15 @@ fn a_correct_cluster_is_valid() {
 #[test]
 fn lost_writes_are_invalid() {
     let sandbox = Sandbox::new();
-    let forgetful =
-        sandbox.wrapper(r#"for word; do case $word in --data-dir=*) rm -rf "${word#*=}";; esac; done"#);
+    let forgetful = sandbox
+        .wrapper(r#"for word; do case $word in --data-dir=*) rm -rf "${word#*=}";; esac; done"#);
     // Further seeds run only if the machine was too slow for a write before the kill.
-    let arguments =
-        "-w register --node-count 1 --time-limit 1.5 --schedule kill@0.7+0.1 --seed 1 --test-count 20";
+    let arguments = "-w register --node-count 1 --time-limit 1.5 --schedule kill@0.7+0.1 --seed 1 --test-count 20";
     let result = result(&sandbox.run(forgetful, arguments), 1);
     let field = |name: &str| result[name].as_str().expect("text");
     assert!(
-        field("verdict").contains("revision") && field("replay").contains("--schedule kill@0.7+0.1"),
+        field("verdict").contains("revision")
+            && field("replay").contains("--schedule kill@0.7+0.1"),
         "{result}"
     );
 }
@@ -118,8 +124,10 @@ fn an_interrupted_run_leaves_nothing_behind() {
     let sandbox = Sandbox::new();
     let mut command = sandbox.command(SYNOD, "--time-limit 200 --schedule pause@0+200:all");
     let mut run = Process::start(command.stdout(Stdio::null()).stderr(Stdio::null()));
-    let history =
-        sandbox.0.path().join(format!("store/synod-{}/0001/history.jsonl", env!("CARGO_PKG_VERSION")));
+    let history = sandbox
+        .0
+        .path()
+        .join(format!("store/synod-{}/0001/history.jsonl", env!("CARGO_PKG_VERSION")));
     until("the run has begun", || {
         assert!(!run.has_exited(), "it has exited early");
         history.exists()

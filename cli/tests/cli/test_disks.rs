@@ -1,4 +1,5 @@
-//! `synod test --server`: what a node's machine offers besides the network, and what its disk says about a run.
+//! `synod test --server`: what a node's machine offers besides the network, and what its disk says
+//! about a run.
 
 use std::fs;
 
@@ -23,18 +24,22 @@ fn temporary_directories_are_private_and_survive_a_kill_but_no_power_loss() {
     if !has_namespaces() {
         return;
     }
-    side_by_side(&[("kill", "new\nused\n"), ("power", "new\nnew\n")], |sandbox, (fault, expected)| {
-        let elsewhere = tempfile::tempdir_in("/tmp").unwrap();
-        let claim = "mkdir /tmp/claim /var/tmp/claim /dev/shm/claim";
-        let notes = elsewhere.path().display();
-        let server = format!("if {claim}; then echo new; else echo used; fi >> {notes}/$NODE");
-        describe(sandbox, &server, &format!("{claim} || touch {notes}/shared"));
-        let (_, text) = sandbox.text(&format!("{LOAD} --node-count 2 --schedule {fault}@1+0.1:n2"));
-        let read = |node| fs::read_to_string(elsewhere.path().join(node)).ok();
-        assert_eq!(read("n1").as_deref(), Some("new\n"), "{text}");
-        assert_eq!(read("n2").as_deref(), Some(*expected), "{text}");
-        assert_eq!(read("shared"), None, "{text}");
-    });
+    side_by_side(
+        &[("kill", "new\nused\n"), ("power", "new\nnew\n")],
+        |sandbox, (fault, expected)| {
+            let elsewhere = tempfile::tempdir_in("/tmp").unwrap();
+            let claim = "mkdir /tmp/claim /var/tmp/claim /dev/shm/claim";
+            let notes = elsewhere.path().display();
+            let server = format!("if {claim}; then echo new; else echo used; fi >> {notes}/$NODE");
+            describe(sandbox, &server, &format!("{claim} || touch {notes}/shared"));
+            let (_, text) =
+                sandbox.text(&format!("{LOAD} --node-count 2 --schedule {fault}@1+0.1:n2"));
+            let read = |node| fs::read_to_string(elsewhere.path().join(node)).ok();
+            assert_eq!(read("n1").as_deref(), Some("new\n"), "{text}");
+            assert_eq!(read("n2").as_deref(), Some(*expected), "{text}");
+            assert_eq!(read("shared"), None, "{text}");
+        },
+    );
 }
 
 #[test]
@@ -45,9 +50,9 @@ fn a_server_that_refuses_root_runs_as_another_user() {
     if !has_namespaces() {
         return;
     }
-    let refuses = "mkdir once || exit; [ $(id -u) != 0 ] || { echo 'cannot be run as root'; exit 1; }";
-    let changes =
-        "touch own && chown 7:7 own && setpriv --reuid 7 --regid 7 --clear-groups test -O own || exit";
+    let refuses =
+        "mkdir once || exit; [ $(id -u) != 0 ] || { echo 'cannot be run as root'; exit 1; }";
+    let changes = "touch own && chown 7:7 own && setpriv --reuid 7 --regid 7 --clear-groups test -O own || exit";
     side_by_side(&[refuses, changes], |sandbox, command| {
         describe(sandbox, command, ":");
         let (status, text) = sandbox.text(LOAD);
@@ -60,7 +65,10 @@ fn settings_in_the_directory_do_not_pass_for_data() {
     let sandbox = Sandbox::new();
     describe(&sandbox, "date > settings; sync settings; cd \"$HERE\"", ":");
     let (status, text) = sandbox.text(&format!("{LOAD} --schedule power@1+0.1"));
-    assert!(status == Some(3) && text.contains("elements, and none wrote in its directory"), "{text}");
+    assert!(
+        status == Some(3) && text.contains("elements, and none wrote in its directory"),
+        "{text}"
+    );
 }
 
 #[test]

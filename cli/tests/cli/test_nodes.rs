@@ -1,4 +1,5 @@
-//! `synod test --bin` on the example nodes, the tutorial and nodes that misbehave. It needs `python3`.
+//! `synod test --bin` on the example nodes, the tutorial and nodes that misbehave. It needs
+//! `python3`.
 //!
 //! Runs mostly wait, so each test makes its runs side by side.
 
@@ -19,15 +20,17 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// `PATH` with the real `python3` in front. A version manager's wrapper would double the time of each start.
+/// `PATH` with the real `python3` in front. A version manager's wrapper would double the time of
+/// each start.
 static PATH: LazyLock<String> = LazyLock::new(|| {
-    let script =
-        "import os, sys; print(os.path.dirname(sys.executable), os.environ['PATH'], sep=':', end='')";
-    let output = Command::new("python3").args(["-c", script]).output().expect("python3 is installed");
+    let script = "import os, sys; print(os.path.dirname(sys.executable), os.environ['PATH'], sep=':', end='')";
+    let output =
+        Command::new("python3").args(["-c", script]).output().expect("python3 is installed");
     String::from_utf8(output.stdout).expect("a path")
 });
 
-/// A directory for runs, with links to the `examples`, the `servers`, the `fixtures` and the node `bad`.
+/// A directory for runs, with links to the `examples`, the `servers`, the `fixtures` and the node
+/// `bad`.
 pub(crate) struct Sandbox(TempDir);
 
 impl Sandbox {
@@ -58,14 +61,19 @@ impl Sandbox {
     /// The exit status, and standard output followed by standard error.
     pub(crate) fn text(&self, arguments: &str) -> (Option<i32>, String) {
         let output = self.command(arguments).output().expect("it runs");
-        (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+        (
+            output.status.code(),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
     }
 
     /// The results of the last run, which agree with the exit status.
     pub(crate) fn json(&self, arguments: &str) -> Value {
         let (status, text) = self.text(&format!("--json {arguments}"));
-        let last =
-            text.lines().rfind(|line| line.starts_with('{')).unwrap_or_else(|| panic!("{arguments}: {text}"));
+        let last = text
+            .lines()
+            .rfind(|line| line.starts_with('{'))
+            .unwrap_or_else(|| panic!("{arguments}: {text}"));
         let results: Value = serde_json::from_str(last).expect("JSON");
         let expected = results["valid"].as_bool().map_or(3, |valid| i32::from(!valid));
         assert_eq!(status, Some(expected), "{arguments}: {text}");
@@ -103,9 +111,11 @@ fn correct_nodes_are_valid() {
         let arguments = format!(
             "-w {workload} --bin examples/{node}.py {LOAD} --latency 2 --recovery-time 5 --schedule {faults}"
         );
-        // On a slow machine some type of request may never succeed. That says nothing, so the run is repeated.
+        // On a slow machine some type of request may never succeed. That says nothing, so the run
+        // is repeated.
         let mut runs = (0..10).map(|_| sandbox.json(&arguments));
-        let results = runs.find(|results| !results["valid"].is_null() && results["failure"] != "no success");
+        let results =
+            runs.find(|results| !results["valid"].is_null() && results["failure"] != "no success");
         let results = results.expect("a conclusive run");
         assert_eq!(results["valid"], true, "{results:#}");
         assert!(sandbox.read("node-logs/n1.log").contains("n1 starts as process"));
@@ -117,9 +127,21 @@ fn correct_nodes_are_valid() {
 fn planted_bugs_are_found() {
     let cases = [
         ("broadcast", "broadcast.py forward-once", "loss@0+9:all", "dropped", "lacks"),
-        ("pn-counter", "counter.py apply-twice", "duplicate@0+9:all", "duplicated", "the final read"),
+        (
+            "pn-counter",
+            "counter.py apply-twice",
+            "duplicate@0+9:all",
+            "duplicated",
+            "the final read",
+        ),
         ("g-counter", "counter.py skip-gaps", "reorder@0+9:all", "reordered", "the final read"),
-        ("unique-ids", "unique_ids.py forget-restarts", "kill@0+0.1:ack", "erased", "generated the ID"),
+        (
+            "unique-ids",
+            "unique_ids.py forget-restarts",
+            "kill@0+0.1:ack",
+            "erased",
+            "generated the ID",
+        ),
         // A stale read must start late in the pause, so some client must still be free by then.
         (
             "lin-kv",
@@ -139,10 +161,12 @@ fn planted_bugs_are_found() {
         ("txn-list-append", "transactions.py cached-read", "none", "", "strict serializable"),
     ];
     side_by_side(&cases, |sandbox, (workload, node, faults, effect, sentence)| {
-        let arguments =
-            format!("-w {workload} {LOAD} --bin examples/{node} --recovery-time 1 --schedule {faults}");
+        let arguments = format!(
+            "-w {workload} {LOAD} --bin examples/{node} --recovery-time 1 --schedule {faults}"
+        );
         // Real processes have their own timing, so a run may miss the bug.
-        let results = (0..30).map(|_| sandbox.json(&arguments)).find(|it| it["failure"] == "consistency");
+        let results =
+            (0..30).map(|_| sandbox.json(&arguments)).find(|it| it["failure"] == "consistency");
         let results = results.unwrap_or_else(|| panic!("{node} was not found"));
         assert!(results["verdict"].as_str().unwrap().contains(sentence), "{results:#}");
         assert!(
@@ -155,8 +179,10 @@ fn planted_bugs_are_found() {
 /// The tutorial's first program loses messages in a partition, and its second one does not.
 #[test]
 fn the_tutorial_is_true() {
-    let tutorial = fs::read_to_string(root().join("docs/reference/test-tutorial.md")).expect("the tutorial");
-    let programs = tutorial.split("```python\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let tutorial =
+        fs::read_to_string(root().join("docs/reference/test-tutorial.md")).expect("the tutorial");
+    let programs =
+        tutorial.split("```python\n").skip(1).filter_map(|rest| rest.split("```").next());
     let cases: Vec<(&str, bool)> = programs.zip([false, true]).collect();
     assert_eq!(cases.len(), 2);
     side_by_side(&cases, |sandbox, (program, is_valid)| {
@@ -186,15 +212,23 @@ fn misbehaving_nodes_are_named() {
         ("floods --timeout 100", ["n1 floods the network", "\"padding\""]),
     ];
     side_by_side(&cases, |sandbox, (mode, phrases)| {
-        let (status, text) = sandbox.text(&format!("-w echo --bin bad {LOAD} --recovery-time 0 {mode}"));
+        let (status, text) =
+            sandbox.text(&format!("-w echo --bin bad {LOAD} --recovery-time 0 {mode}"));
         let verdict = text.split_once("Invalid: ").map_or("", |(_, verdict)| verdict);
-        assert!(status == Some(1) && phrases.iter().all(|phrase| verdict.contains(phrase)), "{mode}: {text}");
+        assert!(
+            status == Some(1) && phrases.iter().all(|phrase| verdict.contains(phrase)),
+            "{mode}: {text}"
+        );
     });
     let (status, text) = Sandbox::new().text("-w echo --nodes a --init-timeout 0.1 --bin sleep 60");
-    assert!(status == Some(1) && text.contains("a hangs: it did not answer within 0.1 s"), "{text}");
+    assert!(
+        status == Some(1) && text.contains("a hangs: it did not answer within 0.1 s"),
+        "{text}"
+    );
 }
 
-/// IDs of more than 64 bits stay distinct, the logging flags print, and `synod check` reads the history.
+/// IDs of more than 64 bits stay distinct, the logging flags print, and `synod check` reads the
+/// history.
 #[test]
 fn a_valid_run_has_logs_and_a_history() {
     let sandbox = Sandbox::new();
@@ -203,7 +237,9 @@ fn a_valid_run_has_logs_and_a_history() {
         assert!(status == Some(0) && text.contains(phrase), "{phrase}: {text}");
     }
     let mut check = Command::new(SYNOD);
-    check.args(["check", "--require", "unique-ids"]).arg(sandbox.0.path().join("store/latest/history.jsonl"));
+    check
+        .args(["check", "--require", "unique-ids"])
+        .arg(sandbox.0.path().join("store/latest/history.jsonl"));
     assert!(check.output().expect("it runs").status.success());
 }
 
@@ -219,26 +255,34 @@ fn failures_shrink_and_replay() {
         assert!(status == Some(1) && text.contains(phrase), "{phrase}: {text}");
     }
     assert_eq!(fs::read_dir(sandbox.0.path().join("store/echo")).unwrap().count(), 2);
-    let replay = text.lines().rev().find_map(|line| line.strip_prefix("Replay: ")).expect("a command");
+    let replay =
+        text.lines().rev().find_map(|line| line.strip_prefix("Replay: ")).expect("a command");
     let output = Command::new("sh")
         .args(["-c", replay])
         .env("PATH", &*PATH)
         .current_dir(sandbox.0.path())
         .output()
         .expect("it runs");
-    assert!(String::from_utf8_lossy(&output.stdout).contains("failed in 5 of 5 runs"), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("failed in 5 of 5 runs"),
+        "{output:?}"
+    );
 }
 
-/// After Ctrl-C no descendant is left. After SIGKILL none is left that stayed in its node's process group.
+/// After Ctrl-C no descendant is left. After SIGKILL none is left that stayed in its node's process
+/// group.
 #[test]
 fn no_process_outlives_the_run() {
-    let is_running =
-        |pid: &i32| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z"));
+    let is_running = |pid: &i32| {
+        fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z"))
+    };
     side_by_side(&[Signal::INT, Signal::KILL], |sandbox, signal| {
         let mut command = sandbox.command("-w echo --bin bad forks --node-count 1 --log-stderr");
-        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it runs");
+        let mut child =
+            command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it runs");
         let mut log = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
-        let pids = log.find_map(|line| Some(line.split_once("n0: pids ")?.1.to_owned())).expect("the IDs");
+        let pids =
+            log.find_map(|line| Some(line.split_once("n0: pids ")?.1.to_owned())).expect("the IDs");
         let mut pids: Vec<i32> = pids.split(' ').map(|pid| pid.parse().unwrap()).collect();
         assert!(pids.len() == 3 && pids.iter().all(is_running));
         kill_process(Pid::from_child(&child), *signal).unwrap();

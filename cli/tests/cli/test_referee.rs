@@ -1,9 +1,9 @@
-//! The referee of `synod test`: for each workload a correct node passes, and none with a generated misbehavior does.
+//! The referee of `synod test`: for each workload a correct node passes, and none with a generated
+//! misbehavior does.
 
 use crate::test_nodes::{Sandbox, side_by_side};
 
-const WORKLOADS: &str =
-    "echo unique-ids broadcast g-set g-counter pn-counter kafka lin-kv txn-list-append txn-rw-register";
+const WORKLOADS: &str = "echo unique-ids broadcast g-set g-counter pn-counter kafka lin-kv txn-list-append txn-rw-register";
 
 /// Runs the node with more and more load, until it knows that it has misbehaved visibly.
 fn judge(sandbox: &Sandbox, workload: &str, kind: &str, seed: u64) {
@@ -17,7 +17,10 @@ fn judge(sandbox: &Sandbox, workload: &str, kind: &str, seed: u64) {
         let is_enough = results["load"]["per_second"].as_f64().unwrap_or_default() * seconds > 60.0;
         assert_ne!(results["failure"], "crash", "{results:#}");
         if kind == "none" && is_enough {
-            return assert!(!is_guilty && results["valid"] == true, "a false accusation: {results:#}");
+            return assert!(
+                !is_guilty && results["valid"] == true,
+                "a false accusation: {results:#}"
+            );
         }
         if is_guilty && (is_enough || results["valid"] == false) {
             return assert_ne!(results["valid"], true, "a silent pass: {results:#}");
@@ -37,7 +40,8 @@ fn only_the_honest_node_passes() {
     });
 }
 
-/// Single wrong answers that a history alone does not show, each planted in the honest node, get their own sentence.
+/// Single wrong answers that a history alone does not show, each planted in the honest node, get
+/// their own sentence.
 #[test]
 fn refusals_and_offsets_are_judged() {
     let cases = [
@@ -46,20 +50,28 @@ fn refusals_and_offsets_are_judged() {
         ("kafka", "[start:]", "[start or 1:]", "Kafka invariants"),
         ("kafka", "key), 0) for", "key), 0) + 50 for", "which no client has committed"),
         ("kafka", r#"state.update({("committed""#, r#"state.update({("other""#, "lost commit"),
-        ("txn-rw-register", r#""r" else value]"#, r#""r" else value + 1]"#, "the steps of the request"),
+        (
+            "txn-rw-register",
+            r#""r" else value]"#,
+            r#""r" else value + 1]"#,
+            "the steps of the request",
+        ),
         ("lin-kv", r#""code": 22}"#, r#""text": "no code"}"#, "linearizable; "),
     ];
     side_by_side(&cases, |sandbox, (workload, right, wrong, sentence)| {
-        let program = std::fs::read_to_string(sandbox.path("fixtures/cheating.py")).expect("the node");
+        let program =
+            std::fs::read_to_string(sandbox.path("fixtures/cheating.py")).expect("the node");
         assert!(program.contains(right), "{right}");
         std::fs::write(sandbox.path("node.py"), program.replace(right, wrong)).expect("a file");
         let mut verdicts = Vec::new();
         let is_found = [1, 2, 4, 8].iter().any(|seconds| {
-            let flags = format!("--node-count 1 --rate 200 --time-limit {seconds} --recovery-time 0.5");
-            let results =
-                sandbox.json(&format!("-w {workload} {flags} --bin python3 node.py {workload} none 1"));
+            let flags =
+                format!("--node-count 1 --rate 200 --time-limit {seconds} --recovery-time 0.5");
+            let results = sandbox
+                .json(&format!("-w {workload} {flags} --bin python3 node.py {workload} none 1"));
             verdicts.push(results["verdict"].clone());
-            results["valid"] == wrong.contains("no code") && results["verdict"].to_string().contains(sentence)
+            results["valid"] == wrong.contains("no code")
+                && results["verdict"].to_string().contains(sentence)
         });
         assert!(is_found, "{wrong}: {verdicts:?}");
     });
@@ -68,8 +80,8 @@ fn refusals_and_offsets_are_judged() {
 /// A rate that one client cannot reach is reported, with the measured one.
 #[test]
 fn a_missed_rate_is_reported() {
-    let results =
-        Sandbox::new().json("-w unique-ids --bin bad well --nodes a --rate 10000000 --time-limit 0.2");
+    let results = Sandbox::new()
+        .json("-w unique-ids --bin bad well --nodes a --rate 10000000 --time-limit 0.2");
     assert!(results["warnings"].to_string().contains("instead of --rate 10000000"), "{results:#}");
     assert!(results["load"]["cpu_wait"].is_number(), "{results:#}");
 }

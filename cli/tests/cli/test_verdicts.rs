@@ -1,4 +1,5 @@
-//! What a verdict of `synod test --server` rests on: concurrency, late replicas, the user's own faults, and the reports.
+//! What a verdict of `synod test --server` rests on: concurrency, late replicas, the user's own
+//! faults, and the reports.
 
 use std::fs;
 use std::process::Command;
@@ -11,15 +12,22 @@ use crate::test_servers::{LOAD, SET, describe, first_run, has_namespaces};
 
 /// Whether the verdict, a warning or the effect of a fault contains a phrase.
 fn says(results: &Value, phrase: &str) -> bool {
-    ["verdict", "warnings", "faults"].iter().any(|field| results[field].to_string().contains(phrase))
+    ["verdict", "warnings", "faults"]
+        .iter()
+        .any(|field| results[field].to_string().contains(phrase))
 }
 
-/// Runs seeds until one has this validity and says the phrase. On a busy machine a run may exercise too little.
+/// Runs seeds until one has this validity and says the phrase. On a busy machine a run may exercise
+/// too little.
 #[track_caller]
 fn expect(sandbox: &Sandbox, arguments: &str, validity: Option<bool>, phrase: &str) -> Value {
-    let is_expected = |results: &Value| results["valid"].as_bool() == validity && says(results, phrase);
+    let is_expected =
+        |results: &Value| results["valid"].as_bool() == validity && says(results, phrase);
     let results = first_run(sandbox, arguments, is_expected);
-    assert!(is_expected(&results), "{arguments}: expected {validity:?} and `{phrase}`: {results:#}");
+    assert!(
+        is_expected(&results),
+        "{arguments}: expected {validity:?} and `{phrase}`: {results:#}"
+    );
     results
 }
 
@@ -34,11 +42,16 @@ fn a_valid_run_has_overlapping_operations() {
     side_by_side(&cases, |sandbox, (setting, flags, validity, phrase)| {
         describe(sandbox, &format!("{SET}{setting}"));
         let results = expect(sandbox, &format!("{LOAD} {flags}"), *validity, phrase);
-        assert_eq!(results["exercised"]["overlapping_operations"] == 0, validity.is_none(), "{results:#}");
+        assert_eq!(
+            results["exercised"]["overlapping_operations"] == 0,
+            validity.is_none(),
+            "{results:#}"
+        );
     });
 }
 
-/// A replica is not accused while it catches up, or because TCP would wait five more seconds after a partition.
+/// A replica is not accused while it catches up, or because TCP would wait five more seconds after
+/// a partition.
 #[test]
 fn a_late_replica_is_not_accused() {
     if !has_namespaces() {
@@ -78,7 +91,8 @@ const OWN_FAULTS: &str = r#"faults:
   fatal: {run: "kill -ABRT $(cat /tmp/pid)"}
 "#;
 
-/// The user's commands run among the server's processes, are undone, and count only if they succeed.
+/// The user's commands run among the server's processes, are undone, and count only if they
+/// succeed.
 #[test]
 fn the_users_faults_run_on_a_node() {
     if !has_namespaces() {
@@ -95,7 +109,8 @@ fn the_users_faults_run_on_a_node() {
     side_by_side(&cases, |sandbox, (flags, validity, phrase)| {
         describe(
             sandbox,
-            &(SET.replace("start:", "start: echo $$ > /tmp/pid; echo started >> starts; exec") + OWN_FAULTS),
+            &(SET.replace("start:", "start: echo $$ > /tmp/pid; echo started >> starts; exec")
+                + OWN_FAULTS),
         );
         expect(sandbox, &format!("{LOAD} {flags}"), *validity, phrase);
         if flags.contains("harmless") {
@@ -115,18 +130,21 @@ fn faults_without_any_effect_give_no_verdict() {
     }
     let sandbox = Sandbox::new();
     describe(&sandbox, SET);
-    expect(&sandbox, &format!("{LOAD} --schedule partition@0.5+0.5"), None, "no fault had any effect");
+    expect(
+        &sandbox,
+        &format!("{LOAD} --schedule partition@0.5+0.5"),
+        None,
+        "no fault had any effect",
+    );
 }
 
 /// A schedule shrinks to the user's fault that it needs.
 #[test]
 fn the_users_faults_are_shrunk() {
     let sandbox = Sandbox::new();
-    let faults =
-        "fatal-log: poison\nfaults: {idle: {run: 'true'}, poison: {run: echo poison > log, stop: true}}";
+    let faults = "fatal-log: poison\nfaults: {idle: {run: 'true'}, poison: {run: echo poison > log, stop: true}}";
     describe(&sandbox, &(SET.replace("start:", "start: cat log;") + faults));
-    let flags =
-        "--server set.yaml --rate 0 --concurrency 1 --time-limit 0.5 --recovery-time 0 --jobs 3 --shrink";
+    let flags = "--server set.yaml --rate 0 --concurrency 1 --time-limit 0.5 --recovery-time 0 --jobs 3 --shrink";
     let (status, text) = sandbox.text(&format!("{flags} --schedule idle@0+0.1,poison@0+0.1"));
     assert!(status == Some(1) && text.contains("to 1 fault: poison@0+0.1:random"), "{text}");
 }
@@ -147,21 +165,24 @@ fn data_is_wiped_corrupted_and_denied_space() {
     });
 }
 
-/// Clock skew breaks a lease on the wall clock but not one on the monotonic clock, and must reach the server to count.
+/// Clock skew breaks a lease on the wall clock but not one on the monotonic clock, and must reach
+/// the server to count.
 #[test]
 fn clock_skew_is_verified() {
     let sandbox = Sandbox::new();
     if !has_libfaketime(&sandbox) {
         return skip("libfaketime is not installed");
     }
-    let load = "--time-limit 3 --recovery-time 0.2 --schedule clock@0.5+0.5,clock@1.3+0.5,clock@2.1+0.5";
+    let load =
+        "--time-limit 3 --recovery-time 0.2 --schedule clock@0.5+0.5,clock@1.3+0.5,clock@2.1+0.5";
     let cases = [
         ("servers/lock.yaml", Some(false), "lacks"),
         ("servers/lock.yaml monotonic", Some(true), "the server read a clock that was off by"),
         ("set.yaml", None, "has not loaded libfaketime"),
     ];
     side_by_side(&cases, |sandbox, (server, validity, phrase)| {
-        // The server's `sleep` has nothing to do with the skew, but libfaketime 0.9.10 alone would make it fail.
+        // The server's `sleep` has nothing to do with the skew, but libfaketime 0.9.10 alone would
+        // make it fail.
         let start = "start: python3 -c 'import time; time.sleep(0.01)' && LD_PRELOAD=";
         describe(sandbox, &SET.replace("start:", start));
         expect(sandbox, &format!("{load} --server {server}"), *validity, phrase);
@@ -170,7 +191,10 @@ fn clock_skew_is_verified() {
 
 fn has_libfaketime(sandbox: &Sandbox) -> bool {
     // The target is wrong, so that no run starts. The faults are checked first.
-    !sandbox.text("--server servers/lock.yaml --schedule clock@0+1:nobody").1.contains("needs libfaketime")
+    !sandbox
+        .text("--server servers/lock.yaml --schedule clock@0+1:nobody")
+        .1
+        .contains("needs libfaketime")
 }
 
 fn has_postgres() -> bool {
@@ -184,7 +208,8 @@ fn has_postgres() -> bool {
     is_installed
 }
 
-/// The tutorial's findings on PostgreSQL: READ COMMITTED is weaker than SERIALIZABLE, and a failover loses writes.
+/// The tutorial's findings on PostgreSQL: READ COMMITTED is weaker than SERIALIZABLE, and a
+/// failover loses writes.
 #[test]
 fn postgres_gets_its_verdicts() {
     if !has_namespaces() || !has_postgres() {
@@ -192,7 +217,11 @@ fn postgres_gets_its_verdicts() {
     }
     let cases = [
         ("postgres.yaml -w bank", Some(false), "but the bank has 80"),
-        ("postgres.yaml -w bank -- -c default_transaction_isolation=serializable", Some(true), "overlapped"),
+        (
+            "postgres.yaml -w bank -- -c default_transaction_isolation=serializable",
+            Some(true),
+            "overlapped",
+        ),
         ("postgres-standbys.yaml --node-count 2 --schedule failover@0.5+9", Some(false), "lacks"),
     ];
     side_by_side(&cases, |sandbox, (server, validity, phrase)| {
@@ -201,39 +230,54 @@ fn postgres_gets_its_verdicts() {
     });
 }
 
-/// A fatal log line fails the run and stays text in JUnit's XML. The replay command has the environment, but no secret.
+/// A fatal log line fails the run and stays text in JUnit's XML. The replay command has the
+/// environment, but no secret.
 #[test]
 fn a_fatal_line_reaches_the_junit_report_and_the_replay() {
     let sandbox = Sandbox::new();
     let start = r#"start: printf '%s\001\n' "$REMARK"; test -n "$DB_PASSWORD";"#;
     describe(&sandbox, &format!("{}fatal-log: '^PANIC \\d+'", SET.replace("start:", start)));
     let remark = r#"PANIC 7 </failure> & "]]>"#;
-    let mut test =
-        sandbox.command(&format!("{LOAD} --seed 5 --seeds 2 --keep-going --junit reports/junit.xml"));
-    let output =
-        test.env("REMARK", remark).env("DB_PASSWORD", "hunter2").env("UNRELATED", "1").output().unwrap();
+    let mut test = sandbox
+        .command(&format!("{LOAD} --seed 5 --seeds 2 --keep-going --junit reports/junit.xml"));
+    let output = test
+        .env("REMARK", remark)
+        .env("DB_PASSWORD", "hunter2")
+        .env("UNRELATED", "1")
+        .output()
+        .unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
 
     let script = "import sys, xml.etree.ElementTree as xml\n\
         for case in xml.parse(sys.argv[1]).iter('testcase'): print(case.get('name'), case[0].tag, case[0].get('message'))";
-    let parsed =
-        Command::new("python3").args(["-c", script]).arg(sandbox.path("reports/junit.xml")).output().unwrap();
+    let parsed = Command::new("python3")
+        .args(["-c", script])
+        .arg(sandbox.path("reports/junit.xml"))
+        .output()
+        .unwrap();
     let cases = String::from_utf8_lossy(&parsed.stdout);
     for seed in [5, 6] {
-        let case = format!("seed {seed} failure Invalid: n1 logged a line that matches fatal-log: {remark}");
+        let case = format!(
+            "seed {seed} failure Invalid: n1 logged a line that matches fatal-log: {remark}"
+        );
         assert!(cases.contains(&case), "{parsed:?}");
     }
 
     let results = sandbox.read("results.json");
-    let replay = serde_json::from_str::<Value>(&results).unwrap()["replay"].as_str().unwrap().to_owned();
-    assert!(replay.starts_with(&format!("DB_PASSWORD=\"$DB_PASSWORD\" REMARK='{remark}' ")), "{replay}");
+    let replay =
+        serde_json::from_str::<Value>(&results).unwrap()["replay"].as_str().unwrap().to_owned();
+    assert!(
+        replay.starts_with(&format!("DB_PASSWORD=\"$DB_PASSWORD\" REMARK='{remark}' ")),
+        "{replay}"
+    );
     assert!(
         !results.contains("hunter2") && !replay.contains("UNRELATED") && !replay.contains("junit"),
         "{results}"
     );
 }
 
-/// Mistakes in the new keys of the file are explained, and a test that cannot run is an error in the JUnit report.
+/// Mistakes in the new keys of the file are explained, and a test that cannot run is an error in
+/// the JUnit report.
 #[test]
 fn mistakes_in_faults_and_patterns_are_explained() {
     let cases = [

@@ -1,4 +1,5 @@
-//! `synod tour`: its diagrams, its links to the playground, its terms, and the commands that it recommends.
+//! `synod tour`: its diagrams, its links to the playground, its terms, and the commands that it
+//! recommends.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -22,8 +23,9 @@ fn printed(arguments: &[&str]) -> String {
 
 fn assert_fits(text: &str) {
     // The only wide characters of these texts are Chinese.
-    let width =
-        |line: &str| line.chars().map(|letter| if letter >= '\u{2e80}' { 2 } else { 1 }).sum::<usize>();
+    let width = |line: &str| {
+        line.chars().map(|letter| if letter >= '\u{2e80}' { 2 } else { 1 }).sum::<usize>()
+    };
     for line in text.lines() {
         assert!(width(line) <= 100, "more than 100 columns: {line}");
     }
@@ -40,7 +42,8 @@ fn assert_in_order(text: &str, parts: &[&str]) {
     }
 }
 
-/// The tour, its help and its experiments fit 100 columns, and each experiment states its finding first or last.
+/// The tour, its help and its experiments fit 100 columns, and each experiment states its finding
+/// first or last.
 #[test]
 fn the_tour_and_its_commands_fit_a_terminal() {
     let tour = printed(&["tour"]);
@@ -89,15 +92,29 @@ fn long_accounts_of_the_generals_and_the_attack_fit_a_terminal() {
 fn diagrams_show_the_deciding_messages() {
     for seed in ["1", "2", "18446744073709551615"] {
         let stop = |topic| printed(&["tour", topic, "--seed", seed]);
-        let adopted =
-            ["Accept tea in ballot 1", "n3 crashes", "Promise: I accepted tea", "Accept tea in ballot 2"];
+        let adopted = [
+            "Accept tea in ballot 1",
+            "n3 crashes",
+            "Promise: I accepted tea",
+            "Accept tea in ballot 2",
+        ];
         assert_in_order(&stop("paxos"), &adopted);
-        let refused =
-            ["my log ends at entry 1", "vote refused", "my log ends at entry 2", "n2 is the leader"];
+        let refused = [
+            "my log ends at entry 1",
+            "vote refused",
+            "my log ends at entry 2",
+            "n2 is the leader",
+        ];
         assert_in_order(&stop("raft"), &refused);
-        assert_in_order(&stop("log"), &["[no-op, x]", "[no-op, no-op]", "rejected", "[no-op, x, no-op]"]);
+        assert_in_order(
+            &stop("log"),
+            &["[no-op, x]", "[no-op, no-op]", "rejected", "[no-op, x, no-op]"],
+        );
         assert_in_order(&stop("compaction"), &["InstallSnapshot", "n3 has applied 12 commands"]);
-        assert_in_order(&stop("pbft"), &["A: Yes.", "PrePrepare", "(a lie)", "Prepare", "applies nothing"]);
+        assert_in_order(
+            &stop("pbft"),
+            &["A: Yes.", "PrePrepare", "(a lie)", "Prepare", "applies nothing"],
+        );
         assert_in_order(
             &stop("generals"),
             &["(a lie)", "2 attack, 1 retreat: he attacks", "against the loyal"],
@@ -109,17 +126,20 @@ fn diagrams_show_the_deciding_messages() {
     }
 }
 
-/// The mark is under the read that breaks the level, and `synod check` accepts the marked history as it is printed.
+/// The mark is under the read that breaks the level, and `synod check` accepts the marked history
+/// as it is printed.
 #[test]
 fn histories_mark_the_offending_read() {
     for (topic, offender) in [("linearizable", "read(x,0)"), ("causal", "read(q,0)")] {
         let text = printed(&["tour", topic]);
         let lines: Vec<&str> = text.lines().collect();
-        let marks: Vec<usize> = (0..lines.len()).filter(|number| lines[*number].contains('^')).collect();
+        let marks: Vec<usize> =
+            (0..lines.len()).filter(|number| lines[*number].contains('^')).collect();
         let [mark] = marks[..] else { panic!("only the control has an offending read:\n{text}") };
         assert_eq!(lines[mark].find('^'), lines[mark - 1].find(offender), "{text}");
 
-        let first = lines[..mark].iter().rposition(|line| line.contains("P1: write")).expect("a history");
+        let first =
+            lines[..mark].iter().rposition(|line| line.contains("P1: write")).expect("a history");
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(lines[first..=mark].join("\n").as_bytes()).expect("it is written");
         let verdict = run(&["check", "--require", topic, &file.path().to_string_lossy()]);
@@ -172,7 +192,8 @@ fn every_linked_lesson_exists() {
     assert!(printed(&["tour", "log"]).contains("Play: synod play raft-log\n"));
 }
 
-/// On a phone and on a laptop, the page does not scroll sideways, and no label is cut off or too small to read.
+/// On a phone and on a laptop, the page does not scroll sideways, and no label is cut off or too
+/// small to read.
 #[test]
 fn the_pictures_are_readable() {
     if !installed_or_skip("chromium", "--version") {
@@ -217,7 +238,10 @@ fn terms_are_found_or_suggested() {
     ] {
         let output = run(&[&["tour"], words].concat());
         let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && error.contains(suggestion), "{words:?}: {error}");
+        assert!(
+            output.status.code() == Some(2) && error.contains(suggestion),
+            "{words:?}: {error}"
+        );
         assert_fits(&error);
     }
 }

@@ -80,7 +80,8 @@ fn collector() -> (u16, Receiver<Export>) {
     let port = listener.local_addr().expect("bound").port();
     listener.set_nonblocking(true).expect("a socket");
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
             let listener = tokio::net::TcpListener::from_std(listener).expect("a socket");
             while let Ok((stream, _)) = listener.accept().await {
@@ -94,7 +95,10 @@ fn collector() -> (u16, Receiver<Export>) {
 async fn collect(stream: tokio::net::TcpStream, sender: Sender<Export>) {
     let mut connection = h2::server::handshake(stream).await.expect("HTTP/2");
     while let Some(Ok((request, mut answer))) = connection.accept().await {
-        assert_eq!(request.uri().path(), "/opentelemetry.proto.collector.trace.v1.TraceService/Export");
+        assert_eq!(
+            request.uri().path(),
+            "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+        );
         let sender = sender.clone();
         tokio::spawn(async move {
             let mut body = request.into_body();
@@ -121,8 +125,8 @@ async fn collect(stream: tokio::net::TcpStream, sender: Sender<Export>) {
     }
 }
 
-/// Every call is a span with etcd's name for it; a traced client's trace goes on, and its choice counts. A member that
-/// stops sends what it has.
+/// Every call is a span with etcd's name for it; a traced client's trace goes on, and its choice
+/// counts. A member that stops sends what it has.
 #[test]
 fn calls_are_traced() {
     let (port, exports) = collector();
@@ -163,21 +167,31 @@ fn calls_are_traced() {
     let puts = named("etcdserverpb.KV/Put");
     assert_eq!(puts.len(), 3, "{spans:?}");
     for put in &puts {
-        assert!(put.parent.is_empty() && put.trace.len() == 16 && put.id.len() == 8 && put.begun < put.ended);
+        assert!(
+            put.parent.is_empty()
+                && put.trace.len() == 16
+                && put.id.len() == 8
+                && put.begun < put.ended
+        );
         assert_eq!(text(&put.attributes, "rpc.system"), "grpc");
         assert_eq!(text(&put.attributes, "rpc.response.status_code"), "OK");
     }
     assert_ne!(puts[0].trace, puts[1].trace);
     let [range] = named("etcdserverpb.KV/Range")[..] else { panic!("{spans:?}") };
-    assert_eq!((range.trace[0], range.trace[15], range.parent[0], range.parent[7]), (0x0a, 0x9c, 0xb7, 0x31));
+    assert_eq!(
+        (range.trace[0], range.trace[15], range.parent[0], range.parent[7]),
+        (0x0a, 0x9c, 0xb7, 0x31)
+    );
     assert!(named("etcdserverpb.Lease/LeaseGrant").is_empty(), "its client is not traced");
 }
 
-/// Calls and the stop of a member do not wait for a collector that is not there; a rate beyond a million is refused.
+/// Calls and the stop of a member do not wait for a collector that is not there; a rate beyond a
+/// million is refused.
 #[test]
 fn nobody_waits_for_the_collector() {
     let address = format!("--distributed-tracing-address=127.0.0.1:{}", free_ports(1)[0]);
-    let flags = ["--enable-distributed-tracing", &address, "--distributed-tracing-sampling-rate=1000000"];
+    let flags =
+        ["--enable-distributed-tracing", &address, "--distributed-tracing-sampling-rate=1000000"];
     let cluster = Cluster::start(1, &flags);
     let mut client = cluster.members[0].client();
     for number in 0..3000 {
@@ -186,6 +200,7 @@ fn nobody_waits_for_the_collector() {
     assert!(cluster.members[0].terminate().success());
     let log = cluster.members[0].log();
     assert!(log.contains("traces could not be sent"), "{log}");
-    let (status, said) = cluster.members[0].run_to_the_end("--distributed-tracing-sampling-rate=1000001");
+    let (status, said) =
+        cluster.members[0].run_to_the_end("--distributed-tracing-sampling-rate=1000001");
     assert!(!status.success() && said.contains("--distributed-tracing-sampling-rate"), "{said}");
 }

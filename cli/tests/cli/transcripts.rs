@@ -1,4 +1,5 @@
-//! Recorded sessions of 700 requests each (`testdata/etcd`), with the responses of a real etcd, HashKV included: ours are the same.
+//! Recorded sessions of 700 requests each (`testdata/etcd`), with the responses of a real etcd,
+//! HashKV included: ours are the same.
 
 use std::path::Path;
 
@@ -21,13 +22,18 @@ fn every_recorded_answer_is_ours() {
             replayed += 1;
         }
     }
-    assert_eq!(replayed, 4 * (700 + 1 + 3), "each transcript has 700 requests, a watch and three hashes");
+    assert_eq!(
+        replayed,
+        4 * (700 + 1 + 3),
+        "each transcript has 700 requests, a watch and three hashes"
+    );
 }
 
 fn replay(step: &Value, client: &mut Client, port: u16) {
     if step["i"] == "hashkv" {
-        let hashed =
-            client.call("/v3/maintenance/hashkv", &json!({ "revision": step["rev"] })).expect("a hash");
+        let hashed = client
+            .call("/v3/maintenance/hashkv", &json!({ "revision": step["rev"] }))
+            .expect("a hash");
         assert_eq!(hashed["hash"], step["hash"], "{step}");
         assert_eq!(number(&hashed["compact_revision"]), step["compact_revision"], "{step}");
         return;
@@ -68,7 +74,8 @@ fn error(reply: &Value) -> Value {
     json!([reply["code"], reply["message"]])
 }
 
-/// A reply without what differs from run to run: ids, terms, what is left of a lease, and the order of what is equal.
+/// A reply without what differs from run to run: ids, terms, what is left of a lease, and the order
+/// of what is equal.
 fn comparable(path: &str, request: &Value, mut reply: Value) -> Value {
     mask(&mut reply);
     match path {
@@ -105,11 +112,12 @@ fn sort(list: &mut Value, key: impl Fn(&Value) -> String) {
     }
 }
 
-/// etcd sorts by a field and leaves the order of equal ones open; with a limit, which of them are there.
+/// etcd sorts by a field and leaves the order of equal ones open; with a limit, which of them are
+/// there.
 fn sort_ties(request: &Value, reply: &mut Value) {
-    let fields =
-        json!({ "VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "VALUE": "value" });
-    let Some(field) = request["sort_target"].as_str().and_then(|target| fields[target].as_str()) else {
+    let fields = json!({ "VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "VALUE": "value" });
+    let Some(field) = request["sort_target"].as_str().and_then(|target| fields[target].as_str())
+    else {
         return;
     };
     let Value::Array(pairs) = &mut reply["kvs"] else { return };

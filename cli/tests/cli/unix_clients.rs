@@ -5,7 +5,8 @@ use std::process::Command;
 use crate::common::authority::Authority;
 use crate::common::{Cluster, Process, SYNOD, ended};
 
-/// Starts a member that also listens at `socket` in the cluster's directory, and advertises only that.
+/// Starts a member that also listens at `socket` in the cluster's directory, and advertises only
+/// that.
 fn start_at(cluster: &Cluster, scheme: &str, socket: &str) -> String {
     let member = &cluster.members[0];
     let url = format!("{scheme}://{}", cluster.directory().join(socket).display());
@@ -21,7 +22,10 @@ fn start_at(cluster: &Cluster, scheme: &str, socket: &str) -> String {
 /// A command that runs in the cluster's directory, with its endpoint in the environment.
 fn command(cluster: &Cluster, endpoint: &str, line: &str) -> Command {
     let mut command = Command::new(SYNOD);
-    command.current_dir(cluster.directory()).env("ETCDCTL_ENDPOINTS", endpoint).args(line.split(' '));
+    command
+        .current_dir(cluster.directory())
+        .env("ETCDCTL_ENDPOINTS", endpoint)
+        .args(line.split(' '));
     command
 }
 
@@ -54,7 +58,9 @@ fn commands_work() {
     let run = |line| output(&cluster, "unix:member.sock", line);
     run("put key value");
     assert_eq!(run("get key"), "key\nvalue\n");
-    for line in ["endpoint status --cluster", "endpoint health --cluster", "endpoint hashkv --cluster"] {
+    for line in
+        ["endpoint status --cluster", "endpoint health --cluster", "endpoint hashkv --cluster"]
+    {
         assert!(run(line).contains(&url), "{line}");
     }
     let top = run("top --once --every=0.1");
@@ -67,8 +73,11 @@ fn commands_work() {
 
     let other = Cluster::prepare(1, &[]);
     let destination = start_at(&other, "unix", "member.sock");
-    let _mirror = Process::piped(&mut command(&cluster, &url, &format!("make-mirror {destination}")));
-    crate::common::until("the key is mirrored", || output(&other, &destination, "get key").contains("value"));
+    let _mirror =
+        Process::piped(&mut command(&cluster, &url, &format!("make-mirror {destination}")));
+    crate::common::until("the key is mirrored", || {
+        output(&other, &destination, "get key").contains("value")
+    });
 }
 
 /// The load generator has connections of its own.
@@ -85,9 +94,11 @@ fn bench_works() {
 #[test]
 fn tls_works() {
     let cluster = Cluster::prepare(1, &[]);
-    let [certificate, key] = Authority::new(cluster.directory(), "ca").sign(cluster.directory(), "server");
+    let [certificate, key] =
+        Authority::new(cluster.directory(), "ca").sign(cluster.directory(), "server");
     Authority::new(cluster.directory(), "stranger");
-    cluster.members[0].add_flags([format!("--cert-file={certificate}"), format!("--key-file={key}")]);
+    cluster.members[0]
+        .add_flags([format!("--cert-file={certificate}"), format!("--key-file={key}")]);
     let url = start_at(&cluster, "unixs", "member.sock");
     for endpoint in [url.as_str(), "unixs:member.sock", "unix:member.sock"] {
         output(&cluster, endpoint, "put key value --cacert=ca.pem");
@@ -100,7 +111,10 @@ fn tls_works() {
 #[test]
 fn errors_name_the_socket() {
     let cluster = Cluster::prepare(1, &[]);
-    drop(std::os::unix::net::UnixListener::bind(cluster.directory().join("stale.sock")).expect("a socket"));
+    drop(
+        std::os::unix::net::UnixListener::bind(cluster.directory().join("stale.sock"))
+            .expect("a socket"),
+    );
     for (endpoint, expected) in [
         ("unix://missing.sock", "/missing.sock does not exist"),
         ("unix://stale.sock", "no server listens at the Unix socket /"),

@@ -4,8 +4,8 @@ use std::fs;
 
 use crate::common::{Cluster, base64, until};
 
-/// Three members that know each other by Unix sockets only: `scheme`, and what each needs for it. One is killed and
-/// returns; another stops, and everything it has missed reaches it.
+/// Three members that know each other by Unix sockets only: `scheme`, and what each needs for it.
+/// One is killed and returns; another stops, and everything it has missed reaches it.
 fn members_agree(scheme: &str, extra: &[&str]) {
     let cluster = Cluster::prepare(3, &[]);
     let folder = cluster.directory().to_owned();
@@ -33,7 +33,8 @@ fn members_agree(scheme: &str, extra: &[&str]) {
     until("the one that came back counts", || {
         cluster.members[1].client().read("a").is_ok_and(|value| value == Some(base64("2")))
     });
-    let listed = cluster.members[1].client().call("/v3/cluster/member/list", &serde_json::json!({}));
+    let listed =
+        cluster.members[1].client().call("/v3/cluster/member/list", &serde_json::json!({}));
     assert!(listed.expect("a list").to_string().contains(&url("m0")));
 }
 

@@ -6,7 +6,8 @@ use crate::types::Lsn;
 
 /// A queue of values, each tied to the record that must be durable before the value may leave.
 ///
-/// Invariant: the sequence numbers never decrease from front to back, because records are written in order.
+/// Invariant: the sequence numbers never decrease from front to back, because records are written
+/// in order.
 #[derive(Debug)]
 pub struct Awaiting<T> {
     queue: VecDeque<(Lsn, T)>,

@@ -8,10 +8,11 @@ use bytes::{Bytes, BytesMut};
 use crate::types::NodeId;
 use crate::wire::{Reader, Wire, WireError, put_bytes, put_u64};
 
-/// Identifies a command: the replica that received it from its client, and a number that this replica never
-/// reuses.
+/// Identifies a command: the replica that received it from its client, and a number that this
+/// replica never reuses.
 ///
-/// Only `origin` sends a reply to the client; the other replicas apply the command and discard the reply.
+/// Only `origin` sends a reply to the client; the other replicas apply the command and discard the
+/// reply.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CommandId {
     /// The replica whose client waits for the reply.
@@ -38,10 +39,11 @@ impl Command {
     }
 }
 
-/// The unit of agreement: a Paxos value, a Raft entry, a PBFT request, a block's body, a causal message.
+/// The unit of agreement: a Paxos value, a Raft entry, a PBFT request, a block's body, a causal
+/// message.
 ///
-/// Allocated once by the proposer, then shared by log, record, message and delivery. An empty batch is a
-/// no-op: a read barrier, or the filling of a gap.
+/// Allocated once by the proposer, then shared by log, record, message and delivery. An empty batch
+/// is a no-op: a read barrier, or the filling of a gap.
 pub type Batch = Arc<[Command]>;
 
 /// An empty batch, that is, a no-op.
@@ -107,7 +109,9 @@ impl fmt::Debug for Command {
         write!(f, "{:?}", self.id)?;
         // Scripts use short printable payloads: show them as text.
         match std::str::from_utf8(&self.payload) {
-            Ok(text) if text.len() <= 24 && !text.chars().any(char::is_control) => write!(f, "={text}"),
+            Ok(text) if text.len() <= 24 && !text.chars().any(char::is_control) => {
+                write!(f, "={text}")
+            }
             _ => write!(f, "={}B", self.payload.len()),
         }
     }

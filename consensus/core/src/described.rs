@@ -19,8 +19,9 @@ pub trait Described: Protocol {
     /// Whether members can be added and removed.
     const CHANGES_MEMBERS: bool = true;
 
-    /// Whether [`Status::last`](crate::Status::last) right after a restart covers every delivery whose records were durable.
-    /// Peers then recognize a data directory that has lost deliveries, and not only one that has lost a restart.
+    /// Whether [`Status::last`](crate::Status::last) right after a restart covers every delivery
+    /// whose records were durable. Peers then recognize a data directory that has lost deliveries,
+    /// and not only one that has lost a restart.
     const RECOVERS_LAST: bool = Self::REPAIR.is_some();
 
     /// How many of `members` may fail for good while the others keep deciding.
@@ -35,15 +36,20 @@ pub trait Described: Protocol {
         0
     }
 
-    /// The initial log of a member whose cluster is created from a snapshot at this index; `None` if the protocol does
-    /// not support that.
+    /// The initial log of a member whose cluster is created from a snapshot at this index; `None`
+    /// if the protocol does not support that.
     fn founding(_at: Index, _members: Members) -> Option<Vec<Self::Record>> {
         None
     }
 
-    /// The records to append to this member's log so that it continues as a cluster of one with everything in its log
-    /// (empty if it is one already); `None` if the protocol does not support that.
-    fn alone(_me: NodeId, _founders: &Members, _records: &[Self::Record]) -> Option<Vec<Self::Record>> {
+    /// The records to append to this member's log so that it continues as a cluster of one with
+    /// everything in its log (empty if it is one already); `None` if the protocol does not support
+    /// that.
+    fn alone(
+        _me: NodeId,
+        _founders: &Members,
+        _records: &[Self::Record],
+    ) -> Option<Vec<Self::Record>> {
         None
     }
 
@@ -63,21 +69,23 @@ pub trait Described: Protocol {
 /// Whether all replicas deliver in the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Total order: position `i` holds the same batch on every replica, so a session's position is an index.
+    /// Total order: position `i` holds the same batch on every replica, so a session's position is
+    /// an index.
     Total,
-    /// Causal order: deliveries carry stamps, by which state machines converge. A session's position is a
-    /// vector clock.
+    /// Causal order: deliveries carry stamps, by which state machines converge. A session's
+    /// position is a vector clock.
     Causal,
 }
 
-/// The coordinator: the member that expires leases, orders membership changes, sets the quota and compacts.
+/// The coordinator: the member that expires leases, orders membership changes, sets the quota and
+/// compacts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coordinator {
     /// The leader or primary of [`Status`](crate::Status). Without one, nothing can be committed.
     Leader,
     /// For protocols without a leader that need a majority: the first connected member.
     Majority,
-    /// For protocols without a leader whose members work alone: the first connected member, or, without a total order,
-    /// each member for itself.
+    /// For protocols without a leader whose members work alone: the first connected member, or,
+    /// without a total order, each member for itself.
     Anyone,
 }

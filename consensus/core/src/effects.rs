@@ -1,4 +1,5 @@
-//! The effects of a protocol, as they wait in the lanes of an [`Output`](crate::Output): messages, deliveries and answers.
+//! The effects of a protocol, as they wait in the lanes of an [`Output`](crate::Output): messages,
+//! deliveries and answers.
 
 use crate::command::Batch;
 use crate::machine::SnapshotRef;
@@ -22,12 +23,14 @@ pub struct Outbound<M> {
 pub enum SendCondition {
     /// Nothing: the message promises nothing that the disk does not hold yet.
     Early,
-    /// Nothing, and it may be delayed until another message goes to the same peer, or the sender is idle.
+    /// Nothing, and it may be delayed until another message goes to the same peer, or the sender is
+    /// idle.
     LowPriority,
     /// Every record up to this one must be durable.
     Durable(Lsn),
-    /// The transfer of this replica's newest saved snapshot. The receiver's protocol gets the message only with
-    /// the whole, verified snapshot, and may then [`Output::restore`](crate::Output::restore) it.
+    /// The transfer of this replica's newest saved snapshot. The receiver's protocol gets the
+    /// message only with the whole, verified snapshot, and may then
+    /// [`Output::restore`](crate::Output::restore) it.
     Snapshot,
 }
 
@@ -57,18 +60,20 @@ pub enum Delivery {
 /// Deliveries that only one protocol makes.
 #[derive(Clone, Debug)]
 pub enum Special {
-    /// The machine takes this snapshot's state, which is ahead but from another history: some deliveries are
-    /// undone. Only for protocols that may lose decisions: asynchronous primary-backup, after a failover.
+    /// The machine takes this snapshot's state, which is ahead but from another history: some
+    /// deliveries are undone. Only for protocols that may lose decisions: asynchronous
+    /// primary-backup, after a failover.
     Replace(SnapshotRef),
-    /// Every delivery after `at` is undone; the next one follows `at`. Only for protocols whose deliveries are
-    /// probable and not final ([`Protocol::settled`](crate::Protocol::settled)): proof of work, after a reorganisation deeper than its
-    /// number of confirmations.
+    /// Every delivery after `at` is undone; the next one follows `at`. Only for protocols whose
+    /// deliveries are probable and not final ([`Protocol::settled`](crate::Protocol::settled)):
+    /// proof of work, after a reorganisation deeper than its number of confirmations.
     Rewind {
         /// The last delivery that stays.
         at: Index,
     },
-    /// The log restarts above this snapshot. The machine takes its state with the [`Delivery::Restore`] that
-    /// follows once the new log is durable. For protocols that show clients nothing which a crash could undo.
+    /// The log restarts above this snapshot. The machine takes its state with the
+    /// [`Delivery::Restore`] that follows once the new log is durable. For protocols that show
+    /// clients nothing which a crash could undo.
     Adopt(SnapshotRef),
     /// A delivery of a protocol without a total order. Replicas resolve conflicts by its stamp.
     Stamped {
@@ -79,15 +84,17 @@ pub enum Special {
         /// The commands or the configuration.
         body: Stamped,
     },
-    /// Merges the machine's state with this snapshot's and saves the result as a snapshot at `at`; the machine
-    /// itself does not change. The protocol is told as for any other saved snapshot, and may restore it.
+    /// Merges the machine's state with this snapshot's and saves the result as a snapshot at `at`;
+    /// the machine itself does not change. The protocol is told as for any other saved snapshot,
+    /// and may restore it.
     Merge {
         /// The position of the merged state.
         at: Index,
         /// The snapshot of another replica.
         snapshot: SnapshotRef,
     },
-    /// Takes a snapshot of the state at this point, unless one is being written. It has no position of its own.
+    /// Takes a snapshot of the state at this point, unless one is being written. It has no position
+    /// of its own.
     Freeze {
         /// The preceding delivery.
         at: Index,

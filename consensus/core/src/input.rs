@@ -17,8 +17,9 @@ pub enum Input<M> {
         /// The message.
         message: M,
     },
-    /// A message that came with a whole, verified snapshot ([`SendCondition::Snapshot`](crate::SendCondition)). The
-    /// protocol restores the snapshot, or ignores it, and then it is deleted.
+    /// A message that came with a whole, verified snapshot
+    /// ([`SendCondition::Snapshot`](crate::SendCondition)). The protocol restores the snapshot, or
+    /// ignores it, and then it is deleted.
     Installed {
         /// The sender of the snapshot.
         from: NodeId,
@@ -37,7 +38,8 @@ pub enum Input<M> {
     Transfer(NodeId),
     /// Every record up to this one is durable.
     Durable(Lsn),
-    /// A snapshot at this index is being written. Everything after it must be kept until the snapshot is saved.
+    /// A snapshot at this index is being written. Everything after it must be kept until the
+    /// snapshot is saved.
     Freezing(Index),
     /// This replica's snapshot is saved: the entries that it covers can be discarded.
     Snapshot(SnapshotRef),
@@ -49,21 +51,24 @@ pub enum Input<M> {
     Timeout,
 }
 
-/// A hint of the failure detector. Any hint may be false or missing, so safety must never depend on one.
+/// A hint of the failure detector. Any hint may be false or missing, so safety must never depend on
+/// one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hint {
     /// This peer's process runs, even if its protocol messages are delayed.
     Alive(NodeId),
     /// This peer's connection has closed, or it has been silent for too long.
     Unreachable(NodeId),
-    /// The leader seems to be gone, and has announced that it uses no lease. Holds until it is [alive](Hint::Alive).
+    /// The leader seems to be gone, and has announced that it uses no lease. Holds until it is
+    /// [alive](Hint::Alive).
     LeaderLost {
         /// The leader.
         leader: NodeId,
         /// Its term, as in [`Status::term`](crate::Status::term).
         term: u64,
     },
-    /// A quorum has lost the leader of this term, and it is this replica's turn to start an election.
+    /// A quorum has lost the leader of this term, and it is this replica's turn to start an
+    /// election.
     Campaign {
         /// The term, as in [`Status::term`](crate::Status::term).
         term: u64,

@@ -1,14 +1,15 @@
-//! The interfaces between replication protocols, state machines and their two environments, the server and the
-//! simulator.
+//! The interfaces between replication protocols, state machines and their two environments, the
+//! server and the simulator.
 //!
 //! Three ideas carry it (see `ARCHITECTURE.md`):
 //!
-//! 1. **Two worlds, one replica.** A [`Protocol`] knows no clock, socket, disk or thread. Time, randomness and
-//!    input order are arguments; effects go out through the lanes of an [`Output`].
-//! 2. **A batch is the unit of agreement.** The proposer allocates one [`Batch`], which log, record, message
-//!    and delivery then share.
-//! 3. **Messages are promises; deliveries are facts.** A message waits, by default, for every record written
-//!    before it; a replica's own disk takes part in a quorum through [`Input::Durable`].
+//! 1. **Two worlds, one replica.** A [`Protocol`] knows no clock, socket, disk or thread. Time,
+//!    randomness and input order are arguments; effects go out through the lanes of an [`Output`].
+//! 2. **A batch is the unit of agreement.** The proposer allocates one [`Batch`], which log,
+//!    record, message and delivery then share.
+//! 3. **Messages are promises; deliveries are facts.** A message waits, by default, for every
+//!    record written before it; a replica's own disk takes part in a quorum through
+//!    [`Input::Durable`].
 //!
 //! Floor 0: this crate imports no other crate of the workspace.
 
@@ -42,7 +43,8 @@ pub use effects::{Answer, Delivery, Outbound, Refusal, SendCondition, Special, S
 pub use input::{Hint, Input, Pace};
 pub use lineage::{DigestAt, Head, Lineage, SavedLineage};
 pub use machine::{
-    Audience, Frozen, Machine, MemorySnapshot, Merging, ReadJob, SnapshotRef, SnapshotSource, Tuning,
+    Audience, Frozen, Machine, MemorySnapshot, Merging, ReadJob, SnapshotRef, SnapshotSource,
+    Tuning,
 };
 pub use managed::{LeaseKeeper, Level, Managed, MemberAttributes, NodeCommand, Renewal};
 pub use members::{Change, ChangeError, Members};

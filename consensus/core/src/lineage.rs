@@ -1,15 +1,16 @@
 //! The identity of a history, and a running digest of its commands.
 //!
-//! A *mark* is a command with a random number. The first one is the history's identity. Every new leader commits
-//! another, so two branches of a history differ in their marks, like the timelines of PostgreSQL. A member that has
-//! applied more than a peer can therefore tell whether the peer's state is an earlier state of its own, long after the
-//! entries in between have left the log.
+//! A *mark* is a command with a random number. The first one is the history's identity. Every new
+//! leader commits another, so two branches of a history differ in their marks, like the timelines
+//! of PostgreSQL. A member that has applied more than a peer can therefore tell whether the peer's
+//! state is an earlier state of its own, long after the entries in between have left the log.
 
 use std::collections::VecDeque;
 
 use crate::{Command, Index, wire_struct};
 
-/// Leader changes that a history remembers; a member that has missed more is compared by the identity alone.
+/// Leader changes that a history remembers; a member that has missed more is compared by the
+/// identity alone.
 const MARKS_MAX: usize = 1024;
 
 /// Batches whose digests a member keeps in memory, for peers that lag behind it.
@@ -77,17 +78,21 @@ impl From<Option<SavedLineage>> for Lineage {
 }
 
 impl Lineage {
-    /// Adds a command that is not a mark. Its ID stands for its content, because no ID is used twice.
+    /// Adds a command that is not a mark. Its ID stands for its content, because no ID is used
+    /// twice.
     #[inline]
     pub fn add_command(&mut self, at: Index, command: &Command) {
         self.add(at, [command.id.origin.0, command.id.number, command.payload.len() as u64]);
     }
 
-    /// Adds a mark. `state` is a digest of the state that every release computes alike, or zero: with it, replicas
-    /// differ that have reached different states, also before the first mark.
+    /// Adds a mark. `state` is a digest of the state that every release computes alike, or zero:
+    /// with it, replicas differ that have reached different states, also before the first mark.
     pub fn add_mark(&mut self, at: Index, number: u64, state: u64) {
-        let founded =
-            || SavedLineage { identity: number, marks: Vec::new(), last: DigestAt { at, digest: 0 } };
+        let founded = || SavedLineage {
+            identity: number,
+            marks: Vec::new(),
+            last: DigestAt { at, digest: 0 },
+        };
         let saved = self.saved.get_or_insert_with(founded);
         if saved.marks.len() >= MARKS_MAX {
             saved.marks.remove(0);
@@ -124,10 +129,13 @@ impl Lineage {
     /// Whether this mark was applied.
     #[must_use]
     pub fn has_mark(&self, number: u64) -> bool {
-        self.saved.as_ref().is_some_and(|saved| saved.marks.iter().rev().any(|mark| mark.number == number))
+        self.saved
+            .as_ref()
+            .is_some_and(|saved| saved.marks.iter().rev().any(|mark| mark.number == number))
     }
 
-    /// Whether `other` is certainly on another history or another branch. Of two branches, the longer one can tell.
+    /// Whether `other` is certainly on another history or another branch. Of two branches, the
+    /// longer one can tell.
     #[must_use]
     pub fn contradicts(&self, other: &Head) -> bool {
         let Some(own) = &self.saved else { return false };
@@ -138,7 +146,8 @@ impl Lineage {
         if theirs.at > own.last.at {
             return false;
         }
-        let (earlier, later) = own.marks.split_at(own.marks.partition_point(|mark| mark.at <= theirs.at));
+        let (earlier, later) =
+            own.marks.split_at(own.marks.partition_point(|mark| mark.at <= theirs.at));
         if earlier.last().is_some_and(|mark| mark.number != other.mark) {
             return true;
         }
@@ -158,7 +167,8 @@ mod tests {
     use super::*;
     use crate::{CommandId, NodeId, Rng, Wire};
 
-    /// Continues a history by random batches, some empty and some with a mark; returns the head after each.
+    /// Continues a history by random batches, some empty and some with a mark; returns the head
+    /// after each.
     fn extend(lineage: &mut Lineage, batches: std::ops::Range<u64>, rng: &mut Rng) -> Vec<Head> {
         let batch = |at| {
             for _ in 0..rng.below(3) {
@@ -182,12 +192,16 @@ mod tests {
     fn a_history_never_contradicts_itself() {
         let mut lineage = Lineage::default();
         let heads = extend(&mut lineage, 1..20_000, &mut Rng::new(1));
-        assert_eq!((lineage.recent.len(), lineage.saved().unwrap().marks.len()), (DIGESTS_MAX, MARKS_MAX));
+        assert_eq!(
+            (lineage.recent.len(), lineage.saved().unwrap().marks.len()),
+            (DIGESTS_MAX, MARKS_MAX)
+        );
         let restored = through_a_snapshot(&lineage);
         assert!(heads.iter().all(|head| !lineage.contradicts(head) && !restored.contradicts(head)));
     }
 
-    /// A branch is found from memory, and after a snapshot by the mark of the leader that continued without it.
+    /// A branch is found from memory, and after a snapshot by the mark of the leader that continued
+    /// without it.
     #[test]
     fn a_branch_is_found() {
         for seed in 0..200 {
@@ -215,7 +229,8 @@ mod tests {
             lineage.add_mark(Index(3), number, state);
             lineage
         };
-        let differs = |(number, state)| founded(1, 1).contradicts(&founded(number, state).head().unwrap());
+        let differs =
+            |(number, state)| founded(1, 1).contradicts(&founded(number, state).head().unwrap());
         assert_eq!([(1, 1), (2, 1), (1, 2)].map(differs), [false, true, true]);
     }
 }

@@ -16,13 +16,14 @@ pub type ReadJob<T = ()> = Box<dyn FnOnce() -> T + Send>;
 
 /// The replicated state machine: deterministic and infallible.
 ///
-/// The same commands in the same order give the same state on every replica, with or without a waiting client.
-/// A command that cannot be carried out replies with an error and leaves the state unchanged on every replica.
+/// The same commands in the same order give the same state on every replica, with or without a
+/// waiting client. A command that cannot be carried out replies with an error and leaves the state
+/// unchanged on every replica.
 pub trait Machine {
     /// The result of a command, for its client.
     type Reply;
-    /// A cheap, immutable view of the current state. Another thread serialises it, so a snapshot never stalls
-    /// applying.
+    /// A cheap, immutable view of the current state. Another thread serialises it, so a snapshot
+    /// never stalls applying.
     type Frozen: Frozen;
 
     /// The machine's hints for speed, if it has any.
@@ -39,14 +40,14 @@ pub trait Machine {
     /// [`Audience::None`] the machine may skip all work that does not change its state.
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Self::Reply;
 
-    /// Whether this reply means that the command is unknown to this release. Another replica may have applied it, so
-    /// this one must stop.
+    /// Whether this reply means that the command is unknown to this release. Another replica may
+    /// have applied it, so this one must stop.
     fn is_unknown(_reply: &Self::Reply) -> bool {
         false
     }
 
-    /// Whether this reply means that the machine could not read its own state from disk. Other replicas have applied the
-    /// command, so this one must stop.
+    /// Whether this reply means that the machine could not read its own state from disk. Other
+    /// replicas have applied the command, so this one must stop.
     fn is_unreadable(_reply: &Self::Reply) -> bool {
         false
     }
@@ -62,10 +63,12 @@ pub trait Machine {
     /// Replaces the state with that of the snapshot `source`.
     ///
     /// # Errors
-    /// If the snapshot cannot be read or decoded. The machine is then unusable and the replica stops.
+    /// If the snapshot cannot be read or decoded. The machine is then unusable and the replica
+    /// stops.
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()>;
 
-    /// A snapshot of this replica as a peer needs it: with all that [`Frozen::save`] has left in local files.
+    /// A snapshot of this replica as a peer needs it: with all that [`Frozen::save`] has left in
+    /// local files.
     ///
     /// # Errors
     /// If the snapshot or those files cannot be read.
@@ -73,7 +76,8 @@ pub trait Machine {
         Ok(snapshot.clone())
     }
 
-    /// [`Machine::for_peer`] as a job. A machine that needs the disk for it does that work in the job.
+    /// [`Machine::for_peer`] as a job. A machine that needs the disk for it does that work in the
+    /// job.
     fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
         let whole = self.for_peer(snapshot);
         Box::new(|| whole)
@@ -89,25 +93,26 @@ pub trait Machine {
         self.restore(&SnapshotRef::in_memory(at, Bytes::from(bytes)))
     }
 
-    /// Called after a restore or a rewind that undid applied commands: some of the changes that were reported
-    /// to watchers are void.
+    /// Called after a restore or a rewind that undid applied commands: some of the changes that
+    /// were reported to watchers are void.
     fn taken_back(&mut self) {}
 }
 
-/// Optional hints of a [`Machine`]. They affect its speed and the timing of snapshots, never its state.
+/// Optional hints of a [`Machine`]. They affect its speed and the timing of snapshots, never its
+/// state.
 pub trait Tuning {
-    /// These commands are likely to be applied next. A machine may prefetch the memory that they touch: loads overlap
-    /// when they are issued together.
+    /// These commands are likely to be applied next. A machine may prefetch the memory that they
+    /// touch: loads overlap when they are issued together.
     fn expect(&mut self, commands: &[Command]);
 
-    /// This batch is applied next. If that would wait for the disk, returns the job that reads what it needs; the batch
-    /// is applied once the job has ended.
+    /// This batch is applied next. If that would wait for the disk, returns the job that reads what
+    /// it needs; the batch is applied once the job has ended.
     fn prefetch(&mut self, _batch: &[Command]) -> Option<ReadJob> {
         None
     }
 
-    /// Whether a snapshot would free much disk space now, although few commands came since the last. True once for each
-    /// such occasion.
+    /// Whether a snapshot would free much disk space now, although few commands came since the
+    /// last. True once for each such occasion.
     fn wants_snapshot(&mut self) -> bool;
 
     /// Peers get a snapshot in place of the log up to here, once a snapshot covers it.
@@ -120,7 +125,8 @@ pub trait Tuning {
         LogNeed::None
     }
 
-    /// Whether the snapshot that was just saved at `at` refers to damaged data of which the log may have a copy.
+    /// Whether the snapshot that was just saved at `at` refers to damaged data of which the log may
+    /// have a copy.
     fn refers_to_damage(&self, _at: Index) -> bool {
         false
     }
@@ -128,14 +134,22 @@ pub trait Tuning {
 
 /// What a [`Machine`] with replies `R` and snapshots `F` needs for protocols without a total order.
 pub trait Merging<R, F> {
-    /// Announces the stamp of a delivery. Its commands, if any, follow through [`Merging::apply_stamped`].
+    /// Announces the stamp of a delivery. Its commands, if any, follow through
+    /// [`Merging::apply_stamped`].
     fn stamped(&mut self, _stamp: &Stamp) {}
 
-    /// Applies one command. To converge, a machine resolves conflicts by the stamp, which is unique to the command and
-    /// the same on every replica.
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> R;
+    /// Applies one command. To converge, a machine resolves conflicts by the stamp, which is unique
+    /// to the command and the same on every replica.
+    fn apply_stamped(
+        &mut self,
+        at: Index,
+        stamp: &Stamp,
+        command: &Command,
+        audience: Audience,
+    ) -> R;
 
-    /// Merges this state with the one in `other` and returns the result, as of the delivery at `at`.
+    /// Merges this state with the one in `other` and returns the result, as of the delivery at
+    /// `at`.
     ///
     /// # Errors
     /// If the snapshot cannot be read or decoded.
@@ -147,7 +161,8 @@ pub trait Merging<R, F> {
 pub enum Audience {
     /// A client of this replica waits for it.
     Client,
-    /// No client of this replica waits: the command came from another replica's client, or is replayed.
+    /// No client of this replica waits: the command came from another replica's client, or is
+    /// replayed.
     None,
 }
 
@@ -159,7 +174,8 @@ pub trait Frozen: Clone + Send + 'static {
     /// Those of `out`.
     fn write_to(self, out: &mut dyn io::Write) -> io::Result<()>;
 
-    /// Writes the state as this replica's snapshot at `at`, which may refer to other files of the replica.
+    /// Writes the state as this replica's snapshot at `at`, which may refer to other files of the
+    /// replica.
     ///
     /// # Errors
     /// As [`Frozen::write_to`].
@@ -210,7 +226,8 @@ impl SnapshotRef {
     /// # Errors
     /// Those of the source.
     pub fn read(&self, offset: u64, length: usize) -> io::Result<Bytes> {
-        let length = length.min(usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX));
+        let length =
+            length.min(usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX));
         let mut buffer = vec![0; length];
         self.source.read_at(offset, &mut buffer)?;
         Ok(Bytes::from(buffer))

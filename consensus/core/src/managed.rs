@@ -1,4 +1,5 @@
-//! What a node needs of a replicated state, beyond applying commands: a table of the members, and optionally leases.
+//! What a node needs of a replicated state, beyond applying commands: a table of the members, and
+//! optionally leases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ pub trait Managed {
     /// The members' attributes, by node ID.
     fn member_table(&self) -> &BTreeMap<u64, MemberAttributes>;
 
-    /// The same table. The node looks for changes at every flush, which costs nothing if it gets the same allocation again.
+    /// The same table. The node looks for changes at every flush, which costs nothing if it gets
+    /// the same allocation again.
     fn shared_member_table(&self) -> Arc<BTreeMap<u64, MemberAttributes>> {
         Arc::new(self.member_table().clone())
     }
@@ -22,7 +24,8 @@ pub trait Managed {
     /// The payload of a command of the node itself.
     fn encode(command: NodeCommand) -> Bytes;
 
-    /// The identity and the digest of its history, if it keeps them. Only then it gets [`NodeCommand::Mark`].
+    /// The identity and the digest of its history, if it keeps them. Only then it gets
+    /// [`NodeCommand::Mark`].
     fn lineage(&self) -> Option<&Lineage> {
         None
     }
@@ -42,7 +45,8 @@ pub trait Managed {
         Vec::new()
     }
 
-    /// Called after each flush, for at most `budget` units of work that is not replicated. Returns whether more is left.
+    /// Called after each flush, for at most `budget` units of work that is not replicated. Returns
+    /// whether more is left.
     fn background_work(&mut self, _now: Time, _budget: usize) -> bool {
         false
     }
@@ -52,12 +56,14 @@ pub trait Managed {
         SpaceStatus::default()
     }
 
-    /// Whether a client's command may be proposed with so little room. Those that free space must be.
+    /// Whether a client's command may be proposed with so little room. Those that free space must
+    /// be.
     fn fits(_payload: &Bytes, _room: Room) -> bool {
         true
     }
 
-    /// The command that brings a member's alarm into this state; `None` if it is there, or if there are no alarms.
+    /// The command that brings a member's alarm into this state; `None` if it is there, or if there
+    /// are no alarms.
     fn space_alarm_command(&self, _member: NodeId, _wanted: SpaceAlarm) -> Option<Bytes> {
         None
     }
@@ -90,7 +96,8 @@ pub enum NodeCommand {
 pub trait LeaseKeeper {
     /// Whether this replica decides when leases expire.
     fn is_leading(&self) -> bool;
-    /// Starts to decide that. Every lease lives for at least `extension`, and that much longer than it would have.
+    /// Starts to decide that. Every lease lives for at least `extension`, and that much longer than
+    /// it would have.
     fn promote(&mut self, now: Time, extension: Duration);
     /// Stops deciding it.
     fn demote(&mut self);
@@ -108,7 +115,8 @@ pub trait LeaseKeeper {
     fn renewal_command(&self, leases: &[i64]) -> Bytes;
     /// The remaining time of a lease, and its TTL in seconds.
     fn time_left(&self, lease: i64, now: Time) -> Option<(Duration, i64)>;
-    /// The commands that are due, for at most `count_max` leases; each with the lease that it revokes, if any.
+    /// The commands that are due, for at most `count_max` leases; each with the lease that it
+    /// revokes, if any.
     fn due_commands(&mut self, now: Time, count_max: usize) -> Vec<(Option<i64>, Bytes)>;
     /// When the next command is due.
     fn deadline(&self) -> Option<Time>;
@@ -125,7 +133,8 @@ pub struct Renewal {
 
 /// A feature level: what a release understands. Each level includes the lower ones.
 ///
-/// Members announce their level when they connect. A command or a message is used only when its receivers know it.
+/// Members announce their level when they connect. A command or a message is used only when its
+/// receivers know it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(pub u64);
 

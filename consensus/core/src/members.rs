@@ -1,7 +1,8 @@
 //! The cluster's membership, and how it changes.
 //!
-//! A configuration is either simple (one set of voters) or joint (Raft section 6: decisions need a majority of
-//! the incoming *and* of the outgoing voters). Learners receive everything and have no vote.
+//! A configuration is either simple (one set of voters) or joint (Raft section 6: decisions need a
+//! majority of the incoming *and* of the outgoing voters). Learners receive everything and have no
+//! vote.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +13,9 @@ use crate::wire::{Reader, Wire, WireError};
 
 /// A configuration of the cluster.
 ///
-/// Invariants: no node is voter and learner at once; `learners_next` is a subset of `outgoing` (voters that
-/// become learners when the joint configuration is left); a simple configuration has both sets empty.
+/// Invariants: no node is voter and learner at once; `learners_next` is a subset of `outgoing`
+/// (voters that become learners when the joint configuration is left); a simple configuration has
+/// both sets empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Members {
     /// The voters; while joint, the incoming ones.
@@ -49,8 +51,8 @@ pub enum ChangeError {
     /// The new configuration would have no voters.
     #[error("no voter would be left")]
     NoVoters,
-    /// More than one voter would change without a joint configuration: a majority of the old voters and one of
-    /// the new ones might not overlap.
+    /// More than one voter would change without a joint configuration: a majority of the old voters
+    /// and one of the new ones might not overlap.
     #[error("more than one voter would change: this needs a joint configuration")]
     TooManyAtOnce,
 }
@@ -94,13 +96,15 @@ impl Members {
         everybody.into_iter()
     }
 
-    /// How many voters a change from `self` to `other` adds and removes; more than one needs a joint configuration.
+    /// How many voters a change from `self` to `other` adds and removes; more than one needs a
+    /// joint configuration.
     #[must_use]
     pub fn voters_changed(&self, other: &Members) -> usize {
         self.voters.symmetric_difference(&other.voters).count()
     }
 
-    /// Whether the invariants of the type hold. Checked for everything that comes from a peer or a disk.
+    /// Whether the invariants of the type hold. Checked for everything that comes from a peer or a
+    /// disk.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         self.learners.iter().all(|node| !self.is_voter(*node))
@@ -111,11 +115,11 @@ impl Members {
             && (self.outgoing.is_empty() || !self.voters.is_empty())
     }
 
-    /// Returns the configuration after `changes`, applied in order, if they change at most one voter (Ongaro's
-    /// thesis, 4.1).
+    /// Returns the configuration after `changes`, applied in order, if they change at most one
+    /// voter (Ongaro's thesis, 4.1).
     ///
-    /// Changes are idempotent, and a node may be named more than once: only the result counts. Node zero does
-    /// not exist and is skipped.
+    /// Changes are idempotent, and a node may be named more than once: only the result counts. Node
+    /// zero does not exist and is skipped.
     ///
     /// # Errors
     /// [`ChangeError::AlreadyJoint`], [`ChangeError::NoVoters`], [`ChangeError::TooManyAtOnce`].
@@ -130,8 +134,8 @@ impl Members {
         Ok(changed)
     }
 
-    /// Returns the joint configuration that leads to the result of `changes` (Raft section 6). Until it is
-    /// left, decisions need a majority of the old voters and one of the new.
+    /// Returns the joint configuration that leads to the result of `changes` (Raft section 6).
+    /// Until it is left, decisions need a majority of the old voters and one of the new.
     ///
     /// # Errors
     /// [`ChangeError::AlreadyJoint`], [`ChangeError::NoVoters`].
@@ -145,8 +149,8 @@ impl Members {
         Members { outgoing: self.voters.clone(), ..self.clone() }.changed(changes)
     }
 
-    /// Returns the configuration that follows a joint one: the incoming voters, and the demoted ones as
-    /// learners.
+    /// Returns the configuration that follows a joint one: the incoming voters, and the demoted
+    /// ones as learners.
     ///
     /// # Errors
     /// [`ChangeError::NotJoint`].
@@ -163,15 +167,17 @@ impl Members {
         let mut after = self.clone();
         for change in changes {
             match *change {
-                Change::AddVoter(NodeId(0)) | Change::AddLearner(NodeId(0)) | Change::Remove(NodeId(0)) => {}
+                Change::AddVoter(NodeId(0))
+                | Change::AddLearner(NodeId(0))
+                | Change::Remove(NodeId(0)) => {}
                 Change::AddVoter(node) => {
                     after.forget(node);
                     after.voters.insert(node);
                 }
                 Change::AddLearner(node) => {
                     after.forget(node);
-                    // An outgoing voter keeps its vote while the configuration is joint: it becomes a learner
-                    // when that is left.
+                    // An outgoing voter keeps its vote while the configuration is joint: it becomes
+                    // a learner when that is left.
                     let learners = if after.outgoing.contains(&node) {
                         &mut after.learners_next
                     } else {

@@ -1,9 +1,10 @@
-//! Mutants: the shipped code with one rule left out, to test whether tests and simulations find the bug.
+//! Mutants: the shipped code with one rule left out, to test whether tests and simulations find the
+//! bug.
 //!
-//! A protocol's mutants are among its options, because a script may mix them with correct replicas. Log, store
-//! and replica list theirs with [`thread_mutants!`](crate::thread_mutants): each is switched on for one thread,
-//! because a simulated cluster runs on a single thread. Without the cargo feature `mutants` they are compiled
-//! out and cost nothing.
+//! A protocol's mutants are among its options, because a script may mix them with correct replicas.
+//! Log, store and replica list theirs with [`thread_mutants!`](crate::thread_mutants): each is
+//! switched on for one thread, because a simulated cluster runs on a single thread. Without the
+//! cargo feature `mutants` they are compiled out and cost nothing.
 
 /// How long the name on command lines is: `CommitOldTerm` becomes `commit-old-term`.
 #[doc(hidden)]

@@ -1,7 +1,8 @@
 //! The outline of a log: everything that its records say, except for the commands.
 //!
-//! It is stored apart from the log, so a replica with unreadable records still knows its votes, and which entries it
-//! has lost (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018).
+//! It is stored apart from the log, so a replica with unreadable records still knows its votes, and
+//! which entries it has lost (Alagappan et al., *Protocol-Aware Recovery for Consensus-Based
+//! Storage*, FAST 2018).
 
 use std::sync::Arc;
 
@@ -160,14 +161,21 @@ impl Outline {
 
     /// The identities of all entries, in order.
     pub fn entries(&self) -> impl Iterator<Item = (Index, Epoch)> {
-        self.spans.iter().flat_map(|span| (span.first.0..=span.last.0).map(|at| (Index(at), span.epoch)))
+        self.spans
+            .iter()
+            .flat_map(|span| (span.first.0..=span.last.0).map(|at| (Index(at), span.epoch)))
     }
 
     /// The base of a snapshot at `at`, if the log reaches it.
     #[must_use]
     pub fn base_at(&self, at: Index) -> Option<Base> {
-        let newest = self.configurations.iter().rfind(|(since, _)| *since <= at).map(|(_, members)| members);
-        Some(Base { at, epoch: self.epoch_at(at)?, members: newest.or(self.base.members.as_ref()).cloned() })
+        let newest =
+            self.configurations.iter().rfind(|(since, _)| *since <= at).map(|(_, members)| members);
+        Some(Base {
+            at,
+            epoch: self.epoch_at(at)?,
+            members: newest.or(self.base.members.as_ref()).cloned(),
+        })
     }
 
     /// Sets the entry at `at`, which lies above the base.
@@ -195,7 +203,9 @@ impl Outline {
     pub fn rebase(&mut self, layout: Layout, base: Base) {
         match layout {
             Layout::Slots if base.at < self.base.at => return,
-            Layout::Chain if self.epoch_at(base.at) != Some(base.epoch) => self.remove(layout, Index(1)),
+            Layout::Chain if self.epoch_at(base.at) != Some(base.epoch) => {
+                self.remove(layout, Index(1))
+            }
             _ => self.clear(Index::ZERO, base.at),
         }
         (self.decided, self.base) = (self.decided.max(base.at), base);
@@ -203,9 +213,10 @@ impl Outline {
 
     fn clear(&mut self, first: Index, last: Index) {
         let rest = |span: &Span| {
-            let before =
-                (span.first < first).then(|| Span { last: span.last.min(first.previous()), ..*span });
-            let after = (span.last > last).then(|| Span { first: span.first.max(last.next()), ..*span });
+            let before = (span.first < first)
+                .then(|| Span { last: span.last.min(first.previous()), ..*span });
+            let after =
+                (span.last > last).then(|| Span { first: span.first.max(last.next()), ..*span });
             before.into_iter().chain(after)
         };
         self.spans = self.spans.iter().flat_map(rest).collect();
@@ -226,7 +237,9 @@ impl Outline {
             count += span.last.0.saturating_sub(span.first.0) + 1;
             follows && span.first <= span.last
         });
-        ascend && count <= OUTLINE_ENTRIES_MAX && (self.base.at..=self.last().1).contains(&self.decided)
+        ascend
+            && count <= OUTLINE_ENTRIES_MAX
+            && (self.base.at..=self.last().1).contains(&self.decided)
     }
 }
 
@@ -237,11 +250,13 @@ mod tests {
     use super::*;
     use crate::{Rng, Wire};
 
-    /// After any writes, removals and snapshots, an outline lists what a map of the entries does, and survives encoding.
+    /// After any writes, removals and snapshots, an outline lists what a map of the entries does,
+    /// and survives encoding.
     #[test]
     fn an_outline_is_a_map() {
         for (seed, layout) in (0..200).zip([Layout::Chain, Layout::Slots].into_iter().cycle()) {
-            let (mut rng, mut outline, mut map) = (Rng::new(seed), Outline::default(), BTreeMap::new());
+            let (mut rng, mut outline, mut map) =
+                (Rng::new(seed), Outline::default(), BTreeMap::new());
             for step in 0..60 {
                 let end = outline.last().1.0 + if layout == Layout::Chain { 1 } else { 3 };
                 let at = Index(end.saturating_sub(rng.below(3)).max(outline.base.at.0 + 1));
@@ -257,7 +272,10 @@ mod tests {
                     outline.set(layout, at, Epoch::from(step / 7));
                     map.insert(at, Epoch::from(step / 7));
                 }
-                assert!(outline.entries().eq(map.clone()) && outline.is_sound(layout), "{seed}: {outline:?}");
+                assert!(
+                    outline.entries().eq(map.clone()) && outline.is_sound(layout),
+                    "{seed}: {outline:?}"
+                );
             }
             assert_eq!(Outline::decode_all(outline.to_bytes()), Ok(outline));
         }

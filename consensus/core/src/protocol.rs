@@ -1,7 +1,7 @@
 //! A replication protocol as a state machine: inputs in, effects out.
 //!
-//! [`Protocol`] and [`Output`] are defined together because they name each other: a protocol writes to the output, whose
-//! lanes hold that protocol's messages and records.
+//! [`Protocol`] and [`Output`] are defined together because they name each other: a protocol writes
+//! to the output, whose lanes hold that protocol's messages and records.
 
 use std::fmt;
 
@@ -18,10 +18,10 @@ use crate::wire::Wire;
 
 /// A replication protocol: no clock, no socket, no disk, no thread.
 ///
-/// The caller must pass inputs one at a time, call [`Protocol::flush`] after a group of them and before it
-/// drains the lanes, pass [`Input::Timeout`] at [`Protocol::deadline`] (late is safe, early is harmless), and
-/// write records in order. Nothing else is required: messages may be lost, duplicated, reordered and delayed,
-/// and the replica may stop between any two effects.
+/// The caller must pass inputs one at a time, call [`Protocol::flush`] after a group of them and
+/// before it drains the lanes, pass [`Input::Timeout`] at [`Protocol::deadline`] (late is safe,
+/// early is harmless), and write records in order. Nothing else is required: messages may be lost,
+/// duplicated, reordered and delayed, and the replica may stop between any two effects.
 pub trait Protocol: Sized {
     /// A message between replicas.
     type Message: Clone + fmt::Debug + Wire + Send + 'static;
@@ -33,16 +33,18 @@ pub trait Protocol: Sized {
     /// Where snapshots of the state are taken.
     const SNAPSHOTS: SnapshotPlaces = SnapshotPlaces::WhenDue;
 
-    /// Whether position `i` of the delivery sequence holds the same batch on every replica. If not, two
-    /// snapshots with the same position may hold different states, and one must not replace the other on disk.
+    /// Whether position `i` of the delivery sequence holds the same batch on every replica. If not,
+    /// two snapshots with the same position may hold different states, and one must not replace the
+    /// other on disk.
     const HAS_ONE_ORDER: bool = true;
 
-    /// Whether a peer's snapshot can be trusted before the protocol has checked it. If not, it must not replace
-    /// a snapshot of this replica at the same position: the log could then stand on a state that was rejected
-    /// as false.
+    /// Whether a peer's snapshot can be trusted before the protocol has checked it. If not, it must
+    /// not replace a snapshot of this replica at the same position: the log could then stand on a
+    /// state that was rejected as false.
     const PEERS_ARE_HONEST: bool = true;
 
-    /// How a replica with damaged files is repaired from its peers. With `None` it refuses to start.
+    /// How a replica with damaged files is repaired from its peers. With `None` it refuses to
+    /// start.
     const REPAIR: Option<Repairable<Self>> = None;
 
     /// Opens a replica with the state found on its disk, or a new one if there is none.
@@ -56,44 +58,46 @@ pub trait Protocol: Sized {
     /// Processes one input.
     fn step(&mut self, now: Time, input: Input<Self::Message>, out: &mut Output<Self>);
 
-    /// Proposes a batch that must only be ordered while this replica leads, such as the end of a lease: the
-    /// leader alone keeps the lease's time. A later leader may have extended the lease, and ordering the old
-    /// batch would break that promise. So a protocol whose new leader adopts the entries of the old one must
-    /// drop such a batch.
+    /// Proposes a batch that must only be ordered while this replica leads, such as the end of a
+    /// lease: the leader alone keeps the lease's time. A later leader may have extended the lease,
+    /// and ordering the old batch would break that promise. So a protocol whose new leader adopts
+    /// the entries of the old one must drop such a batch.
     fn propose_as_leader(&mut self, now: Time, batch: Batch, out: &mut Output<Self>) {
         self.step(now, Input::Propose(batch), out);
     }
 
-    /// Sends what follows from all inputs since the last flush: pipelining and batching happen here.
+    /// Sends what follows from all inputs since the last flush: pipelining and batching happen
+    /// here.
     fn flush(&mut self, _now: Time, _out: &mut Output<Self>) {}
 
     /// When to pass [`Input::Timeout`].
     fn deadline(&self) -> Option<Time>;
 
-    /// Appends the smallest set of records that rebuilds this replica above its last saved snapshot. Replaying
-    /// these and every later record must give the same replica as replaying the whole log.
+    /// Appends the smallest set of records that rebuilds this replica above its last saved
+    /// snapshot. Replaying these and every later record must give the same replica as replaying the
+    /// whole log.
     fn checkpoint(&self, records: &mut Vec<Self::Record>);
 
-    /// As [`Protocol::checkpoint`], above the snapshot that is being taken (announced by [`Input::Freezing`]).
-    /// Later records follow these in the log, and are not written again when the snapshot is saved. Returns
-    /// false if the protocol does not know the records yet.
+    /// As [`Protocol::checkpoint`], above the snapshot that is being taken (announced by
+    /// [`Input::Freezing`]). Later records follow these in the log, and are not written again when
+    /// the snapshot is saved. Returns false if the protocol does not know the records yet.
     fn checkpoint_ahead(&self, _records: &mut Vec<Self::Record>) -> bool {
         false
     }
 
-    /// The log has taken the records of [`Protocol::checkpoint_ahead`]. [`Protocol::checkpoint`] is not called for that
-    /// snapshot, so what follows it need not stay in memory.
+    /// The log has taken the records of [`Protocol::checkpoint_ahead`]. [`Protocol::checkpoint`] is
+    /// not called for that snapshot, so what follows it need not stay in memory.
     fn checkpoint_begun(&mut self) {}
 
     /// The last delivery that is final. `None`, the usual case: all are. Later ones may be
-    /// [undone](Output::rewind). Snapshots hold only final deliveries, and after [`Input::Freezing`] this never
-    /// falls below the index given there.
+    /// [undone](Output::rewind). Snapshots hold only final deliveries, and after
+    /// [`Input::Freezing`] this never falls below the index given there.
     fn settled(&self) -> Option<Index> {
         None
     }
 
-    /// Whether anything other than messages waits for this replica's own disk. If not, [`Input::Durable`] is
-    /// not urgent and may be delivered with the next input.
+    /// Whether anything other than messages waits for this replica's own disk. If not,
+    /// [`Input::Durable`] is not urgent and may be delivered with the next input.
     fn awaits_disk(&self) -> bool {
         true
     }
@@ -104,13 +108,14 @@ pub trait Protocol: Sized {
     /// Keeps no entries up to this position for peers. A saved snapshot covers them.
     fn forget_log(&mut self, _through: Index) {}
 
-    /// The newest configuration that is both decided and in use. [`Status::members`] may be ahead of it.
+    /// The newest configuration that is both decided and in use. [`Status::members`] may be ahead
+    /// of it.
     fn members_in_force(&self) -> Members {
         self.status().members
     }
 
-    /// Whether this replica relies on a lease when it leads. Its followers must then wait out the lease, whatever the
-    /// [hints](crate::Hint) say.
+    /// Whether this replica relies on a lease when it leads. Its followers must then wait out the
+    /// lease, whatever the [hints](crate::Hint) say.
     fn uses_leases(&self) -> bool {
         false
     }
@@ -131,8 +136,8 @@ pub trait Protocol: Sized {
 
 /// The effects of one or more steps, in order within each lane.
 ///
-/// There is one lane for each kind, so that many inputs merge before anything is sent, and draining a lane keeps its
-/// allocation.
+/// There is one lane for each kind, so that many inputs merge before anything is sent, and draining
+/// a lane keeps its allocation.
 #[derive(Clone)]
 pub struct Output<P: Protocol> {
     /// Records to append to the log, in order; the last one is number [`Output::written`].
@@ -171,8 +176,8 @@ impl<P: Protocol> Output<P> {
         self.written
     }
 
-    /// Lets a protocol finish on a disk that takes no time: everything that it writes is durable at once. For experiments
-    /// and tests without a disk.
+    /// Lets a protocol finish on a disk that takes no time: everything that it writes is durable at
+    /// once. For experiments and tests without a disk.
     pub fn settle(&mut self, protocol: &mut P, now: Time) {
         loop {
             protocol.flush(now, self);
@@ -191,9 +196,14 @@ impl<P: Protocol> Output<P> {
         self.written
     }
 
-    /// Sends a message once every record written so far is durable, so that its promise survives a crash.
+    /// Sends a message once every record written so far is durable, so that its promise survives a
+    /// crash.
     pub fn send(&mut self, to: NodeId, message: P::Message) {
-        self.messages.push(Outbound { to, message, condition: SendCondition::Durable(self.written) });
+        self.messages.push(Outbound {
+            to,
+            message,
+            condition: SendCondition::Durable(self.written),
+        });
     }
 
     /// Sends a message at once. The caller must explain in a comment why it promises nothing.
@@ -214,8 +224,8 @@ impl<P: Protocol> Output<P> {
 
     /// Sends this replica's newest saved snapshot, then the message.
     ///
-    /// While a transfer to `to` is in progress, further ones are dropped. A failed transfer comes back as
-    /// [`Input::TransferFailed`].
+    /// While a transfer to `to` is in progress, further ones are dropped. A failed transfer comes
+    /// back as [`Input::TransferFailed`].
     pub fn send_snapshot(&mut self, to: NodeId, message: P::Message) {
         self.messages.push(Outbound { to, message, condition: SendCondition::Snapshot });
     }
@@ -235,12 +245,14 @@ impl<P: Protocol> Output<P> {
         self.deliveries.push(Delivery::Restore(snapshot));
     }
 
-    /// Replaces the machine's state with this snapshot's, from another history: see [`Special::Replace`].
+    /// Replaces the machine's state with this snapshot's, from another history: see
+    /// [`Special::Replace`].
     pub fn replace(&mut self, snapshot: SnapshotRef) {
         self.deliveries.push(Delivery::Special(Special::Replace(snapshot)));
     }
 
-    /// Undoes every delivery after `at`, which must not lie below what is [settled](Protocol::settled).
+    /// Undoes every delivery after `at`, which must not lie below what is
+    /// [settled](Protocol::settled).
     pub fn rewind(&mut self, at: Index) {
         self.deliveries.push(Delivery::Special(Special::Rewind { at }));
     }
@@ -260,7 +272,8 @@ impl<P: Protocol> Output<P> {
         self.deliveries.push(Delivery::Special(Special::Stamped { at, stamp, body }));
     }
 
-    /// Merges the machine's state with another replica's and saves the result as a snapshot at `at`.
+    /// Merges the machine's state with another replica's and saves the result as a snapshot at
+    /// `at`.
     pub fn merge(&mut self, at: Index, snapshot: SnapshotRef) {
         self.deliveries.push(Delivery::Special(Special::Merge { at, snapshot }));
     }
@@ -285,8 +298,8 @@ impl<P: Protocol> Output<P> {
         self.answers.push(Answer::Refused { batch, reason });
     }
 
-    /// Reports that this replica will not learn whether the batch was decided: a snapshot replaced the entries
-    /// that would have shown it.
+    /// Reports that this replica will not learn whether the batch was decided: a snapshot replaced
+    /// the entries that would have shown it.
     pub fn report_unknown(&mut self, batch: Batch) {
         self.answers.push(Answer::Unknown { batch });
     }
@@ -352,8 +365,8 @@ pub struct Recovered<R> {
     pub records: Vec<R>,
     /// The newest saved snapshot; the machine has been restored from it already.
     pub snapshot: Option<SnapshotRef>,
-    /// The last delivery that the machine is known to have applied, with every record that it depends on:
-    /// everything up to here is decided. Zero if unknown; more may have been applied.
+    /// The last delivery that the machine is known to have applied, with every record that it
+    /// depends on: everything up to here is decided. Zero if unknown; more may have been applied.
     pub applied: Index,
     /// Whether the files are damaged. A protocol is opened only once they are not.
     pub condition: Condition<R>,

@@ -1,8 +1,8 @@
-//! Majorities of simple and joint configurations: what a quorum has reached, the state of a vote, and whether a
-//! change of the members leaves the cluster a quorum.
+//! Majorities of simple and joint configurations: what a quorum has reached, the state of a vote,
+//! and whether a change of the members leaves the cluster a quorum.
 //!
-//! An empty set of voters agrees to everything. So a simple configuration is a joint one with an empty outgoing
-//! half, and needs no case of its own.
+//! An empty set of voters agrees to everything. So a simple configuration is a joint one with an
+//! empty outgoing half, and needs no case of its own.
 
 use std::collections::BTreeSet;
 
@@ -29,8 +29,8 @@ pub fn majority(voters: usize) -> usize {
 /// Sets of voters up to this size are sorted without touching the heap.
 const VOTERS_ON_STACK_MAX: usize = 9;
 
-/// The greatest value that a majority of `voters` has reached; `None` when there are no voters, who have
-/// reached everything.
+/// The greatest value that a majority of `voters` has reached; `None` when there are no voters, who
+/// have reached everything.
 ///
 /// The value is an index for commitment, a moment for leases and contact.
 #[must_use]
@@ -90,18 +90,22 @@ pub fn joint_vote(members: &Members, vote: impl Fn(NodeId) -> Option<bool>) -> O
 }
 
 impl Members {
-    /// Whether the cluster keeps a quorum after `changes`: the `connected` nodes must contain a quorum of the
-    /// resulting configuration and of the present one. Otherwise no write would succeed any more, and the
-    /// change is refused.
+    /// Whether the cluster keeps a quorum after `changes`: the `connected` nodes must contain a
+    /// quorum of the resulting configuration and of the present one. Otherwise no write would
+    /// succeed any more, and the change is refused.
     ///
-    /// A new voter that was never started counts as disconnected. There are two exceptions. A second voter may
-    /// join a single one, because that is how a cluster of one grows: it waits for the new voter (a learner is
-    /// running already, and is promoted only while connected). And a disconnected member may always be removed,
-    /// because no quorum that works depends on it.
+    /// A new voter that was never started counts as disconnected. There are two exceptions. A
+    /// second voter may join a single one, because that is how a cluster of one grows: it waits for
+    /// the new voter (a learner is running already, and is promoted only while connected). And a
+    /// disconnected member may always be removed, because no quorum that works depends on it.
     ///
     /// False, too, for impossible changes; [`Members::enter_joint`] returns the reason.
     #[must_use]
-    pub fn keeps_quorum_after(&self, changes: &[Change], connected: impl Fn(NodeId) -> bool) -> bool {
+    pub fn keeps_quorum_after(
+        &self,
+        changes: &[Change],
+        connected: impl Fn(NodeId) -> bool,
+    ) -> bool {
         let Ok(joint) = self.enter_joint(changes) else { return false };
         let is_second = self.voters.len() == 1
             && joint.voters.len() == 2
@@ -119,8 +123,8 @@ mod tests {
     use super::*;
     use Change::{AddLearner, AddVoter, Remove};
 
-    /// Which changes are allowed while some members are disconnected: (voters, connected, changes, whether a
-    /// quorum stays).
+    /// Which changes are allowed while some members are disconnected: (voters, connected, changes,
+    /// whether a quorum stays).
     #[test]
     fn what_keeps_a_quorum() {
         let node = NodeId;
@@ -152,7 +156,10 @@ mod tests {
         }
         let learning = Members { learners: [node(2)].into(), ..Members::of([node(1)]) };
         assert!(learning.keeps_quorum_after(&[AddVoter(node(2))], |_| true));
-        assert!(!learning.keeps_quorum_after(&[AddVoter(node(2))], |id| id == node(1)), "it is gone");
+        assert!(
+            !learning.keeps_quorum_after(&[AddVoter(node(2))], |id| id == node(1)),
+            "it is gone"
+        );
         let joint = Members::of([node(1)]).enter_joint(&[AddVoter(node(2))]).expect("it is simple");
         assert!(!joint.keeps_quorum_after(&[Remove(node(2))], |_| true), "one change at a time");
     }

@@ -1,7 +1,7 @@
 //! What a protocol provides so that a replica with damaged files can be repaired from its peers.
 //!
-//! The repair itself is the replica's, and works on [outlines](crate::outline). A protocol translates its records, and
-//! has the rules for its promises.
+//! The repair itself is the replica's, and works on [outlines](crate::outline). A protocol
+//! translates its records, and has the rules for its promises.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -21,9 +21,11 @@ pub struct Repairable<P: Protocol> {
     pub records: fn(Fact) -> Vec<P::Record>,
     /// What a running replica holds, for this peer.
     pub holdings: fn(&P, NodeId) -> Holdings<P::Record>,
-    /// A peer needs a state at this index. After a [loss](Terms::has_loss), a leader extends its log to there.
+    /// A peer needs a state at this index. After a [loss](Terms::has_loss), a leader extends its
+    /// log to there.
     pub extend: fn(&mut P, Index),
-    /// The message that goes with a snapshot for a repair. It is of no leader, so a running protocol ignores it.
+    /// The message that goes with a snapshot for a repair. It is of no leader, so a running
+    /// protocol ignores it.
     pub install: fn(Base) -> P::Message,
     /// The end of the snapshot that came with a message.
     pub installed: fn(P::Message) -> Option<Base>,
@@ -36,10 +38,11 @@ pub struct Rules {
     pub layout: Layout,
     /// Reads the promises of an outline.
     pub terms: fn(&Outline) -> Terms,
-    /// A replica's promises once it has seen a peer's: what any message of that peer could have caused.
+    /// A replica's promises once it has seen a peer's: what any message of that peer could have
+    /// caused.
     pub learn: fn(&Bytes, &Bytes) -> Bytes,
-    /// For a replica that has lost promises, from those that it remembers and those of all other voters. The error says
-    /// what it waits for.
+    /// For a replica that has lost promises, from those that it remembers and those of all other
+    /// voters. The error says what it waits for.
     pub infer: fn(NodeId, &Bytes, &PeerPromises) -> Result<Inference, &'static str>,
 }
 
@@ -51,7 +54,8 @@ pub type PeerPromises = [(NodeId, Bytes)];
 pub struct Terms {
     /// The epoch that it is in; its log has no entry of a later one.
     pub current: Epoch,
-    /// A leader of this epoch or a later one has every entry that this replica has helped to decide.
+    /// A leader of this epoch or a later one has every entry that this replica has helped to
+    /// decide.
     pub leader_min: Epoch,
     /// Whether a failover may have lost decided entries.
     pub has_loss: bool,
@@ -92,14 +96,16 @@ pub enum Condition<R> {
     Damaged(Salvage<R>),
 }
 
-/// What is left of damaged files. [`Recovered::records`](crate::Recovered::records) continue `outline` without a gap.
+/// What is left of damaged files. [`Recovered::records`](crate::Recovered::records) continue
+/// `outline` without a gap.
 #[derive(Clone, Debug)]
 pub struct Salvage<R> {
     /// The damage, for the operator.
     pub cause: String,
     /// The stored outline, or an empty one.
     pub outline: Outline,
-    /// Whether the outline and those records reach the end of the log. Otherwise any promise may be lost.
+    /// Whether the outline and those records reach the end of the log. Otherwise any promise may be
+    /// lost.
     pub is_complete: bool,
     /// The other records that can be read.
     pub others: Vec<R>,
@@ -113,7 +119,8 @@ impl<R> Salvage<R> {
     }
 }
 
-/// How much a state machine with damaged files of its own needs those that a new snapshot would replace.
+/// How much a state machine with damaged files of its own needs those that a new snapshot would
+/// replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogNeed {
     /// Nothing is missing.

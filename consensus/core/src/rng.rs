@@ -1,6 +1,7 @@
 //! The random number generator of a replica: small, seeded, and the same on every machine.
 //!
-//! The generator is xoshiro256** (Blackman and Vigna, 2018), seeded through `SplitMix64`. Not for cryptography.
+//! The generator is xoshiro256** (Blackman and Vigna, 2018), seeded through `SplitMix64`. Not for
+//! cryptography.
 
 use std::time::Duration;
 
@@ -72,7 +73,8 @@ impl Rng {
         Duration::from_nanos(self.between(low.as_nanos() as u64, high.as_nanos() as u64))
     }
 
-    /// Creates an independent generator, for a component whose draws must not change the others' numbers.
+    /// Creates an independent generator, for a component whose draws must not change the others'
+    /// numbers.
     #[must_use]
     pub fn fork(&mut self) -> Rng {
         Rng::new(self.next_u64())

@@ -1,8 +1,8 @@
 //! A set of sequence numbers in little memory, for exactly-once processing.
 //!
-//! The numbers of one origin arrive nearly in order. So the set is a floor, below which every number counts as
-//! used, and the few numbers above it. PBFT uses it for requests of replicas (`synod-protocols`), the store for
-//! requests of clients (`synod-kv`).
+//! The numbers of one origin arrive nearly in order. So the set is a floor, below which every
+//! number counts as used, and the few numbers above it. PBFT uses it for requests of replicas
+//! (`synod-protocols`), the store for requests of clients (`synod-kv`).
 
 use std::collections::BTreeSet;
 
@@ -26,9 +26,9 @@ impl Taken {
         number <= self.floor || self.above.contains(&number)
     }
 
-    /// Adds a number and returns whether it is new. With more than `above_max` numbers above the floor, the
-    /// floor rises to the lowest of them, and unused numbers below it can no longer be used. Number 0 counts as
-    /// used.
+    /// Adds a number and returns whether it is new. With more than `above_max` numbers above the
+    /// floor, the floor rises to the lowest of them, and unused numbers below it can no longer be
+    /// used. Number 0 counts as used.
     pub fn take(&mut self, number: u64, above_max: usize) -> bool {
         if number <= self.floor || !self.above.insert(number) {
             return false;
@@ -76,8 +76,8 @@ impl Taken {
     /// Reads what [`Taken::encode`] wrote; `number` reads one number and checks its range.
     ///
     /// # Errors
-    /// [`WireError`] if more than `above_max` numbers are above the floor, or a number in the list is not above
-    /// it.
+    /// [`WireError`] if more than `above_max` numbers are above the floor, or a number in the list
+    /// is not above it.
     pub fn decode(
         from: &mut Reader,
         above_max: usize,
@@ -87,7 +87,11 @@ impl Taken {
         for _ in 0..from.count("numbers above the floor", above_max as u64)? {
             let value = number(from)?;
             if value <= taken.floor {
-                return Err(WireError::Invalid { what: "number", value, allowed: "above the floor" });
+                return Err(WireError::Invalid {
+                    what: "number",
+                    value,
+                    allowed: "above the floor",
+                });
             }
             taken.above.insert(value);
         }
@@ -104,7 +108,10 @@ mod tests {
     fn each_number_is_taken_once() {
         let mut taken = Taken::default();
         for number in [2, 1, 5, u64::MAX] {
-            assert!(!taken.holds(number) && taken.take(number, 8) && !taken.take(number, 8), "{number}");
+            assert!(
+                !taken.holds(number) && taken.take(number, 8) && !taken.take(number, 8),
+                "{number}"
+            );
         }
         assert!(!taken.take(0, 8));
         assert_eq!((taken.floor(), taken.above().collect::<Vec<_>>()), (2, vec![5, u64::MAX]));
@@ -122,8 +129,9 @@ mod tests {
         assert_eq!((taken.above().len(), taken.holds(3)), (8, true));
         let mut bytes = BytesMut::new();
         taken.encode(&mut bytes);
-        let read =
-            |max| Taken::decode(&mut Reader::new(bytes.clone().freeze()), max, |from| from.u64("number"));
+        let read = |max| {
+            Taken::decode(&mut Reader::new(bytes.clone().freeze()), max, |from| from.u64("number"))
+        };
         assert_eq!(read(8), Ok(taken));
         assert!(read(7).is_err());
     }

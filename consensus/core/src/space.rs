@@ -19,7 +19,8 @@ pub enum Room {
 pub struct SpaceStatus {
     /// How much room is left.
     pub room: Room,
-    /// Whether all members should refuse writes: room is short, and the log, on another volume, would accept more.
+    /// Whether all members should refuse writes: room is short, and the log, on another volume,
+    /// would accept more.
     pub needs_alarm: bool,
     /// Whether a snapshot would free space that is needed.
     pub needs_snapshot: bool,

@@ -1,8 +1,9 @@
 //! The metadata of deliveries without a total order: origin, number and logical clock.
 //!
-//! With a total order, position `i` identifies a delivery. In causal order each replica delivers in an order of
-//! its own, and a state machine that must converge resolves conflicts by something that all replicas see alike:
-//! the [`Stamp`]. A replica's progress is then a vector clock, the [`Vector`], and not one number.
+//! With a total order, position `i` identifies a delivery. In causal order each replica delivers in
+//! an order of its own, and a state machine that must converge resolves conflicts by something that
+//! all replicas see alike: the [`Stamp`]. A replica's progress is then a vector clock, the
+//! [`Vector`], and not one number.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -135,12 +136,12 @@ pub struct Stamp {
     pub origin: NodeId,
     /// Its sequence number at its origin; there are no gaps.
     pub number: u64,
-    /// The logical clock of its first command; each further command's clock is one higher. Clocks respect
-    /// causality: a delivery that may depend on another has a higher clock. Two origins may use the same clock;
-    /// the higher origin then counts as later.
+    /// The logical clock of its first command; each further command's clock is one higher. Clocks
+    /// respect causality: a delivery that may depend on another has a higher clock. Two origins may
+    /// use the same clock; the higher origin then counts as later.
     pub clock: u64,
-    /// Every future delivery here has a higher clock than this. Metadata kept to resolve conflicts with older
-    /// ones can be discarded.
+    /// Every future delivery here has a higher clock than this. Metadata kept to resolve conflicts
+    /// with older ones can be discarded.
     pub floor: u64,
 }
 
@@ -172,14 +173,19 @@ mod tests {
         assert_eq!(vector(&[(1, 0)]), Vector::default());
     }
 
-    /// A vector comes back from its bytes; zero entries, zero or doubled origins and huge counts are refused.
+    /// A vector comes back from its bytes; zero entries, zero or doubled origins and huge counts
+    /// are refused.
     #[test]
     fn vectors_are_encoded_canonically() {
         let a = vector(&[(1, 3), (0x2000, 1 << 48)]);
         assert_eq!(Vector::decode_all(a.to_bytes()), Ok(a));
-        for wrong in
-            [vec![1, 0, 1], vec![1, 1, 0], vec![2, 1, 1, 1, 1], vec![2, 2, 1, 1, 1], vec![255, 255, 3]]
-        {
+        for wrong in [
+            vec![1, 0, 1],
+            vec![1, 1, 0],
+            vec![2, 1, 1, 1, 1],
+            vec![2, 2, 1, 1, 1],
+            vec![255, 255, 3],
+        ] {
             assert!(Vector::decode_all(wrong.into()).is_err());
         }
         let huge = [&[1u8, 1][..], &[0xff; 9][..], &[1][..]].concat();

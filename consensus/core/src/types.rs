@@ -9,20 +9,22 @@ use std::time::Duration;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct NodeId(pub u64);
 
-/// A position in *this replica's* delivery sequence. The first delivery is 1; 0 means "nothing yet".
+/// A position in *this replica's* delivery sequence. The first delivery is 1; 0 means "nothing
+/// yet".
 ///
 /// With a total order, position `i` holds the same batch on every replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Index(pub u64);
 
-/// A log sequence number: counts the records that a replica has written since it was opened. The first is 1.
+/// A log sequence number: counts the records that a replica has written since it was opened. The
+/// first is 1.
 ///
 /// The log is written in order, so a single number tells which records are durable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Lsn(pub u64);
 
-/// Identifies a waiting read of this replica. The caller chooses it, and does not reuse it while the read
-/// waits.
+/// Identifies a waiting read of this replica. The caller chooses it, and does not reuse it while
+/// the read waits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ReadId(pub u64);
 
@@ -71,9 +73,9 @@ impl Time {
     }
 }
 
-// Times and log sequence numbers only grow, and only their differences matter. A hasher that looks for equivalent
-// replicas (`lab/search`) must recognize them among the other numbers, so each is hashed as an integer type that no
-// other field of a protocol has.
+// Times and log sequence numbers only grow, and only their differences matter. A hasher that looks
+// for equivalent replicas (`lab/search`) must recognize them among the other numbers, so each is
+// hashed as an integer type that no other field of a protocol has.
 
 impl Hash for Time {
     fn hash<H: Hasher>(&self, hasher: &mut H) {

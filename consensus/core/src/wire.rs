@@ -1,8 +1,8 @@
 //! The encoding of messages and records: compact, bounded and checked.
 //!
-//! Numbers are LEB128 varints; byte strings have a length prefix. A decoder never trusts a length or a count
-//! beyond the bytes that are really there, never allocates more than its input justifies, and slices byte
-//! strings out of its input without copying them.
+//! Numbers are LEB128 varints; byte strings have a length prefix. A decoder never trusts a length
+//! or a count beyond the bytes that are really there, never allocates more than its input
+//! justifies, and slices byte strings out of its input without copying them.
 
 use std::sync::Arc;
 
@@ -91,7 +91,8 @@ impl WireError {
 /// Appends a varint of 1 to 10 bytes.
 #[inline]
 pub fn put_u64(out: &mut impl BufMut, mut value: u64) {
-    // Every command and every answer has IDs, which are this long: their first eight bytes are written in one step.
+    // Every command and every answer has IDs, which are this long: their first eight bytes are
+    // written in one step.
     if value >> 56 != 0 {
         let halves = value & 0x0fff_ffff | (value << 4) & 0x0fff_ffff_0000_0000;
         let quarters = halves & 0x0000_3fff_0000_3fff | (halves << 2) & 0x3fff_0000_3fff_0000;
@@ -175,8 +176,8 @@ impl Reader {
         Err(WireError::Invalid { what, value, allowed: "a varint of at most 64 bits" })
     }
 
-    /// How many elements follow; no more than `max`, and no more than the bytes that are left could hold
-    /// at one byte each.
+    /// How many elements follow; no more than `max`, and no more than the bytes that are left could
+    /// hold at one byte each.
     ///
     /// # Errors
     /// When there would be more.
@@ -282,7 +283,8 @@ macro_rules! wire_number {
 
 wire_number!(Index);
 
-/// Implements [`Wire`] for a newtype of an array, whose bytes are written as they are; the text names it in errors.
+/// Implements [`Wire`] for a newtype of an array, whose bytes are written as they are; the text
+/// names it in errors.
 #[macro_export]
 macro_rules! wire_array {
     ($type:ident, $what:literal) => {
@@ -297,8 +299,8 @@ macro_rules! wire_array {
     };
 }
 
-/// Implements [`Wire`] for a struct: its fields in order. `field in function` reads a field with a function
-/// that checks it.
+/// Implements [`Wire`] for a struct: its fields in order. `field in function` reads a field with a
+/// function that checks it.
 #[macro_export]
 macro_rules! wire_struct {
     ($type:ident { $($field:ident $(in $read:path)?),+ $(,)? }) => {
@@ -313,8 +315,8 @@ macro_rules! wire_struct {
     };
 }
 
-/// Implements [`Wire`] for an enum: a tag, then the fields in order. A tag is never reused for another variant,
-/// because old logs contain it.
+/// Implements [`Wire`] for an enum: a tag, then the fields in order. A tag is never reused for
+/// another variant, because old logs contain it.
 #[macro_export]
 macro_rules! wire_enum {
     ($type:ident { $(
@@ -466,7 +468,8 @@ impl<T: Wire> Wire for Arc<T> {
 mod tests {
     use super::*;
 
-    /// Every bit of a long number lands where LEB128 has it: logs that were written byte by byte stay the same.
+    /// Every bit of a long number lands where LEB128 has it: logs that were written byte by byte
+    /// stay the same.
     #[test]
     fn long_numbers_are_leb128() {
         for value in (0..64).flat_map(|bit| [1u64 << bit, 1 << bit | 1 << 56, !(1 << bit)]) {
@@ -497,7 +500,8 @@ mod tests {
 
     wire_enum!(Shape { 0 Empty, 2 Circle { at, radius in bounded }, 5 Name(name) });
 
-    /// An enum is its tag and its fields; unknown tags, and numbers that could overflow a sum, are refused.
+    /// An enum is its tag and its fields; unknown tags, and numbers that could overflow a sum, are
+    /// refused.
     #[test]
     fn enums_are_tags_and_fields() {
         let circle = Shape::Circle { at: Index(7), radius: 300 };
@@ -515,15 +519,22 @@ mod tests {
         }
     }
 
-    /// A length or a count that promises more than the input holds is refused before anything is allocated.
+    /// A length or a count that promises more than the input holds is refused before anything is
+    /// allocated.
     #[test]
     fn lying_lengths_are_refused() {
         let mut out = BytesMut::new();
         put_u64(&mut out, u64::MAX);
-        assert_eq!(Bytes::decode_all(out.clone().freeze()), Err(WireError::Short { what: "bytes" }));
+        assert_eq!(
+            Bytes::decode_all(out.clone().freeze()),
+            Err(WireError::Short { what: "bytes" })
+        );
         assert!(Vec::<u64>::decode_all(out.freeze()).is_err());
         assert!(u64::decode_all(Bytes::from_static(&[0xff; 11])).is_err());
         assert!(u64::decode_all(Bytes::from_static(&[0x80])).is_err());
-        assert_eq!(u64::decode_all(Bytes::from_static(&[1, 2])), Err(WireError::Trailing { extra: 1 }));
+        assert_eq!(
+            u64::decode_all(Bytes::from_static(&[1, 2])),
+            Err(WireError::Trailing { extra: 1 })
+        );
     }
 }

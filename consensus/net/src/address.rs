@@ -30,7 +30,8 @@ impl ConfigError {
 
 /// A URL `http://host:port` or `unix://path`.
 ///
-/// Invariant: nothing follows the port. It is 0 only for a Unix socket, or from [`Address::parse_with_any_port`].
+/// Invariant: nothing follows the port. It is 0 only for a Unix socket, or from
+/// [`Address::parse_with_any_port`].
 ///
 /// Addresses are compared by value, but keep their spelling, because members' IDs are hashes of it.
 #[derive(Clone)]
@@ -105,7 +106,9 @@ impl Address {
             return Err("the scheme is missing");
         };
         let schemes = [Scheme::Http, Scheme::Https, Scheme::Unix, Scheme::Unixs];
-        let Some(scheme) = schemes.into_iter().find(|known| known.name().eq_ignore_ascii_case(scheme)) else {
+        let Some(scheme) =
+            schemes.into_iter().find(|known| known.name().eq_ignore_ascii_case(scheme))
+        else {
             return Err("unknown scheme (use http, https, unix or unixs)");
         };
         if matches!(scheme, Scheme::Unix | Scheme::Unixs) {
@@ -140,7 +143,9 @@ impl Address {
         }
         let digits = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
         match port.parse::<u16>() {
-            Ok(port) if digits && port >= port_min => Ok(Address { host: host.to_owned(), port, scheme }),
+            Ok(port) if digits && port >= port_min => {
+                Ok(Address { host: host.to_owned(), port, scheme })
+            }
             _ => Err("the port is out of range"),
         }
     }
@@ -174,7 +179,8 @@ impl Address {
         Address { port: if is_open { port } else { self.port }, ..self.clone() }
     }
 
-    /// What comparisons use. The scheme is last, because members' IDs depend on the order of addresses.
+    /// What comparisons use. The scheme is last, because members' IDs depend on the order of
+    /// addresses.
     fn value(&self) -> (String, u16, Scheme) {
         let host = match self.host.parse::<IpAddr>() {
             _ if self.path().is_some() => self.host.clone(),
@@ -184,11 +190,13 @@ impl Address {
         (host, self.port, self.scheme)
     }
 
-    /// Whether two lists have the same addresses once names are resolved, as etcd compares them. May wait for DNS.
+    /// Whether two lists have the same addresses once names are resolved, as etcd compares them.
+    /// May wait for DNS.
     #[must_use]
     pub fn resolve_alike(these: &[Address], those: &[Address]) -> bool {
         let covers = |all: &[Address], some: &[Address]| {
-            some.iter().all(|one| all.contains(one) || all.iter().any(|other| one.shares_socket(other)))
+            some.iter()
+                .all(|one| all.contains(one) || all.iter().any(|other| one.shares_socket(other)))
         };
         these.len() == those.len() && covers(these, those) && covers(those, these)
     }
@@ -197,8 +205,8 @@ impl Address {
         if self.scheme != other.scheme || self.port != other.port || self.path().is_some() {
             return false;
         }
-        let [own, others] =
-            [self, other].map(|it| Vec::from_iter(it.authority().to_socket_addrs().unwrap_or_default()));
+        let [own, others] = [self, other]
+            .map(|it| Vec::from_iter(it.authority().to_socket_addrs().unwrap_or_default()));
         own.iter().any(|socket| others.contains(socket))
     }
 
@@ -208,8 +216,8 @@ impl Address {
         matches!(self.scheme, Scheme::Unix | Scheme::Unixs).then(|| Path::new(&self.host))
     }
 
-    /// The host that a certificate must name. A Unix socket's is `localhost`, or what precedes the colon in the form
-    /// `unixs://HOST:PORT`.
+    /// The host that a certificate must name. A Unix socket's is `localhost`, or what precedes the
+    /// colon in the form `unixs://HOST:PORT`.
     #[must_use]
     pub fn certified_host(&self) -> &str {
         match self.path() {
@@ -342,7 +350,10 @@ mod tests {
         }
         assert!(Address::parse("f", "http://a.example:80").unwrap().to_bind("f").is_err());
         let socket = Address::parse("f", "unix:///s").unwrap();
-        assert!(socket.to_bind("f").is_err() && socket.to_listen("f").unwrap() == Place::Unix("/s".into()));
+        assert!(
+            socket.to_bind("f").is_err()
+                && socket.to_listen("f").unwrap() == Place::Unix("/s".into())
+        );
         let certified = |url| Address::parse("f", url).unwrap().certified_host().to_owned();
         assert_eq!(certified("https://a.example:80"), "a.example");
         assert_eq!(certified("unixs://m1.example:80"), "m1.example");
@@ -352,8 +363,13 @@ mod tests {
     /// Without a flag, the scheme is optional, and errors name only the address.
     #[test]
     fn from_str_defaults_to_plain_tcp() {
-        assert_eq!("127.0.0.1:7000".parse::<Address>().unwrap().to_string(), "http://127.0.0.1:7000");
+        assert_eq!(
+            "127.0.0.1:7000".parse::<Address>().unwrap().to_string(),
+            "http://127.0.0.1:7000"
+        );
         assert_eq!("https://a:1".parse::<Address>().unwrap().scheme, Scheme::Https);
-        assert!("a".parse::<Address>().unwrap_err().to_string().starts_with("'a': the port is missing"));
+        assert!(
+            "a".parse::<Address>().unwrap_err().to_string().starts_with("'a': the port is missing")
+        );
     }
 }

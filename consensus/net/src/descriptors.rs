@@ -1,8 +1,9 @@
 //! Divides the file descriptors of the process among the listening ports, and keeps a reserve.
 //!
-//! A member that cannot open its next log file has to exit. So accepted connections never get all descriptors, and each
-//! kind of port has its own share: idle clients cannot lock out peers or health probes. The limit is read for each
-//! connection, so `prlimit` takes effect without a restart.
+//! A member that cannot open its next log file has to exit. So accepted connections never get all
+//! descriptors, and each kind of port has its own share: idle clients cannot lock out peers or
+//! health probes. The limit is read for each connection, so `prlimit` takes effect without a
+//! restart.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -10,7 +11,8 @@ use rustix::process::{Resource, getrlimit};
 
 use crate::Throttle;
 
-/// File descriptors kept for files and outgoing connections: an eighth of the process's limit, up to this many.
+/// File descriptors kept for files and outgoing connections: an eighth of the process's limit, up
+/// to this many.
 const RESERVE_MAX: usize = 1024;
 /// The reserve under a very low limit.
 const RESERVE_MIN: usize = 48;
@@ -38,8 +40,9 @@ struct Usage {
 }
 
 /// By [`PortKind`]. Static because the limit is shared by all members in a process.
-static USAGE: [Usage; 3] =
-    [const { Usage { open: AtomicUsize::new(0), refused: AtomicU64::new(0), warnings: Throttle::new() } }; 3];
+static USAGE: [Usage; 3] = [const {
+    Usage { open: AtomicUsize::new(0), refused: AtomicU64::new(0), warnings: Throttle::new() }
+}; 3];
 
 /// An accepted connection's place in the share of its port; free again when dropped.
 #[derive(Debug)]
@@ -55,8 +58,9 @@ impl PortKind {
     /// All kinds.
     pub const ALL: [PortKind; 3] = [PortKind::Client, PortKind::Metrics, PortKind::Peer];
 
-    /// A slot for a connection from `address` to a listener that has `open` connections and allows `open_max`. Without
-    /// room, the refusal is counted and logged, and the caller closes the connection.
+    /// A slot for a connection from `address` to a listener that has `open` connections and allows
+    /// `open_max`. Without room, the refusal is counted and logged, and the caller closes the
+    /// connection.
     #[must_use]
     pub fn admit(self, address: &str, open: usize, open_max: usize) -> Option<ConnectionSlot> {
         let (usage, descriptors) = (self.usage(), descriptor_limit());
@@ -64,9 +68,10 @@ impl PortKind {
         let (others, slot) = (usage.open.fetch_add(1, Relaxed), ConnectionSlot(self));
         let (limit, advice) = match () {
             () if open >= open_max => (open_max, "close idle connections"),
-            () if others >= share => {
-                (share, "close idle connections, or raise the limit of open files (ulimit -n, LimitNOFILE)")
-            }
+            () if others >= share => (
+                share,
+                "close idle connections, or raise the limit of open files (ulimit -n, LimitNOFILE)",
+            ),
             () => return Some(slot),
         };
         usage.refused.fetch_add(1, Relaxed);
@@ -90,7 +95,8 @@ impl PortKind {
             PortKind::Peer => (descriptors / 12).max(PEER_SHARE_MIN),
             PortKind::Client => {
                 let reserve = (descriptors / 8).clamp(RESERVE_MIN, RESERVE_MAX);
-                let others = PortKind::Metrics.share(descriptors) + PortKind::Peer.share(descriptors);
+                let others =
+                    PortKind::Metrics.share(descriptors) + PortKind::Peer.share(descriptors);
                 descriptors.saturating_sub(reserve + others)
             }
         };
@@ -132,7 +138,10 @@ impl PortKind {
 
 /// The soft limit of the process.
 fn descriptor_limit() -> usize {
-    getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
+    getrlimit(Resource::Nofile)
+        .current
+        .and_then(|limit| usize::try_from(limit).ok())
+        .unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

@@ -35,7 +35,8 @@ impl Histogram {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         let first = self.first.as_nanos() as u64;
         // The first bound that is not below the duration.
-        let place = nanos.div_ceil(first.max(1)).max(1).next_power_of_two().trailing_zeros() as usize;
+        let place =
+            nanos.div_ceil(first.max(1)).max(1).next_power_of_two().trailing_zeros() as usize;
         self.buckets[place.min(self.buckets.len() - 1)].fetch_add(1, Relaxed);
         self.nanos.fetch_add(nanos, Relaxed);
     }
@@ -44,7 +45,10 @@ impl Histogram {
     pub fn buckets(&self) -> impl Iterator<Item = (Option<f64>, u64)> {
         self.buckets.iter().enumerate().map(|(place, count)| {
             let is_bounded = place + 1 < self.buckets.len();
-            (is_bounded.then(|| self.first.as_secs_f64() * (1u64 << place) as f64), count.load(Relaxed))
+            (
+                is_bounded.then(|| self.first.as_secs_f64() * (1u64 << place) as f64),
+                count.load(Relaxed),
+            )
         })
     }
 

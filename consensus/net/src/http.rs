@@ -1,4 +1,5 @@
-//! An HTTP/1.1 client over TCP, TLS or Unix sockets, with a timeout and a limit on the response body.
+//! An HTTP/1.1 client over TCP, TLS or Unix sockets, with a timeout and a limit on the response
+//! body.
 
 use std::error::Error;
 use std::io;
@@ -24,14 +25,20 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 ///
 /// # Errors
 /// As [`Connection::open`] and [`Connection::send`]; the timeout is 30 s for both together.
-pub async fn get(address: &Address, path: &str, security: &PeerSecurity) -> io::Result<(u16, Bytes)> {
+pub async fn get(
+    address: &Address,
+    path: &str,
+    security: &PeerSecurity,
+) -> io::Result<(u16, Bytes)> {
     let request = Request::get(path).body(Bytes::new()).map_err(io::Error::other)?;
-    let exchange = async { Connection::open(address, security, GET_MAX).await?.send(request).await };
+    let exchange =
+        async { Connection::open(address, security, GET_MAX).await?.send(request).await };
     let response = within(GET_MAX, exchange).await?;
     Ok((response.status().as_u16(), response.into_body()))
 }
 
-/// A connection for one request at a time. It closes when dropped, and cannot be used again after an error.
+/// A connection for one request at a time. It closes when dropped, and cannot be used again after
+/// an error.
 #[derive(Debug)]
 pub struct Connection {
     sender: SendRequest<Full<Bytes>>,
@@ -50,10 +57,12 @@ impl Connection {
         security: &PeerSecurity,
         timeout: Duration,
     ) -> io::Result<Connection> {
-        let host = if address.path().is_some() { address.certified_host() } else { &address.authority() };
+        let host =
+            if address.path().is_some() { address.certified_host() } else { &address.authority() };
         let host = HeaderValue::from_str(host).map_err(io::Error::other)?;
         let stream = within(timeout, security.dial(address)).await?;
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(with_cause)?;
+        let (sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(with_cause)?;
         let mut driver = JoinSet::new();
         driver.spawn(connection);
         Ok(Connection { sender, host, timeout, _driver: driver })
@@ -67,7 +76,9 @@ impl Connection {
         let mut body = BytesMut::new();
         let collect = |chunk: Bytes| {
             if body.len() + chunk.len() > BODY_BYTES_MAX {
-                return Err(io::Error::other(format!("the response is larger than {BODY_BYTES_MAX} bytes")));
+                return Err(io::Error::other(format!(
+                    "the response is larger than {BODY_BYTES_MAX} bytes"
+                )));
             }
             body.extend_from_slice(&chunk);
             Ok(())
@@ -88,7 +99,8 @@ impl Connection {
         request.headers_mut().entry(HOST).or_insert_with(|| self.host.clone());
         let exchange = async {
             self.sender.ready().await.map_err(with_cause)?;
-            let response = self.sender.send_request(request.map(Full::new)).await.map_err(with_cause)?;
+            let response =
+                self.sender.send_request(request.map(Full::new)).await.map_err(with_cause)?;
             let (head, mut body) = response.into_parts();
             while let Some(frame) = body.frame().await {
                 if let Ok(chunk) = frame.map_err(with_cause)?.into_data() {
@@ -149,7 +161,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_is_reused_and_chunks_are_joined() {
-        let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n";
+        let chunked =
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n";
         let mut connection = connection(&[chunked, chunked], GET_MAX).await;
         for _ in 0..2 {
             assert_eq!(connection.send(request()).await.unwrap().body(), "abc");
@@ -175,6 +188,9 @@ mod tests {
         let responses = vec!["HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\n\r\nno".to_owned()];
         tokio::spawn(async move { respond(listener.accept().await.unwrap().0, responses).await });
         let address = format!("unix://{}", path.display()).parse().unwrap();
-        assert_eq!(get(&address, "/page", &PeerSecurity::default()).await.unwrap(), (404, Bytes::from("no")));
+        assert_eq!(
+            get(&address, "/page", &PeerSecurity::default()).await.unwrap(),
+            (404, Bytes::from("no"))
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The network layer: connections between members, and the listeners, addresses and TLS ports below them.
+//! The network layer: connections between members, and the listeners, addresses and TLS ports below
+//! them.
 //!
 //! | item | what |
 //! |---|---|
@@ -34,6 +35,6 @@ pub use tls_settings::{Certificate, PeerTls, PortTls};
 #[cfg(not(feature = "any-tls"))]
 pub use transport::PeerTls;
 pub use transport::{
-    Channel, FRAME_BYTES_MAX, Identity, Inbound, Introduction, MEMBERSHIP_PATH, PageFuture, PeerListener,
-    PeerNumbers, PeerSecurity, PreparedMessage, Transport,
+    Channel, FRAME_BYTES_MAX, Identity, Inbound, Introduction, MEMBERSHIP_PATH, PageFuture,
+    PeerListener, PeerNumbers, PeerSecurity, PreparedMessage, Transport,
 };

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
-/// Connections that wait to be accepted (the listen backlog). The system lowers it to its own limit, `somaxconn`. A
-/// client that finds the queue full tries again only after a second or more.
+/// Connections that wait to be accepted (the listen backlog). The system lowers it to its own
+/// limit, `somaxconn`. A client that finds the queue full tries again only after a second or more.
 const BACKLOG: i32 = 65_535;
 
 /// Listens at an address. As in Go, `0.0.0.0` and `[::]` both mean every address of IPv4 and IPv6.
@@ -17,7 +17,8 @@ const BACKLOG: i32 = 65_535;
 pub fn listen(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     let bind = |address: SocketAddr| {
         let domain = socket2::Domain::for_address(address);
-        let socket = socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
+        let socket =
+            socket2::Socket::new(domain, socket2::Type::STREAM, Some(socket2::Protocol::TCP))?;
         socket.set_reuse_address(true)?;
         socket.set_reuse_port(reuse_port)?;
         if address.is_ipv6() {
@@ -49,7 +50,9 @@ pub fn listen_unix(path: &Path) -> io::Result<UnixListener> {
     let is_socket = |found: std::fs::Metadata| found.file_type().is_socket();
     if std::fs::symlink_metadata(path).is_ok_and(is_socket) {
         match std::os::unix::net::UnixStream::connect(path) {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => std::fs::remove_file(path)?,
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                std::fs::remove_file(path)?
+            }
             _ => return Err(io::ErrorKind::AddrInUse.into()),
         }
     }

@@ -73,7 +73,12 @@ impl Page {
     }
 
     /// The samples of a histogram with labels, within its family.
-    pub fn histogram_samples(&mut self, name: &str, labels: &[(&str, &str)], histogram: &Histogram) {
+    pub fn histogram_samples(
+        &mut self,
+        name: &str,
+        labels: &[(&str, &str)],
+        histogram: &Histogram,
+    ) {
         let mut below = 0;
         for (bound, count) in histogram.buckets() {
             below += count;

@@ -37,7 +37,12 @@ impl TlsPort {
     }
 
     /// Performs the handshake; `None` if it failed, after an alert or error to the client.
-    pub async fn accept(&self, mut socket: Socket, peer: &str, patience: Duration) -> Option<TlsStream> {
+    pub async fn accept(
+        &self,
+        mut socket: Socket,
+        peer: &str,
+        patience: Duration,
+    ) -> Option<TlsStream> {
         // A silent connection costs only its socket.
         match timeout(patience, socket.begins_tls()).await {
             Ok(Ok(Some(true))) => {}
@@ -71,7 +76,8 @@ async fn refuse(socket: &mut Socket) -> io::Result<()> {
     let _ = timeout(REFUSAL_MAX / 4, socket.read_exact(&mut said)).await;
     let mut answer = BytesMut::new();
     if said == PREFACE {
-        // An empty SETTINGS frame, then GOAWAY with the error INADEQUATE_SECURITY (RFC 9113, 6.5 and 6.8).
+        // An empty SETTINGS frame, then GOAWAY with the error INADEQUATE_SECURITY (RFC 9113, 6.5
+        // and 6.8).
         answer.extend_from_slice(&[0, 0, 0, 4, 0, 0, 0, 0, 0]);
         answer.extend_from_slice(&[0, 0, 8 + WHY.len() as u8, 7, 0, 0, 0, 0, 0]);
         answer.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 0xc]);

@@ -48,14 +48,25 @@ pub struct PeerTls {
 }
 
 impl PeerTls {
-    /// Mutual TLS from PEM files. This member shows `certificate` in both directions, and accepts only peers whose
-    /// certificate is signed by `ca`. A dialled peer's certificate must also name the host in its `https://` address.
+    /// Mutual TLS from PEM files. This member shows `certificate` in both directions, and accepts
+    /// only peers whose certificate is signed by `ca`. A dialled peer's certificate must also name
+    /// the host in its `https://` address.
     #[must_use]
-    pub fn new(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>, ca: impl Into<PathBuf>) -> PeerTls {
+    pub fn new(
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        ca: impl Into<PathBuf>,
+    ) -> PeerTls {
         let (certificate, key) = (certificate.into(), key.into());
         let rules = Rules { authorities: Some(ca.into()), ..Rules::default() };
         let identity = Some((certificate.clone(), key.clone()));
-        let files = ServerFiles { certificate, key, asks_clients: true, revoked: None, rules: rules.clone() };
+        let files = ServerFiles {
+            certificate,
+            key,
+            asks_clients: true,
+            revoked: None,
+            rules: rules.clone(),
+        };
         PeerTls {
             port: Some(PortTls { certificate: Certificate::Given, files }),
             dialled: ClientFiles { identity, trusts_everybody: false, rules },

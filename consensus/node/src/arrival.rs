@@ -1,11 +1,12 @@
 //! What a process without data does, given what the other members report.
 //!
-//! Two empty disks of three look exactly like a new cluster while the third member is down. So an initial member starts
-//! under its initial ID only when *every* other one has answered, and none knows that it has run. In every other case it
-//! needs a leader, which [admits](crate::succession) it under a new ID.
+//! Two empty disks of three look exactly like a new cluster while the third member is down. So an
+//! initial member starts under its initial ID only when *every* other one has answered, and none
+//! knows that it has run. In every other case it needs a leader, which [admits](crate::succession)
+//! it under a new ID.
 //!
-//! A founder that cannot be replaced does not wait for the others, as in etcd. What it misses now, the
-//! [comparison of histories](crate::history) finds when it meets them.
+//! A founder that cannot be replaced does not wait for the others, as in etcd. What it misses now,
+//! the [comparison of histories](crate::history) finds when it meets them.
 
 use synod_core::NodeId;
 
@@ -25,7 +26,8 @@ pub enum PeerReport {
     AwaitsAdded,
     /// A member that knows no member at this process's address.
     NotListed,
-    /// A member that knows that a member has run at this process's address, or is being replaced there.
+    /// A member that knows that a member has run at this process's address, or is being replaced
+    /// there.
     HasRun,
 }
 
@@ -91,7 +93,8 @@ impl Caller {
         })
     }
 
-    /// Whether the caller belongs to a cluster that has data. A node that starts before its founder does not.
+    /// Whether the caller belongs to a cluster that has data. A node that starts before its founder
+    /// does not.
     pub(crate) fn has_data(&self) -> bool {
         let Some(theirs) = self.greeting.credentials else { return false };
         theirs.has_history || theirs.is_restored || theirs.expected_directory.is_some()
@@ -108,7 +111,8 @@ impl Caller {
 
     /// Whether the caller's cluster has data, and expects the founder at this address.
     ///
-    /// Otherwise the caller is a stranger, such as a cluster that still dials the address of a dead member.
+    /// Otherwise the caller is a stranger, such as a cluster that still dials the address of a dead
+    /// member.
     fn expects(&self, founder: LoneFounder) -> bool {
         let Some(theirs) = self.greeting.credentials else {
             // An older release says nothing about its data.
@@ -123,10 +127,12 @@ impl Caller {
         if Mutant::FoundsBesideRestoredCluster.is_on() {
             return self.has_known(founder.id, founder.name);
         }
-        // A restore changes the cluster ID, and a replacement changes the member ID. So only a name can show that the
-        // caller expects another member. A member that was added, and has not started, has no name yet.
+        // A restore changes the cluster ID, and a replacement changes the member ID. So only a name
+        // can show that the caller expects another member. A member that was added, and has not
+        // started, has no name yet.
         let are_both_named = theirs.expected_name != 0 && founder.name != 0;
-        let expects_another_name = are_both_named && !is_same_name(theirs.expected_name, founder.name);
+        let expects_another_name =
+            are_both_named && !is_same_name(theirs.expected_name, founder.name);
         self.to == founder.id || !expects_another_name
     }
 }
@@ -216,10 +222,16 @@ mod tests {
     }
 
     fn founder() -> LoneFounder {
-        LoneFounder { id: FOUNDER_ID, cluster: 7, founders_digest: 0, name: name_digest("token", "m1") }
+        LoneFounder {
+            id: FOUNDER_ID,
+            cluster: 7,
+            founders_digest: 0,
+            name: name_digest("token", "m1"),
+        }
     }
 
-    /// A cluster with another ID keeps a founder from starting, unless it expects a member of another name and ID.
+    /// A cluster with another ID keeps a founder from starting, unless it expects a member of
+    /// another name and ID.
     #[test]
     fn only_a_stranger_lets_the_founder_start() {
         for (to, expected_name, report) in [
@@ -229,11 +241,16 @@ mod tests {
             (FOUNDER_ID, name_digest("token", "renamed"), HasRun),
             (OTHER_ID, name_digest("token", "m7"), Unknown),
         ] {
-            assert_eq!(caller(to, expected_name).report(founder()), report, "{to} {expected_name:x}");
+            assert_eq!(
+                caller(to, expected_name).report(founder()),
+                report,
+                "{to} {expected_name:x}"
+            );
         }
     }
 
-    /// A caller without data does not keep a founder from starting, but a restored one does, even before its first leader.
+    /// A caller without data does not keep a founder from starting, but a restored one does, even
+    /// before its first leader.
     #[test]
     fn a_caller_needs_data() {
         for (is_restored, report) in [(false, Unknown), (true, HasRun)] {
@@ -245,7 +262,8 @@ mod tests {
         }
     }
 
-    /// One member that is silent, or knows better, keeps a process from voting under its initial ID.
+    /// One member that is silent, or knows better, keeps a process from voting under its initial
+    /// ID.
     #[test]
     fn initial_ids_need_every_answer() {
         for (past, reports, expected) in [

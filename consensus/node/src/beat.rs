@@ -1,4 +1,5 @@
-//! The beat: what a member tells each peer once in a heartbeat interval, and whenever its view of the leader changes.
+//! The beat: what a member tells each peer once in a heartbeat interval, and whenever its view of
+//! the leader changes.
 
 use std::time::Duration;
 
@@ -6,7 +7,8 @@ use bytes::BytesMut;
 use synod_core::wire::{Reader, put_u64};
 use synod_core::{NodeId, Wire, WireError};
 
-/// A sign of life, with the sender's view of the cluster. Nothing in it is a promise, except for `uses_leases`.
+/// A sign of life, with the sender's view of the cluster. Nothing in it is a promise, except for
+/// `uses_leases`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Beat {
     /// The sender's term.
@@ -28,7 +30,8 @@ pub struct Beat {
 impl Beat {
     /// Whether both say the same of the leader and of the peers.
     pub(crate) fn has_same_view(&self, other: &Beat) -> bool {
-        (self.term, self.leader, &self.unreachable) == (other.term, other.leader, &other.unreachable)
+        (self.term, self.leader, &self.unreachable)
+            == (other.term, other.leader, &other.unreachable)
     }
 }
 
@@ -36,7 +39,9 @@ impl Wire for Beat {
     fn encode(&self, out: &mut BytesMut) {
         let micros = u64::try_from(self.sync_time.as_micros()).unwrap_or(u64::MAX);
         let leader = self.leader.unwrap_or_default().0;
-        [self.term, leader, self.last, self.priority, micros].into_iter().for_each(|it| put_u64(out, it));
+        [self.term, leader, self.last, self.priority, micros]
+            .into_iter()
+            .for_each(|it| put_u64(out, it));
         out.extend_from_slice(&[u8::from(self.uses_leases)]);
         self.unreachable.encode(out);
     }

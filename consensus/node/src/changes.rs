@@ -1,12 +1,13 @@
-//! Membership changes, one at a time at the coordinator, so that each is checked against the result of all earlier ones.
+//! Membership changes, one at a time at the coordinator, so that each is checked against the result
+//! of all earlier ones.
 //!
-//! 1. An empty command is committed. Everything that was proposed before, also by a former leader or for a request that
-//!    has timed out, is then decided or lost.
+//! 1. An empty command is committed. Everything that was proposed before, also by a former leader
+//!    or for a request that has timed out, is then decided or lost.
 //! 2. The change is checked, again before every later step.
-//! 3. A new address is committed to the store. It stays there if the change fails: the change may still be decided
-//!    later, and an address without a member is harmless.
-//! 4. The protocol changes the configuration. It reports only that it did *not* begin; the change is complete when it is
-//!    in force.
+//! 3. A new address is committed to the store. It stays there if the change fails: the change may
+//!    still be decided later, and an address without a member is harmless.
+//! 4. The protocol changes the configuration. It reports only that it did *not* begin; the change
+//!    is complete when it is in force.
 
 use std::collections::VecDeque;
 
@@ -17,7 +18,8 @@ use crate::checks::{Verdict, check, keeps_quorum};
 use crate::mutants::Mutant;
 use crate::waiters::Writer;
 use crate::{
-    Application, Decline, Edit, Failure, Guard, Host, MemberChange, MemberReply, MemberRequest, Node,
+    Application, Decline, Edit, Failure, Guard, Host, MemberChange, MemberReply, MemberRequest,
+    Node,
 };
 
 /// Waiting membership changes; further ones are refused.
@@ -74,7 +76,9 @@ impl Changes {
 
     /// A command of the first change has been applied, or has failed.
     pub(crate) fn on_step(&mut self, number: u64, outcome: Result<(), Failure>) {
-        if let Some(first) = self.queue.front_mut().filter(|first| first.stage == Stage::Committing(number)) {
+        if let Some(first) =
+            self.queue.front_mut().filter(|first| first.stage == Stage::Committing(number))
+        {
             first.stage = if outcome.is_ok() { Stage::Ready } else { Stage::New };
             if outcome.is_ok() {
                 self.step_at = Time::ZERO;
@@ -93,7 +97,8 @@ fn is_in_force(change: Change, members: &Members) -> bool {
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// The checks that need no quorum, at the member that the client uses: without one, the call would time out.
+    /// The checks that need no quorum, at the member that the client uses: without one, the call
+    /// would time out.
     pub(crate) fn check_early(&self, now: Time, change: &MemberChange) -> Result<(), Decline> {
         if !P::CHANGES_MEMBERS {
             return Err(Decline::Unsupported);
@@ -114,14 +119,26 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if self.changes.queue.iter().any(|pending| pending.origin == origin) {
             return;
         }
-        let early = Mutant::ChecksChangesEarly.is_on().then(|| check(&self.roster, &change).err()).flatten();
-        if let Some(why) = early.or((self.changes.queue.len() >= CHANGING_MAX).then_some(Decline::Busy)) {
+        let early = Mutant::ChecksChangesEarly
+            .is_on()
+            .then(|| check(&self.roster, &change).err())
+            .flatten();
+        if let Some(why) =
+            early.or((self.changes.queue.len() >= CHANGING_MAX).then_some(Decline::Busy))
+        {
             return self.respond(origin, MemberReply::Declined(why));
         }
         tracing::info!(change = ?change.edit, "membership change requested");
         let (deadline, stage) = (now + self.settings.request_timeout, Stage::New);
-        let pending =
-            Pending { change, origin, deadline, stage, begun: None, is_tried: false, is_accepted: false };
+        let pending = Pending {
+            change,
+            origin,
+            deadline,
+            stage,
+            begun: None,
+            is_tried: false,
+            is_accepted: false,
+        };
         self.changes.queue.push_back(pending);
         assert!(self.changes.queue.len() <= CHANGING_MAX, "the queue of changes is bounded");
         self.is_flush_due = true;
@@ -145,7 +162,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     pub(crate) fn on_forwarded_change(&mut self, outcome: Result<MemberReply, Failure>) {
-        if let Some(first) = self.changes.queue.pop_front_if(|first| first.stage == Stage::Forwarded) {
+        if let Some(first) =
+            self.changes.queue.pop_front_if(|first| first.stage == Stage::Forwarded)
+        {
             self.end_change(&first, outcome.unwrap_or(MemberReply::Declined(Decline::Busy)));
         }
     }
@@ -155,7 +174,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Takes the next step; returns the response if the change has ended.
-    fn advance(&mut self, now: Time, first: &mut Pending, declined: Option<Refusal>) -> Option<MemberReply> {
+    fn advance(
+        &mut self,
+        now: Time,
+        first: &mut Pending,
+        declined: Option<Refusal>,
+    ) -> Option<MemberReply> {
         let decline = |why| Some(MemberReply::Declined(why));
         let has_leader = P::COORDINATOR == Coordinator::Leader;
         if first.stage == Stage::Forwarded {
@@ -163,7 +187,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         if first.is_tried {
             first.is_accepted |= declined.is_none() && self.handover.is_none();
-            if first.change.edit.change().is_some_and(|change| is_in_force(change, self.roster.in_force())) {
+            if first
+                .change
+                .edit
+                .change()
+                .is_some_and(|change| is_in_force(change, self.roster.in_force()))
+            {
                 return Some(MemberReply::Changed);
             }
         }
@@ -178,7 +207,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             Some(Refusal::Invalid(_)) => {
                 let changes = Vec::from_iter(first.change.edit.change());
                 let is_possible = self.roster.in_force().enter_joint(&changes).is_ok();
-                return decline(if is_possible { Decline::Unhealthy } else { Decline::NotEnoughStarted });
+                return decline(if is_possible {
+                    Decline::Unhealthy
+                } else {
+                    Decline::NotEnoughStarted
+                });
             }
             _ => {}
         }
@@ -210,25 +243,36 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     fn commit_step(&mut self, now: Time, first: &mut Pending, command: NodeCommand) {
         let payload = M::State::encode(command);
-        first.stage = Stage::Committing(self.submit_own(now, payload, Some(Writer::ChangeStep)).number);
+        first.stage =
+            Stage::Committing(self.submit_own(now, payload, Some(Writer::ChangeStep)).number);
         self.changes.step_at = now + self.settings.retry_interval();
     }
 
-    fn check_and_step(&mut self, now: Time, first: &mut Pending) -> Result<Option<MemberReply>, Decline> {
+    fn check_and_step(
+        &mut self,
+        now: Time,
+        first: &mut Pending,
+    ) -> Result<Option<MemberReply>, Decline> {
         assert!(self.is_settled(), "a change is checked against the result of all earlier ones");
         if matches!(first.origin, Origin::OlderPeer(..)) {
             self.complete_older(&mut first.change.edit)?;
         }
-        if !Mutant::ChecksChangesEarly.is_on() && check(&self.roster, &first.change)? == Verdict::Done {
+        if !Mutant::ChecksChangesEarly.is_on()
+            && check(&self.roster, &first.change)? == Verdict::Done
+        {
             return Ok(Some(MemberReply::Changed));
         }
-        if first.origin == Origin::Leader && !first.is_accepted && !self.is_still_due(now, &first.change) {
+        if first.origin == Origin::Leader
+            && !first.is_accepted
+            && !self.is_still_due(now, &first.change)
+        {
             return Err(Decline::Busy);
         }
         if !first.is_accepted && !self.is_healthy(now, first)? {
             return Ok(None);
         }
-        if let Edit::Add { id, peer_urls, .. } | Edit::Update { id, peer_urls } = &first.change.edit {
+        if let Edit::Add { id, peer_urls, .. } | Edit::Update { id, peer_urls } = &first.change.edit
+        {
             let stored = self.roster.attributes(*id).cloned().unwrap_or_default();
             if stored.peer_urls != *peer_urls {
                 let attributes = MemberAttributes { peer_urls: peer_urls.clone(), ..stored };
@@ -236,7 +280,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 return Ok(None);
             }
         }
-        let Some(change) = first.change.edit.change() else { return Ok(Some(MemberReply::Changed)) };
+        let Some(change) = first.change.edit.change() else {
+            return Ok(Some(MemberReply::Changed));
+        };
         if P::COORDINATOR == Coordinator::Leader && !self.leads() {
             let request = MemberRequest::Reconfigure(change, first.change.guard);
             let number = self.outside.waiters.add_request(now, request, None);
@@ -250,7 +296,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         Ok(None)
     }
 
-    /// An older peer publishes the address itself, and asks alike for a new voter and for a promotion.
+    /// An older peer publishes the address itself, and asks alike for a new voter and for a
+    /// promotion.
     fn complete_older(&self, edit: &mut Edit) -> Result<(), Decline> {
         let Edit::Add { id, peer_urls, is_learner } = edit else { return Ok(()) };
         if !*is_learner && self.roster.in_force().learners.contains(id) {
@@ -261,7 +308,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         Ok(())
     }
 
-    /// Whether a learner has caught up and a quorum of connected members remains; false while that is unknown.
+    /// Whether a learner has caught up and a quorum of connected members remains; false while that
+    /// is unknown.
     fn is_healthy(&self, now: Time, first: &Pending) -> Result<bool, Decline> {
         let Some(change) = first.change.edit.change() else { return Ok(true) };
         let peer = |id| self.seen.peers.iter().find(|peer| peer.id == id);
@@ -271,7 +319,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             })
         {
             // The empty command may be all that the learner lacks.
-            let is_fresh = first.begun.is_some_and(|(_, since)| now.since(since) < self.settings.heartbeat);
+            let is_fresh =
+                first.begun.is_some_and(|(_, since)| now.since(since) < self.settings.heartbeat);
             return if is_fresh { Ok(false) } else { Err(Decline::NotReady) };
         }
         if first.change.guard == Guard::None {
@@ -281,11 +330,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return Err(Decline::Unhealthy);
         }
         let Some((_, since)) = first.begun.filter(|_| self.leads()) else { return Ok(true) };
-        // A connection may outlive its peer. A leader hears from all live members regularly, so those count that it
-        // has heard from since the change began.
+        // A connection may outlive its peer. A leader hears from all live members regularly, so
+        // those count that it has heard from since the change began.
         let waited = now.since(since);
-        let is_silent =
-            |id| id != self.id() && peer(id).and_then(|it| it.silent).is_none_or(|silent| silent >= waited);
+        let is_silent = |id| {
+            id != self.id()
+                && peer(id).and_then(|it| it.silent).is_none_or(|silent| silent >= waited)
+        };
         match keeps_quorum(&self.roster, now, change, is_silent) {
             false if waited >= self.settings.election_timeout => Err(Decline::Unhealthy),
             is_heard => Ok(is_heard),

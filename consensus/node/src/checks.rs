@@ -1,9 +1,10 @@
 //! Whether a membership change is allowed, by etcd's rules.
 //!
-//! With `--strict-reconfig-check`, a change must leave a quorum of members that have started and are connected. A
-//! member must have been connected for some time, because a new connection may soon fail. To promote a learner, all
-//! members only have to be connected now: a learner that caught up was connected long enough. A new learner counts like
-//! a new voter, which it is meant to become.
+//! With `--strict-reconfig-check`, a change must leave a quorum of members that have started and
+//! are connected. A member must have been connected for some time, because a new connection may
+//! soon fail. To promote a learner, all members only have to be connected now: a learner that
+//! caught up was connected long enough. A new learner counts like a new voter, which it is meant to
+//! become.
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<Verdict, D
     let members = roster.in_force();
     let id = change.edit.member();
     let is_guarded = change.guard == Guard::Quorum;
-    let started = |but| members.voters.iter().filter(|id| **id != but && roster.has_started(**id)).count();
+    let started =
+        |but| members.voters.iter().filter(|id| **id != but && roster.has_started(**id)).count();
     let (voters, is_learner) = (members.voters.len(), members.learners.contains(&id));
     match &change.edit {
         Edit::Add { .. } if members.contains(id) => Ok(Verdict::Done),
@@ -40,8 +42,13 @@ pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<Verdict, D
                 Err(Decline::TooManyMembers)
             } else if *is_learner && members.learners.len() >= change.learners_max {
                 Err(Decline::TooManyLearners)
-            } else if !is_learner && is_guarded && voters > 1 && started(id) < voters.div_ceil(2) + 1 {
-                // The new voter does not run yet, but counts at once. A cluster of one waits for it instead.
+            } else if !is_learner
+                && is_guarded
+                && voters > 1
+                && started(id) < voters.div_ceil(2) + 1
+            {
+                // The new voter does not run yet, but counts at once. A cluster of one waits for it
+                // instead.
                 Err(Decline::NotEnoughStarted)
             } else {
                 Ok(Verdict::Allowed)
@@ -58,7 +65,9 @@ pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<Verdict, D
         // One that has never run has nothing of the log.
         Edit::Promote(_) if !roster.has_started(id) => Err(Decline::NotReady),
         Edit::Promote(_) => Ok(Verdict::Allowed),
-        Edit::Update { peer_urls, .. } => check_free(roster, id, peer_urls).map(|()| Verdict::Allowed),
+        Edit::Update { peer_urls, .. } => {
+            check_free(roster, id, peer_urls).map(|()| Verdict::Allowed)
+        }
     }
 }
 
@@ -71,8 +80,8 @@ fn check_free(roster: &Roster, id: NodeId, urls: &[String]) -> Result<(), Declin
     }
 }
 
-/// Whether a quorum of connected members remains after the change. A member that `is_silent` never counts, even if its
-/// connection is open.
+/// Whether a quorum of connected members remains after the change. A member that `is_silent` never
+/// counts, even if its connection is open.
 pub(crate) fn keeps_quorum(
     roster: &Roster,
     now: Time,
@@ -89,7 +98,8 @@ pub(crate) fn keeps_quorum(
     members.enter_joint(&[change]).is_err()
         || may_change(members, &[judged], |node| match roster.connected_for(now, node) {
             None => false,
-            // The member to be removed counts as soon as it is connected: otherwise it could be removed as a lost one.
+            // The member to be removed counts as soon as it is connected: otherwise it could be
+            // removed as a lost one.
             Some(_) if change == Change::Remove(node) => true,
             Some(since) => since >= steady_after && !is_silent(node),
         })
@@ -106,16 +116,26 @@ mod tests {
     use super::*;
     use crate::{KnownPeers, Settings};
 
-    /// Voters 1 to 3, of which 3 has never started; learner 4; 5 was removed; the add of 6 timed out.
+    /// Voters 1 to 3, of which 3 has never started; learner 4; 5 was removed; the add of 6 timed
+    /// out.
     fn roster() -> Roster {
         let founders = Members::of([1, 2, 3].map(NodeId));
         let settings = Settings::timed(Duration::ZERO, Duration::ZERO);
-        let mut roster = Roster::new(NodeId(1), founders.clone(), KnownPeers::default(), &settings, true);
+        let mut roster =
+            Roster::new(NodeId(1), founders.clone(), KnownPeers::default(), &settings, true);
         let members = Members { learners: [NodeId(4)].into(), ..founders };
         roster.set_members(members.clone(), members);
         let stored = |id: u64| {
-            let client_urls = if id.is_multiple_of(3) { Vec::new() } else { vec!["client".to_owned()] };
-            (id, MemberAttributes { peer_urls: vec![format!("url {id}")], client_urls, name: String::new() })
+            let client_urls =
+                if id.is_multiple_of(3) { Vec::new() } else { vec!["client".to_owned()] };
+            (
+                id,
+                MemberAttributes {
+                    peer_urls: vec![format!("url {id}")],
+                    client_urls,
+                    name: String::new(),
+                },
+            )
         };
         let mut table: BTreeMap<_, _> = (1..=6).map(stored).collect();
         table.insert(5, MemberAttributes::default());
@@ -127,7 +147,8 @@ mod tests {
     #[test]
     fn the_rules() {
         let urls = |id: u64| vec![format!("url {id}")];
-        let add = |id, at, is_learner| Edit::Add { id: NodeId(id), peer_urls: urls(at), is_learner };
+        let add =
+            |id, at, is_learner| Edit::Add { id: NodeId(id), peer_urls: urls(at), is_learner };
         let cases = [
             (add(7, 4, true), 2, false, Err(Decline::UrlTaken)),
             (add(7, 6, true), 2, false, Ok(Verdict::Allowed)),

@@ -35,7 +35,10 @@ pub struct Credentials {
 pub fn name_digest(token: &str, name: &str) -> u64 {
     match name {
         "" => 0,
-        _ => u64::from(crc32c::crc32c(token.as_bytes())) << 32 | u64::from(crc32c::crc32c(name.as_bytes())),
+        _ => {
+            u64::from(crc32c::crc32c(token.as_bytes())) << 32
+                | u64::from(crc32c::crc32c(name.as_bytes()))
+        }
     }
 }
 
@@ -59,7 +62,8 @@ pub struct Claim {
     pub(crate) witnessed: Option<Witnessed>,
     /// Whether its state shows that the receiver has run.
     pub(crate) has_started: bool,
-    /// Only for a receiver whose credentials had exchange counts. Other releases cannot decode a longer claim.
+    /// Only for a receiver whose credentials had exchange counts. Other releases cannot decode a
+    /// longer claim.
     pub(crate) revert_check: LastField<RevertCheck>,
 }
 
@@ -67,7 +71,8 @@ pub struct Claim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RevertCheck {
     pub(crate) exchanges: ExchangeCounts,
-    /// The sequence number of the receiver's claim that the verdict is about; zero if there is none.
+    /// The sequence number of the receiver's claim that the verdict is about; zero if there is
+    /// none.
     pub(crate) judged_sequence: u64,
 }
 
@@ -90,7 +95,8 @@ impl<T: Wire> Wire for LastField<T> {
     }
 }
 
-/// What a member concludes from a peer's claim. The lower of two members' verdicts holds between them.
+/// What a member concludes from a peer's claim. The lower of two members' verdicts holds between
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     /// They are on different histories.

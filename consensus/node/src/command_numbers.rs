@@ -1,10 +1,12 @@
 //! The numbers that a member gives to its commands. A reply finds its client by the number.
 //!
-//! Each run begins with [numbers of its own](crate::first_command_number). But a virtual machine that is reverted with
-//! its memory continues the same run, and gives out the numbers again that it had used after the machine's snapshot.
+//! Each run begins with [numbers of its own](crate::first_command_number). But a virtual machine
+//! that is reverted with its memory continues the same run, and gives out the numbers again that it
+//! had used after the machine's snapshot.
 
-/// How far ahead of a reverted process its forgotten commands are expected, and how far it jumps to get past them.
-/// Other runs of the member begin further away: this is one millisecond of the clock that their numbers follow.
+/// How far ahead of a reverted process its forgotten commands are expected, and how far it jumps to
+/// get past them. Other runs of the member begin further away: this is one millisecond of the clock
+/// that their numbers follow.
 const FORGOTTEN_RANGE: u64 = 1 << 20;
 
 /// The command numbers of one run.
@@ -32,8 +34,8 @@ impl CommandNumbers {
         number > self.first && number <= self.last
     }
 
-    /// Whether this run is about to use this number. A committed command with such a number was proposed by this
-    /// process at a time that it does not remember.
+    /// Whether this run is about to use this number. A committed command with such a number was
+    /// proposed by this process at a time that it does not remember.
     pub(crate) fn is_upcoming(&self, number: u64) -> bool {
         number > self.last && number - self.last <= FORGOTTEN_RANGE
     }

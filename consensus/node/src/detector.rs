@@ -1,7 +1,8 @@
-//! The failure detector for one peer: how long it may be silent, judged by the gaps between its beats.
+//! The failure detector for one peer: how long it may be silent, judged by the gaps between its
+//! beats.
 //!
-//! The timeout is the longest recent gap plus two heartbeats, doubled for each recent false suspicion, and never more
-//! than the election timeout.
+//! The timeout is the longest recent gap plus two heartbeats, doubled for each recent false
+//! suspicion, and never more than the election timeout.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 4;
 pub(crate) struct Detector {
     /// The last beat, unless the next gap says nothing about the link.
     last_beat: Option<Time>,
-    /// Whether a beat has arrived since the connection changed. The peer's own connection may take longer.
+    /// Whether a beat has arrived since the connection changed. The peer's own connection may take
+    /// longer.
     is_beating: bool,
     samples: u32,
     longest_gap: Duration,
@@ -39,7 +41,8 @@ impl Detector {
             self.samples = self.samples.saturating_add(1);
             self.longest_gap = gap.max(self.longest_gap - self.longest_gap / GAP_MEMORY);
         }
-        if self.doublings > 0 && now.since(self.backed_off_at) > settings.heartbeat * BACKOFF_MEMORY {
+        if self.doublings > 0 && now.since(self.backed_off_at) > settings.heartbeat * BACKOFF_MEMORY
+        {
             (self.doublings, self.backed_off_at) = (self.doublings - 1, now);
         }
     }
@@ -54,7 +57,8 @@ impl Detector {
     }
 
     pub(crate) fn on_false_suspicion(&mut self, now: Time) {
-        (self.doublings, self.backed_off_at) = ((self.doublings + 1).min(BACKOFF_DOUBLINGS_MAX), now);
+        (self.doublings, self.backed_off_at) =
+            ((self.doublings + 1).min(BACKOFF_DOUBLINGS_MAX), now);
     }
 
     /// The silence after which the peer is suspected.

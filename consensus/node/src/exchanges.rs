@@ -1,20 +1,22 @@
 //! Recognizes a process whose machine was reverted or cloned together with its memory.
 //!
-//! Such a process continues from an earlier moment, with the same process ID as before. It has forgotten votes,
-//! entries and command numbers. As a leader it would fill the same log positions again with other commands, and its
-//! followers would acknowledge them.
+//! Such a process continues from an earlier moment, with the same process ID as before. It has
+//! forgotten votes, entries and command numbers. As a leader it would fill the same log positions
+//! again with other commands, and its followers would acknowledge them.
 //!
-//! So each member counts its *exchanges* with each peer. It sends its count with every [claim](crate::Claim), the
-//! peer echoes the highest count that it has heard, and the echo raises the count by one. A reverted process cannot
-//! catch up by itself, because only the peer's echo raises its count.
+//! So each member counts its *exchanges* with each peer. It sends its count with every
+//! [claim](crate::Claim), the peer echoes the highest count that it has heard, and the echo raises
+//! the count by one. A reverted process cannot catch up by itself, because only the peer's echo
+//! raises its count.
 //!
 //! | a process finds | it concludes |
 //! |---|---|
 //! | an echo above its own count | it has been reverted or cloned |
 //! | a peer's count below what it has heard from the same process | the peer has been reverted or cloned |
 //!
-//! A revert breaks the TCP connections, and both sides compare the counts in the handshake of each new connection.
-//! Therefore no message passes between a reverted process and a peer that has seen its later life.
+//! A revert breaks the TCP connections, and both sides compare the counts in the handshake of each
+//! new connection. Therefore no message passes between a reverted process and a peer that has seen
+//! its later life.
 
 use std::collections::BTreeMap;
 
@@ -35,8 +37,8 @@ wire_struct!(ExchangeCounts { count, echoed_process, echo });
 
 /// The counts of one process with all its peers.
 ///
-/// Invariant: a count never decreases while the process lives, or an earlier echo would look like a revert. So a peer
-/// is never deleted, not even after its removal from the cluster.
+/// Invariant: a count never decreases while the process lives, or an earlier echo would look like a
+/// revert. So a peer is never deleted, not even after its removal from the cluster.
 pub(crate) struct Exchanges {
     process: u64,
     peers: BTreeMap<NodeId, PeerCounts>,
@@ -64,7 +66,11 @@ impl Exchanges {
     /// The counts to send to a peer.
     pub(crate) fn for_peer(&self, peer: NodeId) -> ExchangeCounts {
         let counts = self.with_peer(peer);
-        ExchangeCounts { count: counts.count, echoed_process: counts.heard_process, echo: counts.heard }
+        ExchangeCounts {
+            count: counts.count,
+            echoed_process: counts.heard_process,
+            echo: counts.heard,
+        }
     }
 
     /// Whether the peer has heard this process last, and not another process of this member.
@@ -77,9 +83,14 @@ impl Exchanges {
         self.is_echoed(theirs) && theirs.echo > self.with_peer(peer).count
     }
 
-    /// Whether this process of the peer has forgotten exchanges. A delayed message looks the same, so this is a reason
-    /// to refuse a connection, but no proof.
-    pub(crate) fn is_peer_behind(&self, peer: NodeId, process: u64, theirs: &ExchangeCounts) -> bool {
+    /// Whether this process of the peer has forgotten exchanges. A delayed message looks the same,
+    /// so this is a reason to refuse a connection, but no proof.
+    pub(crate) fn is_peer_behind(
+        &self,
+        peer: NodeId,
+        process: u64,
+        theirs: &ExchangeCounts,
+    ) -> bool {
         let counts = self.with_peer(peer);
         counts.heard_process == process && theirs.count < counts.heard
     }
@@ -163,7 +174,8 @@ mod tests {
         talk(&mut restarted, &mut b, 3);
     }
 
-    /// An echo that is repeated completes one exchange only, so old messages cannot help a process to catch up.
+    /// An echo that is repeated completes one exchange only, so old messages cannot help a process
+    /// to catch up.
     #[test]
     fn a_repeated_echo_counts_once() {
         let mut a = Exchanges::new(11);

@@ -1,7 +1,8 @@
-//! The first use of a command that older releases do not know: it is proposed only if all members know it.
+//! The first use of a command that older releases do not know: it is proposed only if all members
+//! know it.
 //!
-//! The members are those after a read barrier, because this member may not have heard of the newest one. Once the
-//! state has such a command, the [roster](crate::roster) keeps older releases out.
+//! The members are those after a read barrier, because this member may not have heard of the newest
+//! one. Once the state has such a command, the [roster](crate::roster) keeps older releases out.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +47,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let older = self.roster.member_below(needed).or_else(|| self.roster.barred_below(needed));
         let failure = match (outcome, older.filter(|_| !Mutant::IgnoresOlderMembers.is_on())) {
             // Without barriers the local state must do.
-            (Ok(()) | Err(Failure::Unsupported(_)), None) => return self.propose_now(now, payload, writer),
+            (Ok(()) | Err(Failure::Unsupported(_)), None) => {
+                return self.propose_now(now, payload, writer);
+            }
             (Ok(()) | Err(Failure::Unsupported(_)), Some(member)) => Failure::OlderMember(member),
             (Err(failure), _) => failure,
         };

@@ -1,4 +1,5 @@
-//! Transfers of leadership: to a member that a client names, or to the best one before this member stops.
+//! Transfers of leadership: to a member that a client names, or to the best one before this member
+//! stops.
 
 use synod_core::{Described, NodeId, Refusal, Time};
 
@@ -32,14 +33,18 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.outside.host.released(waiter, outcome);
     }
 
-    /// Transfers leadership to the responsive voter with the most complete log, if this member leads and there is one.
+    /// Transfers leadership to the responsive voter with the most complete log, if this member
+    /// leads and there is one.
     pub fn hand_over(&mut self, now: Time, waiter: H::Waiter) {
         self.observe(now);
         let (voters, timeout) = (&self.roster.latest().voters, self.settings.election_timeout);
-        let mut heirs: Vec<_> = self.seen.peers.iter().filter(|peer| voters.contains(&peer.id)).collect();
+        let mut heirs: Vec<_> =
+            self.seen.peers.iter().filter(|peer| voters.contains(&peer.id)).collect();
         heirs.retain(|peer| self.leads() && peer.silent.is_some_and(|silent| silent < timeout));
         // In a rolling restart, the member before this one was heard only a moment ago.
-        heirs.retain(|peer| self.roster.is_connected(now, peer.id) || Mutant::HandsOverToStopped.is_on());
+        heirs.retain(|peer| {
+            self.roster.is_connected(now, peer.id) || Mutant::HandsOverToStopped.is_on()
+        });
         heirs.sort_by_key(|peer| peer.matched);
         let mut others: Vec<NodeId> = heirs.iter().map(|peer| peer.id).collect();
         match others.pop() {
@@ -59,21 +64,29 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return self.fail_handover(waiter, Failure::TransferTimedOut);
         }
         tracing::info!(%to, "leadership transfer starting");
-        self.handover =
-            Some(Handover { to, others, waiter, deadline: now + self.settings.election_timeout * 2 });
+        self.handover = Some(Handover {
+            to,
+            others,
+            waiter,
+            deadline: now + self.settings.election_timeout * 2,
+        });
         self.replica.transfer_leadership(now, to);
         self.is_flush_due = true;
     }
 
     pub(crate) fn settle_handover(&mut self, now: Time) {
-        let Some(Handover { to, mut others, waiter, deadline }) = self.handover.take() else { return };
+        let Some(Handover { to, mut others, waiter, deadline }) = self.handover.take() else {
+            return;
+        };
         let failure = match self.outside.declined.take() {
             _ if self.seen.status.leader == Some(to) => {
                 tracing::info!(%to, "leadership transfer finished");
-                // This member may know the outcome before the new leader does. A barrier shows that it works.
+                // This member may know the outcome before the new leader does. A barrier shows that
+                // it works.
                 return self.readers.extend(waiter.map(Reader::Handover));
             }
-            // PBFT has a fixed order of primaries, and primary-backup accepts only the backups of its view.
+            // PBFT has a fixed order of primaries, and primary-backup accepts only the backups of
+            // its view.
             Some(Refusal::Invalid(_)) if let Some(next) = others.pop() => {
                 return self.begin_handover(now, next, others, waiter);
             }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use synod_core::{
-    Command, CommandId, Index, Lsn, Machine, Managed, Members, NodeId, Protocol, Refusal, SnapshotRef,
+    Command, CommandId, Index, Lsn, Machine, Managed, Members, NodeId, Protocol, Refusal,
+    SnapshotRef,
 };
 use synod_replica::{Io, TransferId};
 
@@ -12,11 +13,13 @@ use crate::{Envelope, Failure, KnownPeers, MemberReply};
 
 /// The environment of a node. No call blocks or fails.
 pub trait Host<P: Protocol, M: Machine>: Io<P, M> + Callers<Reply = M::Reply> {
-    /// Sends a request, a response or a beat to a peer; it may be lost. Beats should not wait behind other messages, and
-    /// a host may repeat the last one for two election timeouts while the node's thread is busy.
+    /// Sends a request, a response or a beat to a peer; it may be lost. Beats should not wait
+    /// behind other messages, and a host may repeat the last one for two election timeouts while
+    /// the node's thread is busy.
     fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>);
 
-    /// Stores `peers` for the next start, and keeps connections with exactly those that are not `barred`.
+    /// Stores `peers` for the next start, and keeps connections with exactly those that are not
+    /// `barred`.
     fn set_peers(&mut self, peers: &KnownPeers, barred: &BTreeSet<NodeId>);
 
     /// Makes a write in the data directory, in the background but before the member exits.
@@ -38,7 +41,12 @@ pub trait Callers {
     type Requester;
 
     /// Delivers the outcome of a command with a payload of this size.
-    fn written(&mut self, writer: Self::Writer, payload_bytes: usize, outcome: Result<Self::Reply, Failure>);
+    fn written(
+        &mut self,
+        writer: Self::Writer,
+        payload_bytes: usize,
+        outcome: Result<Self::Reply, Failure>,
+    );
 
     /// Ends a wait.
     fn released(&mut self, waiter: Self::Waiter, outcome: Result<(), Failure>);
@@ -102,7 +110,8 @@ pub enum Report<'a> {
 pub enum DiskEvent {
     /// All records up to this one are durable.
     Durable(Lsn),
-    /// The log was truncated to the snapshot at this index, and all records up to this one are durable.
+    /// The log was truncated to the snapshot at this index, and all records up to this one are
+    /// durable.
     Checkpointed(Index, Lsn),
     /// The log waits for disk space.
     LogFull,

@@ -1,8 +1,9 @@
 //! A cluster member without input or output.
 //!
-//! A [`Node`] wraps a replica and makes every decision of a member: which peers it admits, which commands the cluster
-//! may use, whether a membership change is allowed, when a request is retried or times out, when a lease expires. The
-//! server and the simulator both drive it, and differ only in their [`Host`]: sockets, files, threads and clocks.
+//! A [`Node`] wraps a replica and makes every decision of a member: which peers it admits, which
+//! commands the cluster may use, whether a membership change is allowed, when a request is retried
+//! or times out, when a lease expires. The server and the simulator both drive it, and differ only
+//! in their [`Host`]: sockets, files, threads and clocks.
 //!
 //! ```text
 //! propose / read / request / receive / admit / link / disk / tick     any number, in any order
@@ -78,7 +79,9 @@ pub use claim::{Claim, Credentials, name_digest};
 pub use exchanges::ExchangeCounts;
 pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use host::{Application, Callers, DiskEvent, Host, Report};
-pub use message::{Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest};
+pub use message::{
+    Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest,
+};
 pub use node::Node;
 pub use rejection::Rejection;
 pub use roster::{Greeting, KnownPeers, LinkEvent};

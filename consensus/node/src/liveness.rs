@@ -1,9 +1,10 @@
 //! Which peers are reachable, when to replace the leader, and whether this member is isolated.
 //!
-//! Every member sends each peer a [`Beat`]. A peer is *unreachable* once its connection has closed and cannot be
-//! opened again, or it has been silent for longer than its [`Detector`] allows. A member that loses its leader says so in its beats; when a quorum
-//! has, the member with the longest log starts an election, and the others follow one by one in case it fails. So one
-//! member with a broken link cannot depose a leader that the others hear.
+//! Every member sends each peer a [`Beat`]. A peer is *unreachable* once its connection has closed
+//! and cannot be opened again, or it has been silent for longer than its [`Detector`] allows. A
+//! member that loses its leader says so in its beats; when a quorum has, the member with the
+//! longest log starts an election, and the others follow one by one in case it fails. So one member
+//! with a broken link cannot depose a leader that the others hear.
 //!
 //! All of this only gives [hints](Hint) to the protocol, whose own timeouts remain.
 
@@ -17,11 +18,12 @@ use crate::detector::Detector;
 use crate::mutants::Mutant;
 use crate::{Application, Beat, Detection, Envelope, Host, LinkEvent, Node, Report, Settings};
 
-/// A member is isolated after this many heartbeats without a leader or a quorum that could elect one. The others may
-/// need that long to suspect the leader, too.
+/// A member is isolated after this many heartbeats without a leader or a quorum that could elect
+/// one. The others may need that long to suspect the leader, too.
 const ISOLATED_HEARTBEATS: u32 = 3;
 
-/// With a fixed timeout, a peer that returns from an outage supports an early election only after this many heartbeats.
+/// With a fixed timeout, a peer that returns from an outage supports an early election only after
+/// this many heartbeats.
 const RECONNECT_HEARTBEATS: u32 = 3;
 
 /// A peer's outages are forgotten after this many election timeouts without one.
@@ -123,10 +125,12 @@ pub(crate) struct Liveness {
     /// The last known leader of the present term, and that term.
     leader: Option<(NodeId, u64)>,
     pub(crate) suspects_leader: bool,
-    /// Since when a quorum has lost the leader, and when this member last campaigned because of that.
+    /// Since when a quorum has lost the leader, and when this member last campaigned because of
+    /// that.
     agreed_since: Option<Time>,
     campaigned_at: Option<Time>,
-    /// When this member counts as isolated; `None` while it reaches a leader, or a quorum that could elect one.
+    /// When this member counts as isolated; `None` while it reaches a leader, or a quorum that
+    /// could elect one.
     isolated_at: Option<Time>,
     pub(crate) is_isolated: bool,
     pub(crate) sync_time: Duration,
@@ -151,7 +155,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// The silence after which this member suspects its leader.
     pub fn failure_timeout(&self) -> Duration {
         let leader = self.liveness.leader.and_then(|(leader, _)| self.liveness.peers.get(&leader));
-        leader.map_or(self.settings.election_timeout, |leader| leader.detector.timeout(&self.settings))
+        leader.map_or(self.settings.election_timeout, |leader| {
+            leader.detector.timeout(&self.settings)
+        })
     }
 
     pub(crate) fn detects_failures(&self) -> bool {
@@ -171,7 +177,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if gap <= heartbeat * 3 / 2 || !self.detects_failures() {
             return;
         }
-        // Part of the gap counts, so that a member that is paused again and again still notices a failure.
+        // Part of the gap counts, so that a member that is paused again and again still notices a
+        // failure.
         let paused = gap - heartbeat / 2;
         for peer in self.liveness.peers.values_mut() {
             peer.heard = now.min(peer.heard + paused);
@@ -254,7 +261,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if before != (self.liveness.suspects_leader, self.liveness.is_isolated) {
             self.observe(now);
         }
-        let silences = self.liveness.peers.values().filter_map(|peer| peer.silent_at(&self.settings));
+        let silences =
+            self.liveness.peers.values().filter_map(|peer| peer.silent_at(&self.settings));
         self.liveness.check_at =
             silences.chain(isolated_at).chain(campaign_at).fold(self.liveness.beat_at, Time::min);
     }
@@ -266,13 +274,15 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             peers.entry(id).or_insert_with(|| PeerHealth::new(now));
         }
         for (id, peer) in peers {
-            // The host drops the connection to a barred peer without an event, and its release may send no beats.
+            // The host drops the connection to a barred peer without an event, and its release may
+            // send no beats.
             peer.is_closed |= self.roster.bars(*id) && !Mutant::BarredCountsAsAlive.is_on();
             peer.is_silent |= peer.silent_at(&self.settings).is_some_and(|at| at <= now);
             match (peer.is_unreachable(), peer.reachable_since) {
                 (true, Some(_)) => {
                     let (count, last) = peer.outages;
-                    let is_recent = now.since(last) < self.settings.election_timeout * OUTAGE_MEMORY;
+                    let is_recent =
+                        now.since(last) < self.settings.election_timeout * OUTAGE_MEMORY;
                     (peer.reachable_since, peer.outages) =
                         (None, (if is_recent { count + 1 } else { 1 }, now));
                     self.replica.hint(now, Hint::Unreachable(*id));
@@ -288,15 +298,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     fn judge_leader(&mut self, now: Time) {
         let (leader, term) = (self.seen.status.leader, self.seen.status.term);
-        let known =
-            leader.map(|leader| (leader, term)).or(self.liveness.leader.filter(|(_, led)| *led == term));
+        let known = leader
+            .map(|leader| (leader, term))
+            .or(self.liveness.leader.filter(|(_, led)| *led == term));
         let before = std::mem::replace(&mut self.liveness.leader, known);
         if before != known {
             self.liveness.agreed_since = None;
             // During a view change PBFT still names the old primary.
             self.liveness.suspects_leader &= before.unzip().0 == known.unzip().0;
         }
-        let followed = known.and_then(|(leader, _)| Some((leader, self.liveness.peers.get(&leader)?)));
+        let followed =
+            known.and_then(|(leader, _)| Some((leader, self.liveness.peers.get(&leader)?)));
         let Some((leader, peer)) = followed else { return self.liveness.suspects_leader = false };
         let has_resigned = peer.led.is_some_and(|(led, _)| led == term)
             && peer.beat.as_ref().is_some_and(|(_, beat)| beat.leader != Some(leader));
@@ -343,7 +355,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// Returns when this member will be isolated, if nothing changes.
     fn judge_isolation(&mut self, now: Time) -> Option<Time> {
         let me = self.id();
-        let leader = self.seen.status.leader.filter(|leader| *leader != me && !self.liveness.suspects_leader);
+        let leader = self
+            .seen
+            .status
+            .leader
+            .filter(|leader| *leader != me && !self.liveness.suspects_leader);
         // A peer that follows an unreachable leader will not help to elect another.
         let can_help = |id| {
             let its_leader = self.beat_of(now, id).and_then(|beat| beat.leader);
@@ -370,14 +386,15 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         isolated_at.filter(|_| !is_isolated)
     }
 
-    /// How long this member, which has just lost its leader and its quorum, waits before it counts as isolated.
+    /// How long this member, which has just lost its leader and its quorum, waits before it counts
+    /// as isolated.
     fn isolation_delay(&self, now: Time) -> Duration {
         let delay = self.settings.heartbeat * ISOLATED_HEARTBEATS;
         if self.settings.detection != Detection::Fixed {
             return delay;
         }
-        // The operator has said how long an outage may last before clients notice it. A silent peer has used that time
-        // up already, but a closed connection is known at once.
+        // The operator has said how long an outage may last before clients notice it. A silent peer
+        // has used that time up already, but a closed connection is known at once.
         let mut outage_began = Time::ZERO;
         for (id, peer) in &self.liveness.peers {
             if !self.reaches(now, *id) {
@@ -392,12 +409,20 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let Liveness { peers, suspects_leader, is_isolated, .. } = &self.liveness;
         let beat = Beat {
             term: self.seen.status.term,
-            leader: self.seen.status.leader.filter(|_| !(*suspects_leader || *is_isolated && self.leads())),
+            leader: self
+                .seen
+                .status
+                .leader
+                .filter(|_| !(*suspects_leader || *is_isolated && self.leads())),
             uses_leases: self.replica.protocol().uses_leases(),
             last: self.seen.last,
             priority: self.settings.leader_priority,
             sync_time: self.disk_delay(now),
-            unreachable: peers.iter().filter(|(_, peer)| peer.is_unreachable()).map(|(id, _)| *id).collect(),
+            unreachable: peers
+                .iter()
+                .filter(|(_, peer)| peer.is_unreachable())
+                .map(|(id, _)| *id)
+                .collect(),
         };
         let is_due = now >= self.liveness.beat_at;
         if !is_due && beat.has_same_view(&self.liveness.beat) {
@@ -413,15 +438,18 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Starts an election if a quorum has lost the leader and it is this member's turn; returns the next turn.
+    /// Starts an election if a quorum has lost the leader and it is this member's turn; returns the
+    /// next turn.
     fn campaign_if_due(&mut self, now: Time) -> Option<Time> {
         let (me, heartbeat) = (self.id(), self.settings.heartbeat);
         let (leader, term) = self.liveness.leader?;
-        let lost = self.liveness.peers.get(&leader).filter(|peer| peer.leads_without_leases(term))?;
+        let lost =
+            self.liveness.peers.get(&leader).filter(|peer| peer.leads_without_leases(term))?;
         // A leader that has stepped down may have asked a successor, which must not get a rival.
         let head_start = if lost.is_unreachable() { Duration::ZERO } else { heartbeat };
-        // Where peers may lie, one member's view change draws no other along. A peer that saw the quorum first must keep
-        // counting after it has left this view, or the rest would never see a quorum and would stay in the view forever.
+        // Where peers may lie, one member's view change draws no other along. A peer that saw the
+        // quorum first must keep counting after it has left this view, or the rest would never see
+        // a quorum and would stay in the view forever.
         let counts_later_terms = !P::PEERS_ARE_HONEST && !Mutant::OverlooksEarlyViewChange.is_on();
         let is_leaderless = |beat: &&Beat| {
             beat.leader.is_none() && (beat.term == term || (counts_later_terms && beat.term > term))
@@ -434,7 +462,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let rank = |id, beat: &Beat| (beat.last, beat.priority, Reverse(id));
         let wait_for = |id| match agreeing(id) {
             // Where peers may lie, every member asks for the view change itself.
-            _ if id == me || id == leader || !self.reaches(now, id) || !P::PEERS_ARE_HONEST => Duration::ZERO,
+            _ if id == me || id == leader || !self.reaches(now, id) || !P::PEERS_ARE_HONEST => {
+                Duration::ZERO
+            }
             Some(beat) if rank(id, beat) > rank(me, &self.liveness.beat) => {
                 heartbeat / 2 + self.pace.told.quorum * 2
             }
@@ -454,7 +484,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if let Some(returned_at) = last_return
             && self.settings.detection == Detection::Fixed
         {
-            // After an outage between all members, the connections return one by one, and the leader's may be the last.
+            // After an outage between all members, the connections return one by one, and the
+            // leader's may be the last.
             due = due.max(returned_at + heartbeat * RECONNECT_HEARTBEATS);
         }
         if due > now {

@@ -1,7 +1,8 @@
-//! What members send each other: the replica's packets, and requests for the coordinator with their responses.
+//! What members send each other: the replica's packets, and requests for the coordinator with their
+//! responses.
 //!
-//! The first byte of an envelope tells them apart. Releases that announce no level know all of this but
-//! [`MemberRequest::Change`] and the reasons from [`Decline::NoMember`] on.
+//! The first byte of an envelope tells them apart. Releases that announce no level know all of this
+//! but [`MemberRequest::Change`] and the reasons from [`Decline::NoMember`] on.
 
 use std::time::Duration;
 
@@ -26,13 +27,16 @@ pub enum MemberRequest {
     TimeLeft(i64),
     /// Check and make a membership change.
     Change(MemberChange),
-    /// Change the configuration, after the sender has published the address. Only from or to an older release.
+    /// Change the configuration, after the sender has published the address. Only from or to an
+    /// older release.
     Reconfigure(Change, Guard),
-    /// Admit a process without data. The leader answers at once, and other members do not forward it. Repeat it while it
-    /// is [`Decline::Busy`]. [`Decline::UrlTaken`]: the old member is alive. [`Decline::NoMember`]: there is none to
-    /// replace. [`Decline::NotReady`]: all that is missing is [`Applicant::is_verified`].
+    /// Admit a process without data. The leader answers at once, and other members do not forward
+    /// it. Repeat it while it is [`Decline::Busy`]. [`Decline::UrlTaken`]: the old member is alive.
+    /// [`Decline::NoMember`]: there is none to replace. [`Decline::NotReady`]: all that is missing
+    /// is [`Applicant::is_verified`].
     Join(Applicant),
-    /// Remove the members that have none of these peer URLs. It is answered and repeated like [`MemberRequest::Join`].
+    /// Remove the members that have none of these peer URLs. It is answered and repeated like
+    /// [`MemberRequest::Join`].
     Scale(Vec<String>),
 }
 
@@ -45,7 +49,8 @@ pub struct Applicant {
     pub name: String,
     /// Its addresses.
     pub peer_urls: Vec<String>,
-    /// Whether the leader's host has reached this very process at these addresses. It is not encoded.
+    /// Whether the leader's host has reached this very process at these addresses. It is not
+    /// encoded.
     pub is_verified: bool,
 }
 
@@ -100,7 +105,8 @@ impl Edit {
     /// The member that it is about.
     #[must_use]
     pub fn member(&self) -> NodeId {
-        let (Edit::Add { id, .. } | Edit::Promote(id) | Edit::Remove(id) | Edit::Update { id, .. }) = self;
+        let (Edit::Add { id, .. } | Edit::Promote(id) | Edit::Remove(id) | Edit::Update { id, .. }) =
+            self;
         *id
     }
 
@@ -210,7 +216,8 @@ pub enum Envelope<M> {
     Reply(u64, MemberReply),
     /// A sign of life; only for peers of [`Level::BEATS`](synod_core::Level::BEATS).
     Beat(Beat),
-    /// A message between the programs that run the nodes, which a node ignores, and so do older releases.
+    /// A message between the programs that run the nodes, which a node ignores, and so do older
+    /// releases.
     Service(bytes::Bytes),
     /// The sender's position in its history; only for peers that have sent credentials.
     Claim(Box<Claim>),
@@ -265,7 +272,9 @@ impl Wire for MemberRequest {
                 Ok(MemberRequest::Join(Applicant { id: node, name, peer_urls, is_verified: false }))
             }
             10 => decode_urls(from).map(MemberRequest::Scale),
-            other => Err(WireError::Invalid { what: "request", value: other.into(), allowed: "0 to 10" }),
+            other => {
+                Err(WireError::Invalid { what: "request", value: other.into(), allowed: "0 to 10" })
+            }
         }
     }
 }
@@ -278,7 +287,11 @@ fn encode_change(change: &MemberChange, out: &mut BytesMut) {
         Edit::Remove(_) => (3, &[]),
         Edit::Update { peer_urls, .. } => (4, peer_urls),
     };
-    out.extend_from_slice(&[kind, u8::from(change.guard == Guard::Quorum), u8::from(change.is_repeat)]);
+    out.extend_from_slice(&[
+        kind,
+        u8::from(change.guard == Guard::Quorum),
+        u8::from(change.is_repeat),
+    ]);
     put_u64(out, change.learners_max as u64);
     encode_urls(urls, out);
 }
@@ -345,9 +358,15 @@ impl Wire for MemberReply {
             4 => {
                 let why = from.u8("reason")?;
                 let known = DECLINES.get(usize::from(why)).copied().map(MemberReply::Declined);
-                known.ok_or(WireError::Invalid { what: "reason", value: why.into(), allowed: "0 to 9" })
+                known.ok_or(WireError::Invalid {
+                    what: "reason",
+                    value: why.into(),
+                    allowed: "0 to 9",
+                })
             }
-            other => Err(WireError::Invalid { what: "response", value: other.into(), allowed: "0 to 4" }),
+            other => {
+                Err(WireError::Invalid { what: "response", value: other.into(), allowed: "0 to 4" })
+            }
         }
     }
 }
@@ -397,7 +416,9 @@ impl<M: Wire> Wire for Envelope<M> {
             4 => from.bytes("message").map(Envelope::Service),
             5 => Wire::decode(from).map(Envelope::Claim),
             6 => Wire::decode(from).map(Envelope::Lease),
-            other => Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 6" }),
+            other => {
+                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 6" })
+            }
         }
     }
 }
@@ -413,12 +434,17 @@ mod tests {
     fn requests_round_trip() {
         let lives = MemberReply::Lives { remaining: Duration::from_millis(1500), granted: 60 };
         let change = |edit| {
-            let change = MemberChange { edit, guard: Guard::Quorum, learners_max: 3, is_repeat: true };
+            let change =
+                MemberChange { edit, guard: Guard::Quorum, learners_max: 3, is_repeat: true };
             Envelope::Request(9, MemberRequest::Change(change))
         };
         let (id, peer_urls) = (NodeId(4), vec!["http://a:1".to_owned(), "http://b:2".to_owned()]);
-        let applicant =
-            Applicant { id, name: "m".to_owned(), peer_urls: peer_urls.clone(), is_verified: false };
+        let applicant = Applicant {
+            id,
+            name: "m".to_owned(),
+            peer_urls: peer_urls.clone(),
+            is_verified: false,
+        };
         let said: [Envelope<Bytes>; 16] = [
             Envelope::Request(1, MemberRequest::Join(applicant)),
             Envelope::Request(1, MemberRequest::Scale(peer_urls.clone())),
@@ -431,7 +457,10 @@ mod tests {
                 5,
                 MemberRequest::Reconfigure(Change::AddLearner(NodeId(u64::MAX)), Guard::Quorum),
             ),
-            Envelope::Request(6, MemberRequest::Reconfigure(Change::Remove(NodeId(7)), Guard::None)),
+            Envelope::Request(
+                6,
+                MemberRequest::Reconfigure(Change::Remove(NodeId(7)), Guard::None),
+            ),
             Envelope::Reply(7, MemberReply::Changed),
             Envelope::Reply(8, MemberReply::Declined(Decline::NoLearner)),
             Envelope::Request(1, MemberRequest::Renew(-5)),

@@ -1,7 +1,8 @@
 //! The node with one rule left out; see [`synod_core::thread_mutants!`].
 
 synod_core::thread_mutants! {
-    /// A cluster that began with one member keeps electing after two heartbeats, ignoring the election timeout.
+    /// A cluster that began with one member keeps electing after two heartbeats, ignoring the
+    /// election timeout.
     FounderShortensTimeout,
     /// A peer that this member's own log does not name yet is refused.
     RefusesUnknownPeers,
@@ -37,21 +38,26 @@ synod_core::thread_mutants! {
     RepairWaitsForEver,
     /// A member that was restored as a cluster of one serves beside the old members.
     RestoreIgnoresOldMembers,
-    /// A member forgets that a peer has stopped it, and continues its history when that peer is down.
+    /// A member forgets that a peer has stopped it, and continues its history when that peer is
+    /// down.
     ForgetsExclusion,
     /// A member that a peer on a wrong volume has stopped never starts again.
     ExcludesForEver,
     /// Every refusal of a request causes a retry, so duplicated packets multiply the retries.
     RefusalsMultiplyRetries,
-    /// A new leader answers lease renewals before it has applied the grants and revocations that it inherited.
+    /// A new leader answers lease renewals before it has applied the grants and revocations that it
+    /// inherited.
     RenewsBeforeApplying,
     /// A deposed leader refuses its waiting lease renewals only with its next input.
     DeposedKeepsRenewals,
-    /// A rolled-back member does not wait for the sync that its repair needs, and begins that only with its next input.
+    /// A rolled-back member does not wait for the sync that its repair needs, and begins that only
+    /// with its next input.
     RollbackForgetsDisk,
-    /// A stopping leader hands over to a member that has just stopped, and writes wait for a timeout.
+    /// A stopping leader hands over to a member that has just stopped, and writes wait for a
+    /// timeout.
     HandsOverToStopped,
-    /// A peer that is barred for its older release counts as alive for ever, so that nobody can replace it.
+    /// A peer that is barred for its older release counts as alive for ever, so that nobody can
+    /// replace it.
     BarredCountsAsAlive,
     /// A member forgets all runs of its peers when a loss of power tears their file.
     PeersHaveNoCopy,
@@ -61,18 +67,24 @@ synod_core::thread_mutants! {
     GateIgnoresBarred,
     /// A disk that has hung once delays elections for four times as long as it hung.
     RemembersHungDisk,
-    /// A founder without data creates a cluster while a restored cluster, which has added it again, dials it.
+    /// A founder without data creates a cluster while a restored cluster, which has added it again,
+    /// dials it.
     FoundsBesideRestoredCluster,
     /// A member that another cluster dials raises no alert, unless that cluster has met it before.
     ReportsOnlyKnownRivals,
-    /// A reply goes to the client that waits under the command's number, even if a reverted process has used it twice.
+    /// A reply goes to the client that waits under the command's number, even if a reverted process
+    /// has used it twice.
     RepliesByNumberAlone,
-    /// A process that was reverted or cloned with its memory is admitted, although it has forgotten messages.
+    /// A process that was reverted or cloned with its memory is admitted, although it has forgotten
+    /// messages.
     IgnoresExchangeCounts,
-    /// A reverted process takes part, although a restarted peer remembers promises that it has forgotten.
+    /// A reverted process takes part, although a restarted peer remembers promises that it has
+    /// forgotten.
     IgnoresForgottenPromises,
-    /// After all volumes were put back, an older copy campaigns although a peer has applied more than its log holds.
+    /// After all volumes were put back, an older copy campaigns although a peer has applied more
+    /// than its log holds.
     CampaignsBesideNewerCopy,
-    /// A PBFT member that has already asked for the next view no longer counts as having lost the primary.
+    /// A PBFT member that has already asked for the next view no longer counts as having lost the
+    /// primary.
     OverlooksEarlyViewChange,
 }

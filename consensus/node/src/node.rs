@@ -64,8 +64,9 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// Opens a node with the state from its disk. `config.members` are the founders of the cluster. The machine is
-    /// restored from the snapshot first, which may take long; `clock` is read after that.
+    /// Opens a node with the state from its disk. `config.members` are the founders of the cluster.
+    /// The machine is restored from the snapshot first, which may take long; `clock` is read after
+    /// that.
     ///
     /// # Errors
     /// If the machine cannot read the snapshot.
@@ -86,7 +87,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let mut replica = Replica::<P, M>::open(&config, settings.limits, found, machine, &clock)?;
         // Under proof of work, competing histories and lost disks are part of the protocol.
         let run = settings.run.take().filter(|_| replica.protocol().settled().is_none());
-        let history = run.map(|run| Box::new(HistoryGuard::new(run, clock() + settings.listen_at_start)));
+        let history =
+            run.map(|run| Box::new(HistoryGuard::new(run, clock() + settings.listen_at_start)));
         if history.is_some() {
             replica.pause();
         }
@@ -143,8 +145,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.submit(Command { id, payload });
     }
 
-    /// Waits until the store has every write that any member acknowledged before. All reads before a flush share one
-    /// barrier.
+    /// Waits until the store has every write that any member acknowledged before. All reads before
+    /// a flush share one barrier.
     pub fn read(&mut self, waiter: H::Waiter) {
         self.readers.push(Reader::Client(waiter));
     }
@@ -156,7 +158,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         }
         // A member in repair cannot lead or vote, so its requests and claims are no sign of life.
-        if !matches!(envelope, Envelope::Packet(synod_replica::Packet::Repair(_)) | Envelope::Claim(_)) {
+        if !matches!(
+            envelope,
+            Envelope::Packet(synod_replica::Packet::Repair(_)) | Envelope::Claim(_)
+        ) {
             self.on_heard(now, from);
         }
         match envelope {
@@ -197,19 +202,22 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         applied
     }
 
-    /// Replaces the log and the snapshot by new files, from memory: for damage that was found in them.
+    /// Replaces the log and the snapshot by new files, from memory: for damage that was found in
+    /// them.
     pub fn rewrite_files(&mut self) {
         self.replica.want_snapshot();
         // A snapshot is named after its position, so the state must move on.
         self.submit_anywhere(M::State::encode(synod_core::NodeCommand::Noop));
     }
 
-    /// Gives the protocol any number of changes at once, without a check: for tests of the protocol itself.
+    /// Gives the protocol any number of changes at once, without a check: for tests of the protocol
+    /// itself.
     pub fn reconfigure_unchecked(&mut self, now: Time, changes: Vec<Change>) {
         self.replica.reconfigure(now, changes);
     }
 
-    /// Does what is due by the clock: expires leases, and lets the protocol time out. Harmless if early.
+    /// Does what is due by the clock: expires leases, and lets the protocol time out. Harmless if
+    /// early.
     pub fn tick(&mut self, now: Time) {
         self.note_time(now);
         self.expire_leases(now);
@@ -249,11 +257,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 Done::PublishBarrier(outcome) => self.on_publish_barrier(now, outcome),
                 Done::Publish(outcome) => self.on_published(now, outcome),
                 Done::GateBarrier(number, outcome) => self.on_gate_barrier(now, number, outcome),
-                Done::FirstMarkBarrier(number, outcome) => self.on_first_mark_barrier(number, outcome),
+                Done::FirstMarkBarrier(number, outcome) => {
+                    self.on_first_mark_barrier(number, outcome)
+                }
                 Done::RequestBarrier(number) => self.route(now, number),
-                Done::NoticeBarrier(number, outcome) => self.on_notice_barrier(now, number, outcome),
+                Done::NoticeBarrier(number, outcome) => {
+                    self.on_notice_barrier(now, number, outcome)
+                }
                 Done::Renewals(number, outcome) => self.on_renewals(now, number, outcome),
-                Done::InheritanceBarrier(end) => _ = self.seen.inherited.take_if(|known| *known == end),
+                Done::InheritanceBarrier(end) => {
+                    _ = self.seen.inherited.take_if(|known| *known == end)
+                }
             }
         }
         self.settle_history(now);
@@ -265,7 +279,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.retry(now);
         let seen = &self.seen;
         let timeout = self.settings.election_timeout;
-        self.outside.waiters.expire(now, &mut self.outside.host, |since| seen.cause(since, timeout));
+        self.outside
+            .waiters
+            .expire(now, &mut self.outside.host, |since| seen.cause(since, timeout));
         self.is_flush_due |= !self.readers.is_empty() || self.outside.waiters.has_done();
         if self.settings.replaces_itself
             && !Mutant::RepairWaitsForEver.is_on()
@@ -301,7 +317,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Whether watchers lag or the store has memory to free: each flush does a part, so the next should come soon.
+    /// Whether watchers lag or the store has memory to free: each flush does a part, so the next
+    /// should come soon.
     pub fn has_background_work(&self) -> bool {
         self.has_background_work
     }
@@ -382,10 +399,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             "a member proposes only commands of its present run: {id:?}"
         );
         self.outside.host.report(Report::Proposed(&command));
-        // A command that is held back can be retried anywhere; one that was sent to a lost leader cannot. Under PBFT it
-        // goes to all members, and only that makes them follow this one into the next view.
+        // A command that is held back can be retried anywhere; one that was sent to a lost leader
+        // cannot. Under PBFT it goes to all members, and only that makes them follow this one into
+        // the next view.
         if self.liveness.is_isolated
-            || P::PEERS_ARE_HONEST && self.liveness.suspects_leader && self.seen.status.coordinator.is_none()
+            || P::PEERS_ARE_HONEST
+                && self.liveness.suspects_leader
+                && self.seen.status.coordinator.is_none()
         {
             World::<P, M>::refuse(&mut self.outside, id, Refusal::NoLeader);
         } else if let Err(reason) = self.replica.submit(command) {
@@ -399,8 +419,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.submit(Command { id, payload });
     }
 
-    /// Proposes a command of the node itself. If it leads, the command is ordered only while it still does, because
-    /// the command rests on what the leader knows.
+    /// Proposes a command of the node itself. If it leads, the command is ordered only while it
+    /// still does, because the command rests on what the leader knows.
     pub(crate) fn submit_own(
         &mut self,
         now: Time,

@@ -23,7 +23,8 @@ impl<T> NumberedSlots<T> {
         if self.slots.is_empty() {
             self.first = number;
         }
-        let place = self.place(number).filter(|place| *place >= self.slots.len()).expect("numbers ascend");
+        let place =
+            self.place(number).filter(|place| *place >= self.slots.len()).expect("numbers ascend");
         while self.slots.len() < place {
             self.slots.push_back(None);
         }
@@ -64,7 +65,8 @@ mod tests {
 
     use super::*;
 
-    /// With gaps, removals in any order and unknown numbers it answers as a tree does, and keeps no room for the past.
+    /// With gaps, removals in any order and unknown numbers it answers as a tree does, and keeps no
+    /// room for the past.
     #[test]
     fn agrees_with_a_tree() {
         let (mut rng, mut next) = (Rng::new(1), 1 << 60);

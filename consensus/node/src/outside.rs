@@ -1,4 +1,5 @@
-//! The effects of the replica: those for disk and network go to the host, and the others to the waiting clients.
+//! The effects of the replica: those for disk and network go to the host, and the others to the
+//! waiting clients.
 
 use synod_core::{Command, CommandId, Index, Machine, Members, Protocol, ReadId, Refusal};
 use synod_replica::{Io, World};
@@ -36,8 +37,8 @@ impl<H: Callers> Outside<H> {
         }
     }
 
-    /// Whether this process has proposed the command at a time that it does not remember, because its machine was
-    /// reverted or cloned.
+    /// Whether this process has proposed the command at a time that it does not remember, because
+    /// its machine was reverted or cloned.
     fn is_forgotten(&self, command: &Command) -> bool {
         if Mutant::RepliesByNumberAlone.is_on() {
             return false;
@@ -68,8 +69,9 @@ impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
         if !self.is_forgotten(command) {
             return self.waiters.end_command(command.id.number, Ok(reply), &mut self.host);
         }
-        // More forgotten commands may follow, and one may have the same number and payload as a waiting client's.
-        // So no waiting client can be told an outcome, and later clients need other numbers.
+        // More forgotten commands may follow, and one may have the same number and payload as a
+        // waiting client's. So no waiting client can be told an outcome, and later clients need
+        // other numbers.
         self.waiters.fail_commands(&Failure::LeaderChanged, &mut self.host);
         self.numbers.skip_forgotten();
         self.has_forgotten_command = true;
@@ -77,8 +79,8 @@ impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
 
     fn refuse(&mut self, id: CommandId, reason: Refusal) {
         self.host.report(Report::Refused(id, &reason));
-        // The command was certainly not committed, so a retry cannot duplicate it. A busy replica waits for a snapshot
-        // or for its disk, which takes a moment.
+        // The command was certainly not committed, so a retry cannot duplicate it. A busy replica
+        // waits for a snapshot or for its disk, which takes a moment.
         let is_temporary = lacks_leader(&reason) || reason == Refusal::Busy;
         self.is_retry_due |= reason == Refusal::LeaderChanged;
         if !(is_temporary && self.waiters.park(WaitId::Command(id.number))) {

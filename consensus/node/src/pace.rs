@@ -1,7 +1,9 @@
-//! Slow is not dead: how long the voters' disks take at present, so that the protocol waits for them.
+//! Slow is not dead: how long the voters' disks take at present, so that the protocol waits for
+//! them.
 //!
-//! Every beat carries its sender's disk delay. An election needs only the fastest quorum, so one hanging disk delays
-//! nothing. Slow links cannot be measured that way; for them the allowance grows while a connected quorum has no leader.
+//! Every beat carries its sender's disk delay. An election needs only the fastest quorum, so one
+//! hanging disk delays nothing. Slow links cannot be measured that way; for them the allowance
+//! grows while a connected quorum has no leader.
 
 use std::time::Duration;
 
@@ -28,7 +30,8 @@ pub(crate) struct PaceWatch {
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// How long this member's disk takes, or has taken so far for the write in progress.
     pub(crate) fn disk_delay(&self, now: Time) -> Duration {
-        // A follower looks at its disk only once in a heartbeat interval, so shorter waits mean nothing.
+        // A follower looks at its disk only once in a heartbeat interval, so shorter waits mean
+        // nothing.
         let waited = Some(self.seen.disk_wait(now)).filter(|it| *it > self.settings.heartbeat * 2);
         self.liveness.sync_time.max(waited.unwrap_or_default())
     }
@@ -43,14 +46,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let reachable = voters.iter().copied().filter(|id| test(*id) && self.reaches(now, *id));
         let mut delays: Vec<Duration> = reachable.map(delay_of).collect();
         delays.sort_unstable();
-        let delay = *delays.get(voters.len().checked_sub(P::losses_max(voters.len().max(1)) + 1)?)?;
+        let delay =
+            *delays.get(voters.len().checked_sub(P::losses_max(voters.len().max(1)) + 1)?)?;
         Some(if delay < self.settings.heartbeat / 2 { Duration::ZERO } else { delay })
     }
 
     /// Without a leader there are no beats, so this member's disk stands for all.
     pub(crate) fn judge_own_pace(&mut self, now: Time) {
         let delay = self.liveness.sync_time.max(self.seen.disk_wait(now));
-        let is_slow = delay >= self.settings.heartbeat / 2 && !Mutant::ElectionsIgnoreSlowness.is_on();
+        let is_slow =
+            delay >= self.settings.heartbeat / 2 && !Mutant::ElectionsIgnoreSlowness.is_on();
         let quorum = if is_slow {
             delay.min(self.settings.election_timeout * DELAY_ELECTIONS_MAX)
         } else {
@@ -64,8 +69,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn judge_pace(&mut self, now: Time) {
         let (me, timeout) = (self.id(), self.settings.election_timeout);
         let quorum = self.quorum_delay(now, |_| true);
-        let is_electing =
-            quorum.is_some() && self.seen.status.coordinator.is_none() && !self.liveness.is_isolated;
+        let is_electing = quorum.is_some()
+            && self.seen.status.coordinator.is_none()
+            && !self.liveness.is_isolated;
         self.pace.electing_since = is_electing.then(|| self.pace.electing_since.unwrap_or(now));
         let age = self.pace.electing_since.map_or(Duration::ZERO, |since| now.since(since));
         let disks = quorum.unwrap_or_default().min(timeout * DELAY_ELECTIONS_MAX);
@@ -80,7 +86,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         let growth = (age.saturating_sub(timeout * 4) / 16).min(timeout * GROWTH_ELECTIONS_MAX);
         let pace = Pace {
-            quorum: if Mutant::ElectionsIgnoreSlowness.is_on() { Duration::ZERO } else { disks.max(growth) },
+            quorum: if Mutant::ElectionsIgnoreSlowness.is_on() {
+                Duration::ZERO
+            } else {
+                disks.max(growth)
+            },
             others: match Mutant::SlowLeaderStepsDown.is_on() {
                 true => Duration::ZERO,
                 false => self.quorum_delay(now, |id| id != me).unwrap_or(Duration::MAX),

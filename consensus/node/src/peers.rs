@@ -9,7 +9,8 @@ use crate::roster::Context;
 use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Report};
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// Decides about a peer of this cluster that connects. If it is admitted, the host has been told its address.
+    /// Decides about a peer of this cluster that connects. If it is admitted, the host has been
+    /// told its address.
     ///
     /// # Errors
     /// The reason, for the peer.
@@ -52,9 +53,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.forget_notices(now);
         }
         let roster = &mut self.roster;
-        self.replica
-            .machine_mut()
-            .with_state(|state| roster.set_table(state.shared_member_table(), state.level_in_use()));
+        self.replica.machine_mut().with_state(|state| {
+            roster.set_table(state.shared_member_table(), state.level_in_use())
+        });
         self.update_peers(now);
         if P::CHANGES_MEMBERS {
             self.bury(now);
@@ -65,8 +66,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn context(&self) -> Context {
-        let has_published = self.settings.attributes.is_some() && self.publishing == Publishing::Done;
-        let has_caught_up = has_published || self.leads() || self.replica.opening() == Opening::UpToDate;
+        let has_published =
+            self.settings.attributes.is_some() && self.publishing == Publishing::Done;
+        let has_caught_up =
+            has_published || self.leads() || self.replica.opening() == Opening::UpToDate;
         Context { has_caught_up, leader: self.seen.status.coordinator }
     }
 
@@ -74,17 +77,19 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if let Some((peers, barred)) = self.roster.update(now, self.context()) {
             self.replica.set_repair_peers(peers.addresses.keys().copied());
             let knows = |level: Level| level.min(self.settings.level) >= Level::HISTORIES;
-            self.replica
-                .compress_for(peers.levels.iter().filter(|(_, level)| knows(**level)).map(|(id, _)| *id));
+            self.replica.compress_for(
+                peers.levels.iter().filter(|(_, level)| knows(**level)).map(|(id, _)| *id),
+            );
             self.outside.host.set_peers(peers, barred);
         }
     }
 
-    /// Writes tombstones for members that have left. They stop only then: a command that the new configuration has
-    /// committed proves that it no longer needs them.
+    /// Writes tombstones for members that have left. They stop only then: a command that the new
+    /// configuration has committed proves that it no longer needs them.
     fn bury(&mut self, now: Time) {
         let me = self.id();
-        let is_coordinator = self.seen.status.coordinator == Some(me) && self.roster.in_force().contains(me);
+        let is_coordinator =
+            self.seen.status.coordinator == Some(me) && self.roster.in_force().contains(me);
         if !is_coordinator || now < self.bury_at || !self.is_settled() {
             return;
         }
@@ -93,7 +98,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         for id in self.roster.unburied() {
             assert!(!self.roster.is_member(id), "only a member that has left gets a tombstone");
             let tombstone = M::State::encode(NodeCommand::Publish(id, MemberAttributes::default()));
-            for payload in self.with_state(|state| state.cleanup_after(id)).into_iter().chain([tombstone]) {
+            for payload in
+                self.with_state(|state| state.cleanup_after(id)).into_iter().chain([tombstone])
+            {
                 self.submit_own(now, payload, None);
             }
             self.bury_at = now + self.settings.election_timeout;

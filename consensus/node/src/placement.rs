@@ -1,8 +1,9 @@
-//! Moves leadership to a member that is better placed: with a much faster disk, more reachable voters, or a higher
-//! priority.
+//! Moves leadership to a member that is better placed: with a much faster disk, more reachable
+//! voters, or a higher priority.
 //!
-//! Leadership does not flap. A successor must be no worse in disk and reach, and must have been better for some time;
-//! that time doubles with each recent outage of the successor, and with each transfer that did not succeed.
+//! Leadership does not flap. A successor must be no worse in disk and reach, and must have been
+//! better for some time; that time doubles with each recent outage of the successor, and with each
+//! transfer that did not succeed.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -35,17 +36,24 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         }
         let decided = std::mem::replace(&mut self.placement.decided, self.seen.status.decided);
-        let Some((best, reason)) = self.better_leader(now) else { return self.placement.candidate = None };
-        let since = self.placement.candidate.filter(|(id, _)| *id == best).map_or(now, |(_, since)| since);
+        let Some((best, reason)) = self.better_leader(now) else {
+            return self.placement.candidate = None;
+        };
+        let since =
+            self.placement.candidate.filter(|(id, _)| *id == best).map_or(now, |(_, since)| since);
         self.placement.candidate = Some((best, since));
 
         let outages = self.liveness.peers.get(&best).map_or(0, |peer| peer.outages.0);
-        let doublings = (self.placement.attempts + outages.saturating_sub(1)).min(HOLD_DOUBLINGS_MAX);
-        let has_held = now.since(since) >= self.settings.election_timeout * (HOLD_ELECTIONS << doublings);
-        let has_caught_up = self.seen.peers.iter().any(|peer| peer.id == best && peer.matched.0 >= decided);
+        let doublings =
+            (self.placement.attempts + outages.saturating_sub(1)).min(HOLD_DOUBLINGS_MAX);
+        let has_held =
+            now.since(since) >= self.settings.election_timeout * (HOLD_ELECTIONS << doublings);
+        let has_caught_up =
+            self.seen.peers.iter().any(|peer| peer.id == best && peer.matched.0 >= decided);
         if has_held && has_caught_up && self.handover.is_none() && self.changes.is_empty() {
             tracing::info!(to = %best, reason, "moving leadership to a better placed member");
-            (self.placement.candidate, self.placement.attempts) = (None, self.placement.attempts + 1);
+            (self.placement.candidate, self.placement.attempts) =
+                (None, self.placement.attempts + 1);
             self.outside.host.report(Report::HandingOver);
             self.begin_handover(now, best, Vec::new(), None);
         }
@@ -58,8 +66,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let has_bare_quorum = reach(own) + P::losses_max(voters.len()) <= voters.len();
         let slow: Duration = self.settings.heartbeat / 2;
         let reason = |beat: &Beat| match () {
-            // Half the margins of the next rule, so that a small change does not move leadership back.
-            () if beat.sync_time > (slow / 2).max(own.sync_time * 2) || reach(beat) < reach(own) => None,
+            // Half the margins of the next rule, so that a small change does not move leadership
+            // back.
+            () if beat.sync_time > (slow / 2).max(own.sync_time * 2)
+                || reach(beat) < reach(own) =>
+            {
+                None
+            }
             () if own.sync_time > slow.max(beat.sync_time.saturating_mul(4)) => {
                 Some("this member's disk is slow")
             }

@@ -23,7 +23,8 @@ impl Publishing {
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// A member publishes only once it belongs to the configuration: attributes outside it mark one that was removed.
+    /// A member publishes only once it belongs to the configuration: attributes outside it mark one
+    /// that was removed.
     pub(crate) fn publishing_deadline(&self) -> Option<Time> {
         match self.publishing {
             Publishing::Due(at) if self.roster.in_force().contains(self.id()) => Some(at),
@@ -31,7 +32,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Only an up-to-date state shows whether publishing is necessary, so an attempt begins with a barrier.
+    /// Only an up-to-date state shows whether publishing is necessary, so an attempt begins with a
+    /// barrier.
     pub(crate) fn publish_if_due(&mut self, now: Time) {
         if self.publishing_deadline().is_some_and(|due| due <= now) {
             self.publishing = Publishing::Waiting;
@@ -52,14 +54,20 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let Some(flags) = self.settings.attributes.clone() else { return };
         let stored = self.with_state(|state| state.member_table().get(&me.0).cloned());
         // Peer URLs in the store take precedence over the flags: they may have been updated since.
-        let updated = stored.as_ref().map(|stored| stored.peer_urls.clone()).filter(|urls| !urls.is_empty());
+        let updated =
+            stored.as_ref().map(|stored| stored.peer_urls.clone()).filter(|urls| !urls.is_empty());
         let updated = self.settings.moved.get(&me).cloned().or(updated);
-        let attributes = MemberAttributes { peer_urls: updated.unwrap_or(flags.peer_urls), ..flags };
+        let attributes =
+            MemberAttributes { peer_urls: updated.unwrap_or(flags.peer_urls), ..flags };
         if stored.as_ref() == Some(&attributes) {
             return self.on_published(now, Ok(()));
         }
         self.has_proposed_attributes = true;
-        self.submit_own(now, M::State::encode(NodeCommand::Publish(me, attributes)), Some(Writer::Publish));
+        self.submit_own(
+            now,
+            M::State::encode(NodeCommand::Publish(me, attributes)),
+            Some(Writer::Publish),
+        );
     }
 
     pub(crate) fn on_published(&mut self, now: Time, outcome: Result<(), Failure>) {

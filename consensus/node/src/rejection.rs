@@ -1,8 +1,9 @@
 //! Why a member refuses a peer's connection, and how the reason travels to that peer.
 //!
-//! A refusal has no numeric code on the wire. The refused member compares the bytes that it receives with fixed English
-//! sentences, and acts on some of them: for example, it stops when it learns that it was removed. Every release does
-//! so, and a cluster runs several releases during an upgrade. So a rejection has two texts:
+//! A refusal has no numeric code on the wire. The refused member compares the bytes that it
+//! receives with fixed English sentences, and acts on some of them: for example, it stops when it
+//! learns that it was removed. Every release does so, and a cluster runs several releases during an
+//! upgrade. So a rejection has two texts:
 //!
 //! - [`Rejection::wire_text`] is part of the peer protocol, and must never change.
 //! - The `Display` text is for operators. Both members log it, and it may be reworded.
@@ -15,8 +16,8 @@ pub enum Rejection {
     /// The peer was removed from the cluster. It stops when it learns that.
     #[error("member {0} was removed from this cluster")]
     Removed(NodeId),
-    /// The peer is not a member, and cannot be a guest: the members of this protocol never change, there are too many
-    /// guests, or the peer gives no address.
+    /// The peer is not a member, and cannot be a guest: the members of this protocol never change,
+    /// there are too many guests, or the peer gives no address.
     #[error("member {0} does not belong to this cluster")]
     Unknown(NodeId),
     /// The peer could be sent a command that its release does not know.
@@ -31,13 +32,17 @@ pub enum Rejection {
     /// A restored cluster has replaced the peer's cluster. The peer stops when it learns that.
     #[error("member {0} belongs to a cluster that a restore has superseded")]
     Superseded(NodeId),
-    /// The peer's process has forgotten messages that it has sent. Only a release that knows this reason gets it.
-    #[error("the machine of member {0} seems to have been reverted or cloned together with its memory")]
+    /// The peer's process has forgotten messages that it has sent. Only a release that knows this
+    /// reason gets it.
+    #[error(
+        "the machine of member {0} seems to have been reverted or cloned together with its memory"
+    )]
     Reverted(NodeId),
 }
 
 impl Rejection {
-    /// The text that is sent to the refused peer. Other releases compare it byte for byte, so it must never change.
+    /// The text that is sent to the refused peer. Other releases compare it byte for byte, so it
+    /// must never change.
     #[must_use]
     pub fn wire_text(self) -> String {
         // The ID is formatted here, because the `Display` text of `NodeId` is for operators too.
@@ -54,13 +59,16 @@ impl Rejection {
             Self::Superseded(NodeId(id)) => {
                 format!("member {id:x} belongs to a cluster that a restore has superseded")
             }
-            Self::Reverted(NodeId(id)) => format!("the process of member {id:x} was reverted or cloned"),
+            Self::Reverted(NodeId(id)) => {
+                format!("the process of member {id:x} was reverted or cloned")
+            }
         }
     }
 
     /// The rejection of the member `me` that has this wire text.
     ///
-    /// Returns `None` for any other text, such as a mismatch in the handshake or a reason that a later release added.
+    /// Returns `None` for any other text, such as a mismatch in the handshake or a reason that a
+    /// later release added.
     #[must_use]
     pub fn from_wire_text(me: NodeId, text: &[u8]) -> Option<Rejection> {
         let candidates = [
@@ -83,12 +91,25 @@ mod tests {
 
     const ME: NodeId = NodeId(0xab0c);
 
-    /// The texts that release 0.3 sends, and what they mean to the refused member. Never edit a row.
+    /// The texts that release 0.3 sends, and what they mean to the refused member. Never edit a
+    /// row.
     const PINNED: [(Rejection, &str, Option<LinkEvent>); 6] = [
-        (Rejection::Removed(ME), "member ab0c was removed from this cluster", Some(LinkEvent::Removed)),
+        (
+            Rejection::Removed(ME),
+            "member ab0c was removed from this cluster",
+            Some(LinkEvent::Removed),
+        ),
         (Rejection::Unknown(ME), "member ab0c does not belong to this cluster", None),
-        (Rejection::Older(ME), "member ab0c runs an older release than the cluster needs: upgrade it", None),
-        (Rejection::Duplicate(ME), "another process is connected as member ab0c", Some(LinkEvent::Duplicate)),
+        (
+            Rejection::Older(ME),
+            "member ab0c runs an older release than the cluster needs: upgrade it",
+            None,
+        ),
+        (
+            Rejection::Duplicate(ME),
+            "another process is connected as member ab0c",
+            Some(LinkEvent::Duplicate),
+        ),
         (
             Rejection::OtherFounders(ME),
             "member ab0c belongs to a cluster that was founded at other addresses",
@@ -111,7 +132,8 @@ mod tests {
         }
     }
 
-    /// A member does not act on a refusal that names another member, or on a text that only begins like a known one.
+    /// A member does not act on a refusal that names another member, or on a text that only begins
+    /// like a known one.
     #[test]
     fn other_texts_are_not_recognized() {
         for (_, text, _) in PINNED {

@@ -1,6 +1,7 @@
 //! Requests for the coordinator, and the retries of everything that waits for one.
 //!
-//! Requests are idempotent: one without a response is sent again, at once if the coordinator changes.
+//! Requests are idempotent: one without a response is sent again, at once if the coordinator
+//! changes.
 
 use synod_core::Level;
 use synod_core::{Command, CommandId, Coordinator, Described, NodeId, ReadId, Time};
@@ -8,7 +9,8 @@ use synod_core::{Command, CommandId, Coordinator, Described, NodeId, ReadId, Tim
 use crate::changes::Origin;
 use crate::waiters::{Reader, WaitId};
 use crate::{
-    Application, Decline, Envelope, Host, MemberChange, MemberReply, MemberRequest, Node, manages_members,
+    Application, Decline, Envelope, Host, MemberChange, MemberReply, MemberRequest, Node,
+    manages_members,
 };
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
@@ -23,11 +25,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             let reply = self.answer_outsider(now, request);
             return self.outside.host.answered(requester, Ok(reply));
         }
-        let is_about_a_lease = matches!(request, MemberRequest::Renew(_) | MemberRequest::TimeLeft(_));
+        let is_about_a_lease =
+            matches!(request, MemberRequest::Renew(_) | MemberRequest::TimeLeft(_));
         let number = self.outside.waiters.add_request(now, request, Some(requester));
         if is_about_a_lease {
-            // A deposed leader could renew a lease that its successor lets expire. Any successor of a leader that answers
-            // after this barrier gives the lease its full time.
+            // A deposed leader could renew a lease that its successor lets expire. Any successor of
+            // a leader that answers after this barrier gives the lease its full time.
             self.readers.push(Reader::Request(number));
         } else {
             self.route(now, number);
@@ -70,16 +73,25 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// The member that checks and orders membership changes: the coordinator, unless its release is too old for that.
+    /// The member that checks and orders membership changes: the coordinator, unless its release is
+    /// too old for that.
     pub(crate) fn change_handler(&self) -> Option<NodeId> {
         let coordinator = self.seen.status.coordinator?;
-        let is_older = coordinator != self.id() && self.roster.level_of(coordinator)? < Level::USERS;
+        let is_older =
+            coordinator != self.id() && self.roster.level_of(coordinator)? < Level::USERS;
         Some(if is_older { self.id() } else { coordinator })
     }
 
-    pub(crate) fn on_request(&mut self, now: Time, from: NodeId, number: u64, request: MemberRequest) {
+    pub(crate) fn on_request(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        number: u64,
+        request: MemberRequest,
+    ) {
         let origin = Origin::Peer(from, number);
-        // Without a leader, members may disagree about the coordinator, and must not send a request back and forth.
+        // Without a leader, members may disagree about the coordinator, and must not send a request
+        // back and forth.
         let is_handler = P::COORDINATOR != Coordinator::Leader || self.leads();
         match is_handler && self.roster.is_member(from) {
             true => self.handle(now, origin, request),
@@ -102,7 +114,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             MemberRequest::Renew(lease) => return self.renew_lease(now, origin, lease),
             MemberRequest::TimeLeft(lease) => self.lease_time(now, lease),
             MemberRequest::Change(change) => return self.queue_change(now, change, origin),
-            MemberRequest::Join(_) | MemberRequest::Scale(_) => MemberReply::Declined(Decline::Unsupported),
+            MemberRequest::Join(_) | MemberRequest::Scale(_) => {
+                MemberReply::Declined(Decline::Unsupported)
+            }
             MemberRequest::Reconfigure(change, guard) => {
                 let origin = match origin {
                     Origin::Peer(peer, number) => Origin::OlderPeer(peer, number),
@@ -140,7 +154,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Tries again what waits for a coordinator, or has had no response for half an election timeout.
+    /// Tries again what waits for a coordinator, or has had no response for half an election
+    /// timeout.
     pub(crate) fn retry(&mut self, now: Time) {
         if std::mem::take(&mut self.outside.is_retry_due) {
             self.retry_at = now;
@@ -161,8 +176,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         for who in waiters.unpark() {
             match who {
                 WaitId::Command(number) => {
-                    if let Some(payload) = self.outside.waiters.payload(number, &mut self.outside.host) {
-                        self.submit(Command { id: CommandId { origin: self.id(), number }, payload });
+                    if let Some(payload) =
+                        self.outside.waiters.payload(number, &mut self.outside.host)
+                    {
+                        self.submit(Command {
+                            id: CommandId { origin: self.id(), number },
+                            payload,
+                        });
                     }
                 }
                 WaitId::Barrier(number) if self.outside.waiters.awaits(number) => {

@@ -1,8 +1,9 @@
 //! The members and their addresses, and which peers are admitted.
 //!
-//! A member's log may be too old to name the present members, who alone can bring it up to date. So every peer of the
-//! same cluster is admitted, at the address that it gives, unless it is known to be removed. A removed member has a
-//! tombstone in the store, which survives restarts and travels with snapshots.
+//! A member's log may be too old to name the present members, who alone can bring it up to date. So
+//! every peer of the same cluster is admitted, at the address that it gives, unless it is known to
+//! be removed. A removed member has a tombstone in the store, which survives restarts and travels
+//! with snapshots.
 //!
 //! A peer of an older release is barred if it could be sent a command that it does not know.
 
@@ -21,7 +22,8 @@ use crate::rejection::Rejection;
 
 /// Peers that this member's configuration does not name; further ones are refused.
 const GUESTS_MAX: usize = 64;
-/// Such a peer is forgotten when it has not responded for this many times [`Settings::steady_after`].
+/// Such a peer is forgotten when it has not responded for this many times
+/// [`Settings::steady_after`].
 const GUEST_STEADIES: u32 = 12;
 /// A link counts as down when its peer has not responded for this many times that.
 const LINK_STEADIES: u32 = 3;
@@ -68,7 +70,8 @@ pub enum LinkEvent {
 }
 
 impl LinkEvent {
-    /// What it means to the member `me` that a peer refuses it with this [wire text](Rejection::wire_text).
+    /// What it means to the member `me` that a peer refuses it with this [wire
+    /// text](Rejection::wire_text).
     #[must_use]
     pub fn of_refusal(me: NodeId, wire_text: &[u8]) -> Option<LinkEvent> {
         match Rejection::from_wire_text(me, wire_text)? {
@@ -111,7 +114,8 @@ pub(crate) struct Roster {
     /// The levels announced during this run, also by barred peers.
     announced: BTreeMap<NodeId, Level>,
     barred: BTreeSet<NodeId>,
-    /// Whether `known` and `barred` must be derived again, and whether the host has been told of them.
+    /// Whether `known` and `barred` must be derived again, and whether the host has been told of
+    /// them.
     is_dirty: bool,
     is_told: bool,
 }
@@ -191,28 +195,35 @@ impl Roster {
     }
 
     pub(crate) fn addresses(&self, id: NodeId) -> &[String] {
-        let stored = self.attributes(id).map(|stored| &stored.peer_urls).filter(|urls| !urls.is_empty());
+        let stored =
+            self.attributes(id).map(|stored| &stored.peer_urls).filter(|urls| !urls.is_empty());
         self.moved.get(&id).or(stored).or(self.known.addresses.get(&id)).map_or(&[], Vec::as_slice)
     }
 
     /// Whether this member is known to be removed, so that it may stop.
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
         let remembers = !Mutant::ForgetsRemovedMembers.is_on() || self.former.contains(&id);
-        remembers && !self.is_member(id) && self.attributes(id).is_some_and(MemberAttributes::is_tombstone)
+        remembers
+            && !self.is_member(id)
+            && self.attributes(id).is_some_and(MemberAttributes::is_tombstone)
     }
 
     /// Whether this was a member once, and is none now.
     pub(crate) fn has_left(&self, id: NodeId) -> bool {
         let was_member = self.former.contains(&id)
             || self.founders.contains(id)
-            || self.attributes(id).is_some_and(|stored| stored.has_started() || stored.is_tombstone());
+            || self
+                .attributes(id)
+                .is_some_and(|stored| stored.has_started() || stored.is_tombstone());
         was_member && !self.is_member(id)
     }
 
     /// Those who have left, and have no tombstone yet.
     pub(crate) fn unburied(&self) -> BTreeSet<NodeId> {
-        let stored = self.table.iter().filter(|(_, it)| !it.is_tombstone()).map(|(id, _)| NodeId(*id));
-        let all = stored.chain(self.former.iter().copied()).chain(self.founders.voters.iter().copied());
+        let stored =
+            self.table.iter().filter(|(_, it)| !it.is_tombstone()).map(|(id, _)| NodeId(*id));
+        let all =
+            stored.chain(self.former.iter().copied()).chain(self.founders.voters.iter().copied());
         all.filter(|id| {
             self.has_left(*id) && !self.attributes(*id).is_some_and(MemberAttributes::is_tombstone)
         })
@@ -237,7 +248,8 @@ impl Roster {
         self.known.levels.get(&id).copied()
     }
 
-    /// A member that may not know commands of this level. One that joins later does, or it is barred.
+    /// A member that may not know commands of this level. One that joins later does, or it is
+    /// barred.
     pub(crate) fn member_below(&self, needed: Level) -> Option<NodeId> {
         if self.level < needed {
             return Some(self.me);
@@ -253,15 +265,18 @@ impl Roster {
         })
     }
 
-    /// Whether all members know this level. A barred one counts, because its publication may be in flight.
+    /// Whether all members know this level. A barred one counts, because its publication may be in
+    /// flight.
     pub(crate) fn is_upgraded_to(&self, level: Level) -> bool {
         self.member_below(level).is_none() && !self.barred.iter().any(|id| self.is_member(*id))
     }
 
-    /// A barred member that the first command of this level would stop: a peer that lags may still pass it on.
+    /// A barred member that the first command of this level would stop: a peer that lags may still
+    /// pass it on.
     pub(crate) fn barred_below(&self, needed: Level) -> Option<NodeId> {
-        let is_below =
-            |id: &NodeId| self.is_member(*id) && self.announced.get(id).is_some_and(|it| *it < needed);
+        let is_below = |id: &NodeId| {
+            self.is_member(*id) && self.announced.get(id).is_some_and(|it| *it < needed)
+        };
         self.barred.iter().copied().find(is_below).filter(|_| !Mutant::GateIgnoresBarred.is_on())
     }
 
@@ -270,8 +285,9 @@ impl Roster {
         if !self.founders.contains(id) {
             return self.attributes(id).is_some_and(|stored| !stored.has_started());
         }
-        let has_run =
-            |id: &NodeId| self.attributes(*id).is_some_and(|it| it.has_started() || it.is_tombstone());
+        let has_run = |id: &NodeId| {
+            self.attributes(*id).is_some_and(|it| it.has_started() || it.is_tombstone())
+        };
         let founders = &self.founders.voters;
         !has_run(&id) && 2 * founders.iter().filter(|id| has_run(id)).count() > founders.len()
     }
@@ -282,21 +298,28 @@ impl Roster {
         let is_downgraded =
             announced < self.level_in_use && (was_newer || self.level_in_use >= Level::HISTORIES);
         // A member that is catching up must listen to any leader.
-        let is_sure = (context.has_caught_up || announced < self.level_in_use) && context.leader != Some(id);
+        let is_sure =
+            (context.has_caught_up || announced < self.level_in_use) && context.leader != Some(id);
         let joins_older = announced < self.level && is_sure && self.is_joining(id);
         (is_downgraded || joins_older) && !Mutant::IgnoresOlderMembers.is_on()
     }
 
     /// Decides about a peer that connects.
-    pub(crate) fn admit(&mut self, now: Time, greeting: Greeting, context: Context) -> Result<(), Rejection> {
+    pub(crate) fn admit(
+        &mut self,
+        now: Time,
+        greeting: Greeting,
+        context: Context,
+    ) -> Result<(), Rejection> {
         let Greeting { from, addresses, level, .. } = greeting;
         if self.is_removed(from) {
             return Err(Rejection::Removed(from));
         }
         let is_named = self.is_member(from) || self.attributes(from).is_some();
         let is_known = self.known.addresses.contains_key(&from);
-        let has_room =
-            self.admits_guests && self.guests.len() < GUESTS_MAX && !Mutant::RefusesUnknownPeers.is_on();
+        let has_room = self.admits_guests
+            && self.guests.len() < GUESTS_MAX
+            && !Mutant::RefusesUnknownPeers.is_on();
         if !is_known {
             if !(is_named || has_room) || addresses.is_empty() {
                 return Err(Rejection::Unknown(from));
@@ -317,7 +340,8 @@ impl Roster {
                 self.is_dirty |= self.announced.insert(peer, level) != Some(level);
             }
             LinkEvent::Answered => {
-                let steady = self.links.get(&peer).filter(|link| now.since(link.heard) <= self.steady_after);
+                let steady =
+                    self.links.get(&peer).filter(|link| now.since(link.heard) <= self.steady_after);
                 let since = steady.map_or(now, |link| link.since);
                 self.links.insert(peer, Link { since, heard: now });
             }
@@ -357,7 +381,10 @@ impl Roster {
     pub(crate) fn set_members(&mut self, in_force: Members, latest: Members) -> bool {
         let has_changed = (&in_force, &latest) != (&self.in_force, &self.latest);
         if has_changed {
-            assert!(in_force.is_sound() && latest.is_sound(), "voters and learners are distinct: {latest:?}");
+            assert!(
+                in_force.is_sound() && latest.is_sound(),
+                "voters and learners are distinct: {latest:?}"
+            );
             self.former.extend(in_force.all());
             (self.in_force, self.latest, self.is_dirty) = (in_force, latest, true);
         }
@@ -365,7 +392,11 @@ impl Roster {
     }
 
     /// Takes the store's table of members, and the level of its state.
-    pub(crate) fn set_table(&mut self, table: Arc<BTreeMap<u64, MemberAttributes>>, level_in_use: Level) {
+    pub(crate) fn set_table(
+        &mut self,
+        table: Arc<BTreeMap<u64, MemberAttributes>>,
+        level_in_use: Level,
+    ) {
         // The table grows with every member that is ever removed.
         let is_same = Arc::ptr_eq(&table, &self.table) || table == self.table;
         self.is_dirty |= !is_same || level_in_use != self.level_in_use;
@@ -373,28 +404,44 @@ impl Roster {
     }
 
     /// The peers and the barred ones among them, if they have changed since the last call.
-    pub(crate) fn update(&mut self, now: Time, context: Context) -> Option<(&KnownPeers, &BTreeSet<NodeId>)> {
+    pub(crate) fn update(
+        &mut self,
+        now: Time,
+        context: Context,
+    ) -> Option<(&KnownPeers, &BTreeSet<NodeId>)> {
         self.forget_silent_guests(now, context);
         let has_older = self.announced.values().any(|level| *level < self.level);
         if !std::mem::take(&mut self.is_dirty) && !has_older {
             return None;
         }
-        let everybody =
-            self.known.addresses.keys().copied().chain(self.latest.all()).chain(self.in_force.all());
-        let kept =
-            everybody.filter(|id| *id == self.me || !self.is_removed(*id) && !self.addresses(*id).is_empty());
+        let everybody = self
+            .known
+            .addresses
+            .keys()
+            .copied()
+            .chain(self.latest.all())
+            .chain(self.in_force.all());
+        let kept = everybody.filter(|id| {
+            *id == self.me || !self.is_removed(*id) && !self.addresses(*id).is_empty()
+        });
         let addresses: BTreeMap<_, _> = kept.map(|id| (id, self.addresses(id).to_vec())).collect();
         self.announced.retain(|id, _| addresses.contains_key(id));
         let is_barred = |(id, level): &(&NodeId, &Level)| self.is_barred(**id, **level, context);
-        let barred: BTreeSet<NodeId> = self.announced.iter().filter(is_barred).map(|(id, _)| *id).collect();
+        let barred: BTreeSet<NodeId> =
+            self.announced.iter().filter(is_barred).map(|(id, _)| *id).collect();
         let mut levels = self.known.levels.clone();
         levels.extend(self.announced.iter().filter(|(id, _)| !barred.contains(id)));
         // The level of a joining member that is barred is of no account.
-        levels.retain(|id, _| addresses.contains_key(id) && !(barred.contains(id) && self.is_joining(*id)));
+        levels.retain(|id, _| {
+            addresses.contains_key(id) && !(barred.contains(id) && self.is_joining(*id))
+        });
         let outside = addresses.keys().filter(|id| **id != self.me && !self.is_member(**id));
-        self.guests = outside.map(|id| (*id, self.guests.get(id).copied().unwrap_or(now))).collect();
+        self.guests =
+            outside.map(|id| (*id, self.guests.get(id).copied().unwrap_or(now))).collect();
         // The host opens other connections for other addresses.
-        self.links.retain(|id, _| addresses.get(id) == self.known.addresses.get(id) && !barred.contains(id));
+        self.links.retain(|id, _| {
+            addresses.get(id) == self.known.addresses.get(id) && !barred.contains(id)
+        });
         for id in barred.difference(&self.barred) {
             tracing::error!(peer = %id, "disconnecting a peer whose release is older than the cluster needs: upgrade it");
         }
@@ -403,8 +450,8 @@ impl Roster {
             "a removed member is no peer"
         );
         let known = KnownPeers { addresses, levels };
-        let has_changed =
-            !std::mem::replace(&mut self.is_told, true) || (&known, &barred) != (&self.known, &self.barred);
+        let has_changed = !std::mem::replace(&mut self.is_told, true)
+            || (&known, &barred) != (&self.known, &self.barred);
         (self.known, self.barred) = (known, barred);
         has_changed.then_some((&self.known, &self.barred))
     }
@@ -414,8 +461,9 @@ impl Roster {
         let silence_max = self.steady_after * GUEST_STEADIES;
         for (id, heard) in &mut self.guests {
             *heard = self.links.get(id).map_or(*heard, |link| link.heard.max(*heard));
-            let is_needed =
-                !context.has_caught_up || !self.latest.contains(self.me) || context.leader.is_none();
+            let is_needed = !context.has_caught_up
+                || !self.latest.contains(self.me)
+                || context.leader.is_none();
             if now.since(*heard) > silence_max && !is_needed {
                 self.known.addresses.remove(id);
                 (self.is_dirty, self.is_told) = (true, false);
@@ -446,8 +494,12 @@ mod tests {
     }
 
     fn greet(roster: &mut Roster, id: u64, level: Level) -> Result<(), Rejection> {
-        let greeting =
-            Greeting { from: NodeId(id), addresses: vec![format!("url {id}")], level, credentials: None };
+        let greeting = Greeting {
+            from: NodeId(id),
+            addresses: vec![format!("url {id}")],
+            level,
+            credentials: None,
+        };
         let admitted = roster.admit(at(0), greeting, CURRENT);
         roster.update(at(0), CURRENT);
         admitted
@@ -457,20 +509,32 @@ mod tests {
         roster.known.addresses.keys().map(|id| id.0).collect()
     }
 
-    /// An unknown peer is admitted and dialled, forgotten when it stays silent, and refused once it has a tombstone.
+    /// An unknown peer is admitted and dialled, forgotten when it stays silent, and refused once it
+    /// has a tombstone.
     #[test]
     fn unknown_peers_are_guests() {
         let mut roster = roster();
-        assert_eq!((greet(&mut roster, 7, Level::CURRENT), peers(&roster)), (Ok(()), vec![1, 2, 7]));
-        assert!(roster.update(at(100), Context::default()).is_none(), "it may lead the way to the cluster");
+        assert_eq!(
+            (greet(&mut roster, 7, Level::CURRENT), peers(&roster)),
+            (Ok(()), vec![1, 2, 7])
+        );
+        assert!(
+            roster.update(at(100), Context::default()).is_none(),
+            "it may lead the way to the cluster"
+        );
         assert!(roster.update(at(100), CURRENT).is_some() && peers(&roster) == [1, 2]);
-        roster.set_table(BTreeMap::from([(7, MemberAttributes::default())]).into(), Level::UNANNOUNCED);
+        roster.set_table(
+            BTreeMap::from([(7, MemberAttributes::default())]).into(),
+            Level::UNANNOUNCED,
+        );
         assert_eq!(greet(&mut roster, 7, Level::CURRENT), Err(Rejection::Removed(NodeId(7))));
-        let refused = (100..200).filter(|id| greet(&mut roster, *id, Level::CURRENT).is_err()).count();
+        let refused =
+            (100..200).filter(|id| greet(&mut roster, *id, Level::CURRENT).is_err()).count();
         assert_eq!(refused, 100 - GUESTS_MAX);
     }
 
-    /// A level is usable when all members have announced it; after its use, a downgraded member is barred.
+    /// A level is usable when all members have announced it; after its use, a downgraded member is
+    /// barred.
     #[test]
     fn levels_need_all_members() {
         let mut roster = roster();
@@ -478,14 +542,18 @@ mod tests {
         for (level, missing) in
             [(Level::USERS, None), (Level::UNANNOUNCED, Some(NodeId(2))), (Level::USERS, None)]
         {
-            assert_eq!((greet(&mut roster, 2, level), roster.member_below(Level::USERS)), (Ok(()), missing));
+            assert_eq!(
+                (greet(&mut roster, 2, level), roster.member_below(Level::USERS)),
+                (Ok(()), missing)
+            );
         }
         roster.set_table(BTreeMap::new().into(), Level::USERS);
         assert_eq!(greet(&mut roster, 2, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(2))));
         assert_eq!((greet(&mut roster, 2, Level::USERS), roster.barred.len()), (Ok(()), 0));
     }
 
-    /// A founder that has never started does not delay a level, once a majority has; it must then know the level.
+    /// A founder that has never started does not delay a level, once a majority has; it must then
+    /// know the level.
     #[test]
     fn a_late_founder_joins() {
         let mut roster = roster();
@@ -494,17 +562,23 @@ mod tests {
         roster.set_members(founders.clone(), founders);
         greet(&mut roster, 2, Level::USERS).expect("a founder");
         assert_eq!(roster.member_below(Level::USERS), Some(NodeId(3)));
-        let started = MemberAttributes { client_urls: vec!["url".to_owned()], ..MemberAttributes::default() };
-        roster.set_table(BTreeMap::from([(1, started.clone()), (2, started)]).into(), Level::UNANNOUNCED);
+        let started =
+            MemberAttributes { client_urls: vec!["url".to_owned()], ..MemberAttributes::default() };
+        roster.set_table(
+            BTreeMap::from([(1, started.clone()), (2, started)]).into(),
+            Level::UNANNOUNCED,
+        );
         assert_eq!(roster.member_below(Level::USERS), None);
         assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));
     }
 
-    /// Members that already use users under a release that announces nothing stay connected; a new one is barred.
+    /// Members that already use users under a release that announces nothing stay connected; a new
+    /// one is barred.
     #[test]
     fn an_older_release_may_stay_but_not_join() {
         let mut roster = roster();
-        let added = MemberAttributes { peer_urls: vec!["url 3".to_owned()], ..MemberAttributes::default() };
+        let added =
+            MemberAttributes { peer_urls: vec!["url 3".to_owned()], ..MemberAttributes::default() };
         roster.set_table(BTreeMap::from([(3, added)]).into(), Level::USERS);
         assert_eq!(greet(&mut roster, 2, Level::UNANNOUNCED), Ok(()));
         assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));

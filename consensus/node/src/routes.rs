@@ -1,9 +1,10 @@
-//! Which route to use to a peer that has several: one for each of its URLs, and for each address of a host name.
+//! Which route to use to a peer that has several: one for each of its URLs, and for each address of
+//! a host name.
 //!
-//! The host probes every route: it sends a ping, waits for the answer, and sends the next one. A route is *overtaken*
-//! when its ping is overdue although another route has answered a ping that was sent clearly later. A timeout alone
-//! would not do, because a peer that is busy or paused answers late on all routes, and switching would only lose the
-//! messages in flight.
+//! The host probes every route: it sends a ping, waits for the answer, and sends the next one. A
+//! route is *overtaken* when its ping is overdue although another route has answered a ping that
+//! was sent clearly later. A timeout alone would not do, because a peer that is busy or paused
+//! answers late on all routes, and switching would only lose the messages in flight.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use synod_core::Time;
 
 /// A very short heartbeat interval must not turn the probes into a load.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// How often a route's margin doubles if it turns out to be slow instead of dead: to about ten heartbeats.
+/// How often a route's margin doubles if it turns out to be slow instead of dead: to about ten
+/// heartbeats.
 const MARGIN_DOUBLINGS_MAX: u32 = 4;
 /// One doubling is forgotten after this many heartbeats without another.
 const DOUBLING_MEMORY: u32 = 600;
@@ -46,8 +48,8 @@ impl<R: Clone + PartialEq> RouteTable<R> {
         RouteTable { heartbeat, routes: Vec::new() }
     }
 
-    /// The pause between an answer and the next ping. A dead route is overtaken within four such intervals, and the
-    /// shortest failure timeout is nine.
+    /// The pause between an answer and the next ping. A dead route is overtaken within four such
+    /// intervals, and the shortest failure timeout is nine.
     #[must_use]
     pub fn probe_interval(&self) -> Duration {
         (self.heartbeat / 3).max(PROBE_INTERVAL_MIN)
@@ -55,7 +57,8 @@ impl<R: Clone + PartialEq> RouteTable<R> {
 
     /// Replaces the list of routes, and keeps what is known of those that stay.
     pub fn set_routes(&mut self, routes: &[R]) {
-        let with_health = |route: &R| (route.clone(), self.health(route).copied().unwrap_or_default());
+        let with_health =
+            |route: &R| (route.clone(), self.health(route).copied().unwrap_or_default());
         self.routes = routes.iter().map(with_health).collect();
     }
 
@@ -72,8 +75,9 @@ impl<R: Clone + PartialEq> RouteTable<R> {
 
     /// The routes that are connected and not overtaken, in the order of preference.
     pub fn working(&self, now: Time) -> impl Iterator<Item = &R> {
-        self.routes()
-            .filter(move |route| self.is_connected(route) && self.overtaker(route, Time::ZERO, now).is_none())
+        self.routes().filter(move |route| {
+            self.is_connected(route) && self.overtaker(route, Time::ZERO, now).is_none()
+        })
     }
 
     /// The probe of this route has sent a ping, or has begun to connect.
@@ -91,8 +95,8 @@ impl<R: Clone + PartialEq> RouteTable<R> {
         health.answered_ping = Some(sent);
         health.round_trip = now.since(sent);
         if health.is_abandoned {
-            // The route was only congested, or lost one packet. Without a wider margin, a load that congests whichever
-            // route carries it would be moved back and forth.
+            // The route was only congested, or lost one packet. Without a wider margin, a load that
+            // congests whichever route carries it would be moved back and forth.
             health.is_abandoned = false;
             health.doublings = (health.doublings + 1).min(MARGIN_DOUBLINGS_MAX);
             health.doublings_changed = now;
@@ -117,8 +121,9 @@ impl<R: Clone + PartialEq> RouteTable<R> {
         }
     }
 
-    /// The route that should replace `route` for a connection that has used it since `used_since`, if there is one.
-    /// Earlier silence does not count: the connection may have found the route working before the probe has.
+    /// The route that should replace `route` for a connection that has used it since `used_since`,
+    /// if there is one. Earlier silence does not count: the connection may have found the route
+    /// working before the probe has.
     #[must_use]
     pub fn overtaker(&self, route: &R, used_since: Time, now: Time) -> Option<&R> {
         let health = self.health(route)?;
@@ -159,8 +164,9 @@ mod tests {
         Time::ZERO + Duration::from_millis(ms)
     }
 
-    /// Probes `count` routes for `duration_ms`, while a connection uses route 0 at first. `delay_ms` gives the round
-    /// trip of a ping from its route, the route in use, and the time. Returns the time and the target of each switch.
+    /// Probes `count` routes for `duration_ms`, while a connection uses route 0 at first.
+    /// `delay_ms` gives the round trip of a ping from its route, the route in use, and the time.
+    /// Returns the time and the target of each switch.
     fn switches(
         count: usize,
         duration_ms: u64,
@@ -170,7 +176,8 @@ mod tests {
         let mut table = RouteTable::new(Duration::from_millis(HEARTBEAT_MS));
         table.set_routes(&routes);
         let interval_ms = table.probe_interval().as_millis() as u64;
-        // For each route: when its next ping is due, and when the outstanding one was sent and will be answered.
+        // For each route: when its next ping is due, and when the outstanding one was sent and will
+        // be answered.
         let mut due = vec![0; count];
         let mut outstanding: Vec<Option<(u64, u64)>> = vec![None; count];
         let mut switches = Vec::new();
@@ -198,12 +205,16 @@ mod tests {
         switches
     }
 
-    /// A peer suspects this member three heartbeats after its last beat, which may be one heartbeat old at the loss.
+    /// A peer suspects this member three heartbeats after its last beat, which may be one heartbeat
+    /// old at the loss.
     #[test]
     fn a_dead_route_is_left_within_two_heartbeats() {
         for lost_at in 1000..1100 {
-            let found =
-                switches(2, 5000, |route, _, now| if route == 0 && now >= lost_at { LOST } else { 1 });
+            let found = switches(
+                2,
+                5000,
+                |route, _, now| if route == 0 && now >= lost_at { LOST } else { 1 },
+            );
             let [(at, 1)] = found[..] else { panic!("one switch to route 1, not {found:?}") };
             assert!(at - lost_at < 2 * HEARTBEAT_MS, "lost at {lost_at} ms, left at {at} ms");
         }
@@ -211,7 +222,8 @@ mod tests {
 
     #[test]
     fn two_dead_routes_of_three_take_one_switch() {
-        let found = switches(3, 5000, |route, _, now| if route < 2 && now >= 1000 { LOST } else { 1 });
+        let found =
+            switches(3, 5000, |route, _, now| if route < 2 && now >= 1000 { LOST } else { 1 });
         assert!(matches!(found[..], [(_, 2)]), "{found:?}");
     }
 
@@ -236,7 +248,8 @@ mod tests {
 
     #[test]
     fn congestion_that_follows_the_connection_stops_moving_it() {
-        let bursts = |route, used, now: u64| if route == used && now % 1000 > 900 { 400 } else { 1 };
+        let bursts =
+            |route, used, now: u64| if route == used && now % 1000 > 900 { 400 } else { 1 };
         let found = switches(2, 50_000, bursts);
         assert!(!found.is_empty(), "the first burst looks like a loss");
         assert!(found.iter().all(|(at, _)| *at < 10_000), "{found:?}");

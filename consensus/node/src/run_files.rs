@@ -1,12 +1,14 @@
-//! The files `runs` and `peers` of a data directory: the member's own [runs](crate::runs), and those of its peers.
+//! The files `runs` and `peers` of a data directory: the member's own [runs](crate::runs), and
+//! those of its peers.
 //!
 //! ```text
 //! magic and version "SYNODRN1" · CRC-32C of the body u32 · its length u32 · the body, in the wire encoding
 //! ```
 //!
-//! `runs` is replaced in one durable step. `peers` is overwritten, and synced only when a peer has restarted or is gone:
-//! an old one detects less, and accuses nobody falsely. A loss of power may tear such a write, so the synced ones also put a
-//! copy at offset 4096. A damaged file counts as missing. Older releases ignore both.
+//! `runs` is replaced in one durable step. `peers` is overwritten, and synced only when a peer has
+//! restarted or is gone: an old one detects less, and accuses nobody falsely. A loss of power may
+//! tear such a write, so the synced ones also put a copy at offset 4096. A damaged file counts as
+//! missing. Older releases ignore both.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -61,7 +63,8 @@ impl RunWrite {
 
     pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
         let (sum, length) = (crc32c::crc32c(&self.body), self.body.len() as u32);
-        let mut content = [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
+        let mut content =
+            [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
         if self.kind == WriteKind::PeersSynced
             && content.len() <= COPY_OFFSET
             && !Mutant::PeersHaveNoCopy.is_on()

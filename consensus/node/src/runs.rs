@@ -1,20 +1,23 @@
 //! What a data directory records of its member's runs, and what peers remember of them.
 //!
-//! An older copy of a directory looks intact. But it lacks the runs that came after it, or one of its runs ends with less
-//! than the member had promised in it. A peer that has seen more is a *witness*.
+//! An older copy of a directory looks intact. But it lacks the runs that came after it, or one of
+//! its runs ends with less than the member had promised in it. A peer that has seen more is a
+//! *witness*.
 
 use synod_core::wire::bounded;
 use synod_core::{Index, wire_enum, wire_struct};
 
 use crate::failure::Exclusion;
 
-/// Runs that a data directory remembers; a peer that knows only an earlier one cannot show a rollback.
+/// Runs that a data directory remembers; a peer that knows only an earlier one cannot show a
+/// rollback.
 const RUNS_MAX: usize = 256;
 
 /// More runs than a member can have had without a trace at the witness of its rollback.
 const RUNS_SKIPPED: u64 = 1 << 16;
 
-/// How far a member's disk has come: its term, and a committed index that its log has. It never decreases.
+/// How far a member's disk has come: its term, and a committed index that its log has. It never
+/// decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Promise {
     /// The term, under protocols that keep it on disk.
@@ -63,7 +66,8 @@ pub(crate) enum Usability {
 pub(crate) struct Runs {
     /// Random; zero if the directory is older than the file.
     pub(crate) directory: u64,
-    /// Whether an operator has begun this history on purpose, by a restore or by forcing a new cluster.
+    /// Whether an operator has begun this history on purpose, by a restore or by forcing a new
+    /// cluster.
     pub(crate) is_restored: bool,
     pub(crate) usability: Usability,
     /// Each with what a later run has found on the disk.
@@ -98,10 +102,12 @@ impl Runs {
         open.map(|(_, end)| *end = Some(found)).count() > 0
     }
 
-    /// Forgets all earlier runs, also unknown ones up to `witnessed`: a repair covers whatever they have promised.
+    /// Forgets all earlier runs, also unknown ones up to `witnessed`: a repair covers whatever they
+    /// have promised.
     pub(crate) fn forget_earlier(&mut self, witnessed: u64) {
         let current = self.current();
-        self.runs = vec![(RunId { number: current.number.max(witnessed) + RUNS_SKIPPED, ..current }, None)];
+        self.runs =
+            vec![(RunId { number: current.number.max(witnessed) + RUNS_SKIPPED, ..current }, None)];
     }
 
     /// Whether the peer has known this member with another data directory.
@@ -137,7 +143,8 @@ mod tests {
         Witnessed { directory: 0, run: runs.current(), promise: promise(index) }
     }
 
-    /// A copy from within a run stays recognizable after it has run again and written more than it lost.
+    /// A copy from within a run stays recognizable after it has run again and written more than it
+    /// lost.
     #[test]
     fn a_run_that_ends_early_is_a_rollback() {
         let first = restarted(&Runs::default(), 11, 0);
@@ -145,7 +152,8 @@ mod tests {
         assert_eq!([20, 21].map(|index| later.lacks(&seen(&first, index))), [false, true]);
     }
 
-    /// An unknown run is a rollback until the repair, and a copy from after the repair is recognized again.
+    /// An unknown run is a rollback until the repair, and a copy from after the repair is
+    /// recognized again.
     #[test]
     fn an_unknown_run_is_a_rollback() {
         let copy = restarted(&Runs::default(), 11, 0);

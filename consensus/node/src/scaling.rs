@@ -1,7 +1,9 @@
-//! Scaling to a list of peer URLs: members outside it are removed, and only processes inside it may join.
+//! Scaling to a list of peer URLs: members outside it are removed, and only processes inside it may
+//! join.
 //!
-//! The list is committed first, so that a removed member that is restarted cannot join again. Members are removed only
-//! while a client repeats its request: one that an operator adds later stays.
+//! The list is committed first, so that a removed member that is restarted cannot join again.
+//! Members are removed only while a client repeats its request: one that an operator adds later
+//! stays.
 
 use synod_core::{Described, NodeId, Time};
 
@@ -16,7 +18,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Whether a process may join at an address that no member has.
     pub(crate) fn check_newcomer(&self, peer_urls: &[String]) -> Result<(), Decline> {
-        let unfilled = self.roster.vacancies().filter(|it| self.roster.member_at(&it.peer_urls).is_none());
+        let unfilled =
+            self.roster.vacancies().filter(|it| self.roster.member_at(&it.peer_urls).is_none());
         if !self.settings.scales || !self.is_wanted(peer_urls) {
             Err(Decline::NoMember)
         } else if self.roster.in_force().all().count() + unfilled.count() >= MEMBERS_MAX {
@@ -26,7 +29,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Takes one step, and succeeds once none is left; see [`MemberRequest::Scale`](crate::MemberRequest::Scale).
+    /// Takes one step, and succeeds once none is left; see
+    /// [`MemberRequest::Scale`](crate::MemberRequest::Scale).
     pub(crate) fn on_scale(&mut self, now: Time, wanted: &[String]) -> Result<(), Decline> {
         if !self.settings.scales {
             return Err(Decline::Unsupported);

@@ -29,7 +29,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if self.reaching.len() >= REACHING_MAX {
             return self.outside.host.released(waiter, Err(Failure::Busy));
         }
-        self.reaching.push(SessionRead { places, deadline: now + self.settings.request_timeout, waiter });
+        self.reaching.push(SessionRead {
+            places,
+            deadline: now + self.settings.request_timeout,
+            waiter,
+        });
     }
 
     /// Answers the reads whose position is reached.
@@ -46,7 +50,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             (Place::Vector(_), None) => Err("it holds a vector, not a position"),
         };
         for one in std::mem::take(&mut self.reaching) {
-            let outcome = match one.places.iter().try_fold(true, |all, place| Ok(is_reached(place)? && all)) {
+            let outcome = match one
+                .places
+                .iter()
+                .try_fold(true, |all, place| Ok(is_reached(place)? && all))
+            {
                 Err::<_, &str>(why) => Err(Failure::BadPlace(why.to_owned())),
                 Ok(true) => Ok(()),
                 Ok(false) if one.deadline <= now => Err(Failure::Behind),

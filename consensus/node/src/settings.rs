@@ -29,7 +29,8 @@ pub struct Settings {
     pub run: Option<Run>,
     /// A digest of the founders' addresses, unless the cluster ID depends on them.
     pub founders_digest: u64,
-    /// The operator's name for the cluster: a member of another cluster with the same token may be its rival.
+    /// The operator's name for the cluster: a member of another cluster with the same token may be
+    /// its rival.
     pub token: String,
     /// How long a starting member waits for peers that have not connected.
     pub listen_at_start: Duration,
@@ -41,15 +42,18 @@ pub struct Settings {
     pub waits_for_leader: bool,
     /// How often the protocol's status is read under load: that costs more than a flush.
     pub status_interval: Duration,
-    /// A peer counts for a membership change when it has been connected this long, and has responded within this time.
+    /// A peer counts for a membership change when it has been connected this long, and has
+    /// responded within this time.
     pub steady_after: Duration,
-    /// The budget of the state's [background work](synod_core::Managed::background_work) in one flush.
+    /// The budget of the state's [background work](synod_core::Managed::background_work) in one
+    /// flush.
     pub background_budget: usize,
     /// What this release understands.
     pub level: Level,
     /// The name and URLs that this member publishes, if any.
     pub attributes: Option<MemberAttributes>,
-    /// Peer URLs that replace the stored ones, because these members have moved while the cluster was down.
+    /// Peer URLs that replace the stored ones, because these members have moved while the cluster
+    /// was down.
     pub moved: BTreeMap<NodeId, Vec<String>>,
     /// Earlier runs used no higher command number.
     pub first_number: u64,

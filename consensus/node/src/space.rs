@@ -1,8 +1,9 @@
 //! What a member does when the volume of its state machine's files runs out of space.
 //!
-//! It refuses its own clients' writes while a reserve is left, so that deleting and compacting still work. If its log is on
-//! the same volume, it then falls behind and the others continue. A log elsewhere would accept writes for ever, so the
-//! member raises an alarm that stops them everywhere. If they still come, it ignores its peers.
+//! It refuses its own clients' writes while a reserve is left, so that deleting and compacting
+//! still work. If its log is on the same volume, it then falls behind and the others continue. A
+//! log elsewhere would accept writes for ever, so the member raises an alarm that stops them
+//! everywhere. If they still come, it ignores its peers.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use synod_core::{Described, Managed as _, Time};
 
 use crate::{Application, Host, Node};
 
-/// Election timeouts between two snapshots that should free disk space, if the earlier ones have freed none.
+/// Election timeouts between two snapshots that should free disk space, if the earlier ones have
+/// freed none.
 const SNAPSHOT_PAUSE_MAX: u32 = 64;
 
 /// The last status, and what was done about it.
@@ -20,7 +22,8 @@ pub(crate) struct SpaceWatch {
     pub(crate) status: SpaceStatus,
     /// When the next check is due, unless nothing is left to do.
     pub(crate) check_at: Option<Time>,
-    /// Until when an alarm of this member counts as raised here. Any other is for the operator to clear.
+    /// Until when an alarm of this member counts as raised here. Any other is for the operator to
+    /// clear.
     owns_alarm_until: Option<Time>,
     snapshot_at: Time,
     snapshot_pause: Duration,
@@ -54,13 +57,15 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if self.is_open() {
             self.keep_space_alarm(now);
             if status.needs_snapshot && now >= self.space.snapshot_at {
-                let pause = (self.space.snapshot_pause * 2).clamp(timeout, timeout * SNAPSHOT_PAUSE_MAX);
+                let pause =
+                    (self.space.snapshot_pause * 2).clamp(timeout, timeout * SNAPSHOT_PAUSE_MAX);
                 (self.space.snapshot_at, self.space.snapshot_pause) = (now + pause, pause);
                 self.rewrite_files();
             }
         }
-        let has_work =
-            status.room > Room::Ample || status.needs_snapshot || self.space.owns_alarm_until.is_some();
+        let has_work = status.room > Room::Ample
+            || status.needs_snapshot
+            || self.space.owns_alarm_until.is_some();
         self.space.check_at = has_work.then(|| now + timeout / 2);
     }
 
@@ -72,7 +77,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             false => return,
         };
         let command = self.with_state(|state| state.space_alarm_command(me, wanted));
-        if wanted == SpaceAlarm::Raised || command.is_some() || self.seen.status.coordinator.is_none() {
+        if wanted == SpaceAlarm::Raised
+            || command.is_some()
+            || self.seen.status.coordinator.is_none()
+        {
             // A command that raises it may still be in flight.
             self.space.owns_alarm_until = Some(now + self.settings.request_timeout);
         }

@@ -1,4 +1,5 @@
-//! The beginning of a run, for every host: whether the data directory may be used, and the run's numbers.
+//! The beginning of a run, for every host: whether the data directory may be used, and the run's
+//! numbers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -65,7 +66,9 @@ impl Run {
         let mut rng = Rng::new(entropy);
         let (mut runs, mut witnessed) = (Runs::default(), BTreeMap::new());
         match state {
-            DirectoryState::New | DirectoryState::Restored => runs.directory = rng.next_u64().max(1),
+            DirectoryState::New | DirectoryState::Restored => {
+                runs.directory = rng.next_u64().max(1)
+            }
             DirectoryState::Used | DirectoryState::Forced => {
                 (runs, witnessed) = (read_runs(disk), read_witnessed(disk));
             }
@@ -85,7 +88,8 @@ impl Run {
                 runs.usability = Usability::Usable;
             }
         } else if runs.usability == Usability::RolledBack {
-            // This run begins with a repair. Afterwards the peers must not find the same rollback again.
+            // This run begins with a repair. Afterwards the peers must not find the same rollback
+            // again.
             runs.forget_earlier(0);
         }
         let written = RunWrite::of_runs(&runs).apply(disk);
@@ -94,10 +98,12 @@ impl Run {
     }
 }
 
-/// The number after which a run numbers its commands, if the last run that the directory knows began after `last`.
+/// The number after which a run numbers its commands, if the last run that the directory knows
+/// began after `last`.
 ///
-/// It follows the clock, because the directory may be an older copy: a number that is used twice would get the reply of
-/// the earlier command. Where the clock is behind, `entropy` keeps the runs of two copies apart.
+/// It follows the clock, because the directory may be an older copy: a number that is used twice
+/// would get the reply of the earlier command. Where the clock is behind, `entropy` keeps the runs
+/// of two copies apart.
 #[must_use]
 pub fn first_command_number(last: u64, unix_millis: u64, entropy: u64) -> u64 {
     let by_clock = unix_millis << 20;
@@ -112,11 +118,14 @@ pub fn first_command_number(last: u64, unix_millis: u64, entropy: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// Two runs from one copy of a directory get different numbers, also if the clock has gone back.
+    /// Two runs from one copy of a directory get different numbers, also if the clock has gone
+    /// back.
     #[test]
     fn a_copy_gets_other_numbers() {
         let last = first_command_number(0, 5000, 0);
-        assert!(first_command_number(last, 6000, 0) + 1_000_000 < first_command_number(last, 6001, 0));
+        assert!(
+            first_command_number(last, 6000, 0) + 1_000_000 < first_command_number(last, 6001, 0)
+        );
         let behind = [1 << 30, 1 << 31].map(|entropy| first_command_number(last, 10, entropy));
         assert!(behind[0] > last + RUN_COMMANDS && behind[0] != behind[1]);
     }

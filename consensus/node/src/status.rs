@@ -1,4 +1,5 @@
-//! What a node concludes from the protocol's status: who leads and coordinates, and whether its disk has stalled.
+//! What a node concludes from the protocol's status: who leads and coordinates, and whether its
+//! disk has stalled.
 
 use std::time::Duration;
 
@@ -16,8 +17,9 @@ pub struct NodeStatus {
     pub role: Role,
     /// The leader, possibly itself.
     pub leader: Option<NodeId>,
-    /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise the first connected
-    /// member. `None` without a known quorum, and while the leader is suspected.
+    /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise
+    /// the first connected member. `None` without a known quorum, and while the leader is
+    /// suspected.
     pub coordinator: Option<NodeId>,
     /// Its term.
     pub term: u64,
@@ -65,7 +67,8 @@ pub(crate) struct StatusTracker {
     /// The leader's view of its peers, and the end of its log.
     pub(crate) peers: Vec<Peer>,
     pub(crate) last: u64,
-    /// The end of the log when this member became leader, until a barrier has shown that it is applied.
+    /// The end of the log when this member became leader, until a barrier has shown that it is
+    /// applied.
     pub(crate) inherited: Option<u64>,
     /// When the status may be read again, and whether a flush has come before that.
     next_at: Time,
@@ -78,7 +81,8 @@ pub(crate) struct StatusTracker {
     isolated_since: Option<Time>,
     /// The last durable record while later ones wait, and since when that has been so.
     waiting_for_disk: Option<(Lsn, Time)>,
-    /// How long the last wait for the disk has lasted, and until when that says something about the next.
+    /// How long the last wait for the disk has lasted, and until when that says something about the
+    /// next.
     last_disk_wait: (Duration, Time),
     pub(crate) is_log_full: bool,
     is_open: bool,
@@ -94,7 +98,9 @@ impl StatusTracker {
 
     /// The probable cause of a timeout for a client that has waited since `since`.
     pub(crate) fn cause(&self, since: Time, election_timeout: Duration) -> Cause {
-        if self.elected_at.is_some_and(|elected| since <= elected && since >= elected - election_timeout * 2)
+        if self
+            .elected_at
+            .is_some_and(|elected| since <= elected && since >= elected - election_timeout * 2)
         {
             Cause::LeaderLost
         } else if self.isolated_since.is_some_and(|isolated| isolated <= since) {
@@ -106,8 +112,8 @@ impl StatusTracker {
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// The status as of the last flush; under load, all but `applied` may be [a moment](crate::Settings::status_interval)
-    /// older.
+    /// The status as of the last flush; under load, all but `applied` may be [a
+    /// moment](crate::Settings::status_interval) older.
     pub fn status(&self) -> NodeStatus {
         self.seen.status
     }
@@ -134,8 +140,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     pub(crate) fn observation_deadline(&self) -> Option<Time> {
         let StatusTracker { status, is_stale, next_at, waiting_for_disk, .. } = &self.seen;
-        let stall =
-            waiting_for_disk.filter(|_| !status.is_disk_stalled).map(|(_, since)| since + self.stall_after());
+        let stall = waiting_for_disk
+            .filter(|_| !status.is_disk_stalled)
+            .map(|(_, since)| since + self.stall_after());
         is_stale.then_some(*next_at).or(stall)
     }
 
@@ -144,7 +151,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         (self.seen.next_at, self.seen.is_stale) = (now + self.settings.status_interval, false);
         self.outside.has_new_members = false;
         let protocol = self.replica.status();
-        let connected = protocol.members.voters.iter().filter(|id| self.roster.is_connected(now, **id));
+        let connected =
+            protocol.members.voters.iter().filter(|id| self.roster.is_connected(now, **id));
         let has_majority = connected.count() * 2 > protocol.members.voters.len();
         self.seen.isolated_since = (!has_majority).then(|| self.seen.isolated_since.unwrap_or(now));
         let coordinator = self.coordinator(now, &protocol, has_majority);
@@ -152,7 +160,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.seen.coordinated_at = coordinator.map(|_| now).or(self.seen.coordinated_at);
         let is_failing_over = self.detects_failures()
             && !is_isolated
-            && self.seen.coordinated_at.is_some_and(|at| now.since(at) < self.settings.election_timeout);
+            && self
+                .seen
+                .coordinated_at
+                .is_some_and(|at| now.since(at) < self.settings.election_timeout);
         let status = NodeStatus {
             role: protocol.role,
             leader: protocol.leader,
@@ -167,7 +178,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             is_disk_stalled: self.is_disk_stalled(now),
             is_disk_full: self.seen.is_log_full || self.space.status.room > Room::Ample,
         };
-        assert!(!status.is_repairing || status.leader.is_none(), "a member in repair takes no part");
+        assert!(
+            !status.is_repairing || status.leader.is_none(),
+            "a member in repair takes no part"
+        );
         let before = std::mem::replace(&mut self.seen.status, status);
         (self.seen.peers, self.seen.last) = (protocol.peers, protocol.last.0);
         self.observe_leases(now, status.leader, status.term);
@@ -187,7 +201,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         self.observe_members(now, protocol.members);
         self.witness_followers();
-        if (before.coordinator, before.role, before.term) != (status.coordinator, status.role, status.term) {
+        if (before.coordinator, before.role, before.term)
+            != (status.coordinator, status.role, status.term)
+        {
             self.mark_leadership(now);
         }
         if !self.seen.is_open && self.is_open() {
@@ -206,7 +222,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     fn coordinator(&self, now: Time, protocol: &Status, has_majority: bool) -> Option<NodeId> {
         match P::COORDINATOR {
-            Coordinator::Leader => protocol.leader.filter(|leader| !self.liveness.rules_out(*leader)),
+            Coordinator::Leader => {
+                protocol.leader.filter(|leader| !self.liveness.rules_out(*leader))
+            }
             Coordinator::Majority if !has_majority => None,
             // Without a total order, each member manages its own revisions and quota.
             Coordinator::Anyone if P::ORDER == Order::Causal => Some(self.id()),
@@ -248,7 +266,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             };
             self.seen.last_disk_wait = (waited, now + counts_for);
         }
-        self.seen.waiting_for_disk = (written > durable).then(|| unchanged.unwrap_or((durable, now)));
+        self.seen.waiting_for_disk =
+            (written > durable).then(|| unchanged.unwrap_or((durable, now)));
         self.seen.waiting_for_disk.is_some_and(|(_, since)| now.since(since) >= self.stall_after())
     }
 }

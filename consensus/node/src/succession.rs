@@ -1,11 +1,14 @@
-//! The membership changes that a leader makes by itself: it replaces members that lost their data, and promotes learners.
+//! The membership changes that a leader makes by itself: it replaces members that lost their data,
+//! and promotes learners.
 //!
-//! A process without data applies under a new ID. The leader commits a [`Vacancy`] for its address, and from then on
-//! each step follows from the replicated state: remove the old member, add the new one as a learner, promote it, delete
-//! the vacancy. A second application for the address overwrites the vacancy, and inherits its vote.
+//! A process without data applies under a new ID. The leader commits a [`Vacancy`] for its address,
+//! and from then on each step follows from the replicated state: remove the old member, add the new
+//! one as a learner, promote it, delete the vacancy. A second application for the address
+//! overwrites the vacancy, and inherits its vote.
 //!
-//! The old member goes first: it no longer votes, so its removal never costs a quorum, and no two members ever share an
-//! address. Every step is an ordinary [change](crate::changes), so safety does not rest on judging who is alive.
+//! The old member goes first: it no longer votes, so its removal never costs a quorum, and no two
+//! members ever share an address. Every step is an ordinary [change](crate::changes), so safety
+//! does not rest on judging who is alive.
 
 use synod_core::{Coordinator, Described, Managed as _, NodeCommand, NodeId, Time};
 
@@ -39,19 +42,26 @@ enum Step {
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// Whether this leader's state shows the result of all earlier steps, also of its predecessors'.
+    /// Whether this leader's state shows the result of all earlier steps, also of its
+    /// predecessors'.
     pub(crate) fn may_step(&mut self) -> bool {
         let status = self.seen.status;
         self.succession.inherited.take_if(|(term, _)| *term != status.term);
-        let (_, inherited) = *self.succession.inherited.get_or_insert((status.term, self.seen.last));
+        let (_, inherited) =
+            *self.succession.inherited.get_or_insert((status.term, self.seen.last));
         status.applied >= inherited
             && !self.roster.is_changing()
             && self.changes.is_empty()
             && self.handover.is_none()
     }
 
-    /// Succeeds once the applicant is a member; see [`MemberRequest::Join`](crate::MemberRequest::Join).
-    pub(crate) fn on_application(&mut self, now: Time, applicant: Applicant) -> Result<(), Decline> {
+    /// Succeeds once the applicant is a member; see
+    /// [`MemberRequest::Join`](crate::MemberRequest::Join).
+    pub(crate) fn on_application(
+        &mut self,
+        now: Time,
+        applicant: Applicant,
+    ) -> Result<(), Decline> {
         let Applicant { id, name, peer_urls, is_verified } = applicant;
         let holder = self.roster.member_at(&peer_urls);
         if holder == Some(id) {
@@ -61,18 +71,27 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if open.as_ref().is_some_and(|open| open.successor == id) || !self.may_step() {
             return Err(Decline::Busy);
         }
-        if id.0 == 0 || peer_urls.is_empty() || self.roster.is_member(id) || self.roster.has_left(id) {
+        if id.0 == 0
+            || peer_urls.is_empty()
+            || self.roster.is_member(id)
+            || self.roster.has_left(id)
+        {
             return Err(Decline::NoMember);
         }
         let (peer_urls, has_vote) = match (holder, open) {
             (Some(old), _) if self.is_alive(now, old) => return Err(Decline::UrlTaken),
             (Some(old), _)
-                if self.roster.attributes(old).is_some_and(|it| it.has_started() && it.name != name) =>
+                if self
+                    .roster
+                    .attributes(old)
+                    .is_some_and(|it| it.has_started() && it.name != name) =>
             {
                 return Err(Decline::NoMember);
             }
             (_, Some(open)) => (open.peer_urls, open.has_vote),
-            (Some(old), None) => (self.roster.addresses(old).to_vec(), self.roster.in_force().is_voter(old)),
+            (Some(old), None) => {
+                (self.roster.addresses(old).to_vec(), self.roster.in_force().is_voter(old))
+            }
             (None, None) => self.check_newcomer(&peer_urls).map(|()| (peer_urls, true))?,
         };
         if !is_verified {
@@ -89,11 +108,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Whether a member runs, as far as this leader or another voter knows.
     fn is_alive(&self, now: Time, id: NodeId) -> bool {
-        let hears_it =
-            |voter: &NodeId| self.beat_of(now, *voter).is_some_and(|it| !it.unreachable.contains(&id));
+        let hears_it = |voter: &NodeId| {
+            self.beat_of(now, *voter).is_some_and(|it| !it.unreachable.contains(&id))
+        };
         // The voters may not know a new learner yet, and do not miss it then.
         let voters = &self.roster.in_force().voters;
-        self.roster.connected_for(now, id).is_some() || voters.contains(&id) && voters.iter().any(hears_it)
+        self.roster.connected_for(now, id).is_some()
+            || voters.contains(&id) && voters.iter().any(hears_it)
     }
 
     pub(crate) fn commit_own(&mut self, now: Time, command: NodeCommand) {
@@ -117,8 +138,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         self.succession.check_at = now + self.settings.heartbeat * 2;
         let may_step = self.leads() && self.may_step();
-        let promotes = self.settings.promotes_learners && !self.roster.in_force().learners.is_empty();
-        self.succession.has_work = self.leads() && (promotes || self.roster.vacancies().next().is_some());
+        let promotes =
+            self.settings.promotes_learners && !self.roster.in_force().learners.is_empty();
+        self.succession.has_work =
+            self.leads() && (promotes || self.roster.vacancies().next().is_some());
         if !self.succession.has_work {
             (self.succession.round, self.succession.kept_up) = (None, Vec::new());
             return;
@@ -137,17 +160,23 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// A learner has kept up if it gets within an election timeout what the log held before (Ongaro's thesis, 4.2.1).
+    /// A learner has kept up if it gets within an election timeout what the log held before
+    /// (Ongaro's thesis, 4.2.1).
     fn judge_learners(&mut self, now: Time) {
         let timeout = self.settings.election_timeout;
         if self.succession.round.is_some_and(|(began, _)| now.since(began) < timeout) {
             return;
         }
         let Some((_, goal)) = self.succession.round.replace((now, self.seen.last)) else { return };
-        let learners =
-            self.seen.peers.iter().filter(|peer| self.roster.in_force().learners.contains(&peer.id));
+        let learners = self
+            .seen
+            .peers
+            .iter()
+            .filter(|peer| self.roster.in_force().learners.contains(&peer.id));
         self.succession.kept_up = learners
-            .filter(|peer| peer.matched.0 >= goal && peer.silent.is_some_and(|silent| silent < timeout))
+            .filter(|peer| {
+                peer.matched.0 >= goal && peer.silent.is_some_and(|silent| silent < timeout)
+            })
             .map(|peer| peer.id)
             .filter(|id| self.roster.has_started(*id) && self.roster.is_connected(now, *id))
             .collect();
@@ -162,7 +191,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn step_for(&self, now: Time, vacancy: Vacancy) -> Option<Step> {
         let (id, members) = (vacancy.successor, self.roster.in_force());
         if vacancy.has_vote && members.learners.contains(&id) {
-            return self.succession.kept_up.contains(&id).then_some(Step::Change(Edit::Promote(id)));
+            return self
+                .succession
+                .kept_up
+                .contains(&id)
+                .then_some(Step::Change(Edit::Promote(id)));
         }
         Some(match self.roster.member_at(&vacancy.peer_urls) {
             // Filled, or an operator has removed the successor.
@@ -172,7 +205,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 Step::Commit(Vacancy { successor: old, ..vacancy }.store())
             }
             Some(old) => {
-                assert!(old != id && old != self.id(), "neither the successor nor the leader is replaced");
+                assert!(
+                    old != id && old != self.id(),
+                    "neither the successor nor the leader is replaced"
+                );
                 Step::Change(Edit::Remove(old))
             }
             None if members.all().count() >= MEMBERS_MAX => return None,
@@ -180,12 +216,15 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         })
     }
 
-    /// Whether a change that this leader has queued is still right, now that all earlier commands are applied.
+    /// Whether a change that this leader has queued is still right, now that all earlier commands
+    /// are applied.
     pub(crate) fn is_still_due(&self, now: Time, change: &MemberChange) -> bool {
         match (&change.edit, change.guard) {
             (Edit::Promote(_), _) => true,
             (Edit::Remove(id), Guard::Quorum) => !self.is_wanted(self.roster.addresses(*id)),
-            (edit, _) => self.steps(now).iter().any(|step| matches!(step, Step::Change(due) if due == edit)),
+            (edit, _) => {
+                self.steps(now).iter().any(|step| matches!(step, Step::Change(due) if due == edit))
+            }
         }
     }
 }

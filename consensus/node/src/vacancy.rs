@@ -1,13 +1,16 @@
-//! The replicated state of replacements and of scaling, so that any leader continues what another began.
+//! The replicated state of replacements and of scaling, so that any leader continues what another
+//! began.
 //!
-//! Both are entries of the table of members, under keys that no member has. They have peer URLs and no client URLs, like
-//! an addition that timed out, so every release stores them and older ones ignore them.
+//! Both are entries of the table of members, under keys that no member has. They have peer URLs and
+//! no client URLs, like an addition that timed out, so every release stores them and older ones
+//! ignore them.
 
 use synod_core::{MemberAttributes, NodeCommand, NodeId};
 
 use crate::roster::Roster;
 
-// Members of other releases recognize a vacancy by these prefixes of its name, so they must never change.
+// Members of other releases recognize a vacancy by these prefixes of its name, so they must never
+// change.
 const FOR_VOTER: &str = "vacancy for voter ";
 const FOR_LEARNER: &str = "vacancy for learner ";
 /// The key of the peer URLs that the cluster was last scaled to.
@@ -29,7 +32,8 @@ impl Vacancy {
     #[must_use]
     pub fn read(stored: &MemberAttributes) -> Option<Vacancy> {
         let voter = stored.name.strip_prefix(FOR_VOTER);
-        let id = voter.or(stored.name.strip_prefix(FOR_LEARNER)).filter(|_| !stored.has_started())?;
+        let id =
+            voter.or(stored.name.strip_prefix(FOR_LEARNER)).filter(|_| !stored.has_started())?;
         let successor = NodeId(u64::from_str_radix(id, 16).ok()?);
         Some(Vacancy { peer_urls: stored.peer_urls.clone(), successor, has_vote: voter.is_some() })
     }
@@ -41,7 +45,11 @@ impl Vacancy {
     }
 
     pub(crate) fn store(&self) -> NodeCommand {
-        let name = format!("{}{:x}", if self.has_vote { FOR_VOTER } else { FOR_LEARNER }, self.successor.0);
+        let name = format!(
+            "{}{:x}",
+            if self.has_vote { FOR_VOTER } else { FOR_LEARNER },
+            self.successor.0
+        );
         entry(self.key(), name, &self.peer_urls)
     }
 
@@ -89,15 +97,23 @@ mod tests {
 
     /// The entry that release 0.3 stores under this name.
     fn stored_entry(name: &str) -> MemberAttributes {
-        MemberAttributes { name: name.to_owned(), client_urls: Vec::new(), peer_urls: vec![URL.to_owned()] }
+        MemberAttributes {
+            name: name.to_owned(),
+            client_urls: Vec::new(),
+            peer_urls: vec![URL.to_owned()],
+        }
     }
 
-    /// A vacancy has the key and the name that release 0.3 gives it, so a leader of either release can continue it.
+    /// A vacancy has the key and the name that release 0.3 gives it, so a leader of either release
+    /// can continue it.
     #[test]
     fn the_entry_of_a_vacancy_never_changes() {
         let key = NodeId(0x84e2_0923_40b5_b6db);
-        for (has_vote, name) in [(true, "vacancy for voter ab0c"), (false, "vacancy for learner ab0c")] {
-            let vacancy = Vacancy { peer_urls: vec![URL.to_owned()], successor: NodeId(0xab0c), has_vote };
+        for (has_vote, name) in
+            [(true, "vacancy for voter ab0c"), (false, "vacancy for learner ab0c")]
+        {
+            let vacancy =
+                Vacancy { peer_urls: vec![URL.to_owned()], successor: NodeId(0xab0c), has_vote };
             assert_eq!(vacancy.store(), NodeCommand::Publish(key, stored_entry(name)));
             assert_eq!(Vacancy::read(&stored_entry(name)), Some(vacancy));
         }
@@ -106,7 +122,8 @@ mod tests {
     /// The target of scaling has the key and the name that release 0.3 gives it.
     #[test]
     fn the_entry_of_scaling_never_changes() {
-        let expected = NodeCommand::Publish(NodeId(0x7761_6e74_6564_2e2e), stored_entry("wanted members"));
+        let expected =
+            NodeCommand::Publish(NodeId(0x7761_6e74_6564_2e2e), stored_entry("wanted members"));
         assert_eq!(store_wanted(&[URL.to_owned()]), expected);
     }
 }

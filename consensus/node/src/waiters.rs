@@ -1,7 +1,8 @@
 //! Clients that wait for a command's outcome, a read barrier, or the coordinator's response.
 //!
-//! All have the same timeout, so a queue in order of arrival is enough. A command that a protocol refused, and so
-//! certainly did not commit, is proposed again while its client waits: an election costs latency, not an error.
+//! All have the same timeout, so a queue in order of arrival is enough. A command that a protocol
+//! refused, and so certainly did not commit, is proposed again while its client waits: an election
+//! costs latency, not an error.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -118,7 +119,13 @@ impl<C: Callers> Waiters<C> {
     }
 
     /// Adds a wait for the command with this number; numbers ascend.
-    pub(crate) fn add_command(&mut self, now: Time, number: u64, payload: Bytes, writer: Writer<C::Writer>) {
+    pub(crate) fn add_command(
+        &mut self,
+        now: Time,
+        number: u64,
+        payload: Bytes,
+        writer: Writer<C::Writer>,
+    ) {
         self.deadlines.push_back((now + self.timeout, WaitId::Command(number)));
         self.commands.push(number, Command { writer, payload });
     }
@@ -140,12 +147,15 @@ impl<C: Callers> Waiters<C> {
     ) -> u64 {
         self.last_request += 1;
         self.deadlines.push_back((now + self.timeout, WaitId::Request(self.last_request)));
-        self.requests
-            .insert(self.last_request, Request { request, requester, sent_at: None, is_parked: false });
+        self.requests.insert(
+            self.last_request,
+            Request { request, requester, sent_at: None, is_parked: false },
+        );
         self.last_request
     }
 
-    /// Whether somebody waits for a command with the same number as this one, but with another payload.
+    /// Whether somebody waits for a command with the same number as this one, but with another
+    /// payload.
     pub(crate) fn awaits_other_command(&self, applied: &synod_core::Command) -> bool {
         let Some(waiting) = self.commands.get(applied.id.number) else { return false };
         // On the leader both share their memory, which saves comparing the bytes.
@@ -160,7 +170,12 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
-    pub(crate) fn end_command(&mut self, number: u64, outcome: Result<C::Reply, Failure>, callers: &mut C) {
+    pub(crate) fn end_command(
+        &mut self,
+        number: u64,
+        outcome: Result<C::Reply, Failure>,
+        callers: &mut C,
+    ) {
         let Some(Command { writer, payload }) = self.commands.remove(number) else { return };
         match writer {
             Writer::Client(writer) => callers.written(writer, payload.len(), outcome),
@@ -170,12 +185,19 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
-    pub(crate) fn end_barrier(&mut self, barrier: ReadId, outcome: &Result<(), Failure>, callers: &mut C) {
+    pub(crate) fn end_barrier(
+        &mut self,
+        barrier: ReadId,
+        outcome: &Result<(), Failure>,
+        callers: &mut C,
+    ) {
         for reader in self.barriers.remove(&barrier.0).into_iter().flatten() {
             match (reader, outcome) {
                 (Reader::Client(waiter), _) => callers.released(waiter, outcome.clone()),
                 (Reader::Handover(waiter), _) => callers.released(waiter, Ok(())),
-                (Reader::Gate(number), _) => self.done.push(Done::GateBarrier(number, outcome.clone())),
+                (Reader::Gate(number), _) => {
+                    self.done.push(Done::GateBarrier(number, outcome.clone()))
+                }
                 (Reader::FirstMark(number), _) => {
                     self.done.push(Done::FirstMarkBarrier(number, outcome.clone()))
                 }
@@ -187,8 +209,8 @@ impl<C: Callers> Waiters<C> {
                 (Reader::Notice(number), outcome) => {
                     self.done.push(Done::NoticeBarrier(number, outcome.clone()))
                 }
-                // Where barriers are refused permanently (asynchronous replication after a failover), the leader
-                // relies on its clock.
+                // Where barriers are refused permanently (asynchronous replication after a
+                // failover), the leader relies on its clock.
                 (Reader::Request(number), Ok(()) | Err(Failure::Unsupported(_))) => {
                     self.done.push(Done::RequestBarrier(number));
                 }
@@ -226,8 +248,10 @@ impl<C: Callers> Waiters<C> {
         let waits = match who {
             // The node's own commands rest on checks that have to be repeated.
             WaitId::Command(number) => {
-                let is_clients =
-                    self.commands.get(number).is_some_and(|it| matches!(it.writer, Writer::Client(_)));
+                let is_clients = self
+                    .commands
+                    .get(number)
+                    .is_some_and(|it| matches!(it.writer, Writer::Client(_)));
                 self.waits_for_leader && is_clients
             }
             WaitId::Barrier(_) => self.waits_for_leader,
@@ -235,7 +259,8 @@ impl<C: Callers> Waiters<C> {
                 let Some(request) = self.request(number) else { return false };
                 request.sent_at = None;
                 // Each attempt may get several responses, which must not multiply the retries.
-                if std::mem::replace(&mut request.is_parked, true) && !Mutant::RefusalsMultiplyRetries.is_on()
+                if std::mem::replace(&mut request.is_parked, true)
+                    && !Mutant::RefusalsMultiplyRetries.is_on()
                 {
                     return true;
                 }
@@ -285,10 +310,12 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
-    /// Schedules a retry of the requests that were sent no later than `before`, and have no response.
+    /// Schedules a retry of the requests that were sent no later than `before`, and have no
+    /// response.
     pub(crate) fn park_sent(&mut self, before: Time) {
         while let Some((at, number)) = self.sent.front().copied() {
-            let is_open = self.requests.get(&number).is_some_and(|request| request.sent_at == Some(at));
+            let is_open =
+                self.requests.get(&number).is_some_and(|request| request.sent_at == Some(at));
             if is_open && at > before {
                 return;
             }
@@ -353,7 +380,8 @@ impl<C: Callers> Waiters<C> {
         });
     }
 
-    /// Fails all waits because the member is isolated. Only commands that wait for a retry are certainly not applied.
+    /// Fails all waits because the member is isolated. Only commands that wait for a retry are
+    /// certainly not applied.
     pub(crate) fn fail_isolated(&mut self, callers: &mut C) {
         for who in self.unpark() {
             if let WaitId::Command(_) = who {
@@ -428,7 +456,8 @@ mod tests {
         (Waiters::new(&settings, 0), Answers::default())
     }
 
-    /// A request without a response is repeated, once for each time that it was sent; an answered one is not.
+    /// A request without a response is repeated, once for each time that it was sent; an answered
+    /// one is not.
     #[test]
     fn requests_are_repeated() {
         let (mut waiters, mut answers) = waiters();
@@ -438,7 +467,10 @@ mod tests {
         }
         waiters.end_request(1, Ok(MemberReply::NoLease), &mut answers);
         waiters.park_sent(at(1));
-        assert_eq!((waiters.unpark(), waiters.first_sent()), (vec![WaitId::Request(2)], Some(at(2))));
+        assert_eq!(
+            (waiters.unpark(), waiters.first_sent()),
+            (vec![WaitId::Request(2)], Some(at(2)))
+        );
         waiters.note_sent(at(3), 3);
         waiters.park_sent(at(9));
         // A late refusal adds no second retry.
@@ -454,11 +486,9 @@ mod tests {
         let barrier = waiters.add_barrier(at(1), vec![Reader::Client("get")]);
         waiters.expire(at(6), &mut answers, |_| Cause::Plain);
         waiters.end_barrier(barrier, &Ok(()), &mut answers);
-        waiters.expire(
-            at(60),
-            &mut answers,
-            |since| if since == at(0) { Cause::LeaderLost } else { Cause::Plain },
-        );
+        waiters.expire(at(60), &mut answers, |since| {
+            if since == at(0) { Cause::LeaderLost } else { Cause::Plain }
+        });
         assert_eq!(answers.0, [("get", None), ("put", Some(Failure::TimedOut(Cause::LeaderLost)))]);
         assert!(waiters.is_empty() && waiters.deadline().is_none());
     }

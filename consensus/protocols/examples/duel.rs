@@ -1,14 +1,16 @@
-//! Measures how long an adversary can prevent two duelling proposers from choosing a value, and the effect of
-//! random back-off.
+//! Measures how long an adversary can prevent two duelling proposers from choosing a value, and the
+//! effect of random back-off.
 //!
-//! Fischer, Lynch and Paterson (1985): no deterministic algorithm decides under every legal schedule. For Paxos
-//! the schedule is known (Paxos Made Simple, 2.4): two proposers, and each one's Accept arrives right after the
-//! other's next Prepare. The adversary here does exactly that to n1 and n3 of three replicas, which reach one
-//! another through n2 alone. It delays only Accepts, and none by more than its reach. Without jitter that is
-//! enough for ever. With jitter a preempted proposer waits for a random time that doubles with each loss, and
-//! the adversary loses as soon as one wait is longer than its reach.
+//! Fischer, Lynch and Paterson (1985): no deterministic algorithm decides under every legal
+//! schedule. For Paxos the schedule is known (Paxos Made Simple, 2.4): two proposers, and each
+//! one's Accept arrives right after the other's next Prepare. The adversary here does exactly that
+//! to n1 and n3 of three replicas, which reach one another through n2 alone. It delays only
+//! Accepts, and none by more than its reach. Without jitter that is enough for ever. With jitter a
+//! preempted proposer waits for a random time that doubles with each loss, and the adversary loses
+//! as soon as one wait is longer than its reach.
 //!
-//! `cargo run --release -p synod-protocols --example duel` prints the table of `docs/evidence/figures/protocols.md`.
+//! `cargo run --release -p synod-protocols --example duel` prints the table of
+//! `docs/evidence/figures/protocols.md`.
 
 use std::time::Duration;
 
@@ -31,7 +33,8 @@ const REACHES_MS: [u64; 6] = [2, 5, 20, 80, 320, 640];
 
 struct Duel {
     cluster: Cluster<Paxos>,
-    /// The messages in flight with their arrival times; an Accept's includes the adversary's whole reach.
+    /// The messages in flight with their arrival times; an Accept's includes the adversary's whole
+    /// reach.
     under_way: Vec<(Time, Flight<Paxos>)>,
     reach: Duration,
     ballots: usize,
@@ -48,7 +51,8 @@ impl Duel {
     fn new(reach: Duration, jitter: bool, seed: u64) -> Duel {
         // Only the duel advances time: no gossip, and no retransmissions.
         let hour = Duration::from_secs(3600);
-        let options = Options { jitter, retry: hour, patience: hour, gossip: hour, ..Options::default() };
+        let options =
+            Options { jitter, retry: hour, patience: hour, gossip: hour, ..Options::default() };
         let members = Members::of([1, 2, 3].map(NodeId));
         let mut cluster = Cluster::new(options, members, seed, u64::MAX);
         [1, 2, 3].map(NodeId).iter().for_each(|id| cluster.start(*id));
@@ -75,7 +79,8 @@ impl Duel {
                 continue;
             }
             let Some(message) = message(&flight) else { continue };
-            let held = if matches!(message, Message::Accept { .. }) { self.reach } else { Duration::ZERO };
+            let held =
+                if matches!(message, Message::Accept { .. }) { self.reach } else { Duration::ZERO };
             self.ballots += usize::from(matches!(message, Message::Prepare { .. }));
             self.under_way.push((self.cluster.now + DELAY + held, flight));
         }
@@ -84,12 +89,14 @@ impl Duel {
     /// Processes the next event; returns `None` when the duel is over.
     fn step(&mut self) {
         let arrival = self.under_way.iter().map(|(at, _)| *at).min();
-        let deadlines = self.cluster.nodes.values().filter_map(|node| node.replica.as_ref()?.deadline());
+        let deadlines =
+            self.cluster.nodes.values().filter_map(|node| node.replica.as_ref()?.deadline());
         let wake_up = deadlines.min();
         let next = arrival.into_iter().chain(wake_up).min().expect("something is always due");
         self.cluster.now = self.cluster.now.max(next);
         if arrival == Some(next) {
-            let place = self.under_way.iter().position(|(at, _)| *at == next).expect("it is under way");
+            let place =
+                self.under_way.iter().position(|(at, _)| *at == next).expect("it is under way");
             let (_, flight) = self.under_way.remove(place);
             self.arrive(flight);
         } else {
@@ -117,10 +124,9 @@ impl Duel {
     }
 
     fn is_decided(&self) -> bool {
-        self.cluster
-            .nodes
-            .values()
-            .any(|node| node.replica.as_ref().is_some_and(|replica| replica.status().decided.0 >= 1))
+        self.cluster.nodes.values().any(|node| {
+            node.replica.as_ref().is_some_and(|replica| replica.status().decided.0 >= 1)
+        })
     }
 
     /// The number of ballots and the time until slot 1 was decided; `None` if it never was.
@@ -167,8 +173,12 @@ fn main() {
                 let (middle, last) = (ballots.len() / 2, ballots.len() - 1);
                 let (median, worst) = (times[middle].as_millis(), times[last].as_millis());
                 let endless = TRIALS as usize - ballots.len();
-                let endless = if endless > 0 { format!(", {endless} endless") } else { String::new() };
-                format!("{} ({}{endless}) | {median} ms ({worst} ms)", ballots[middle], ballots[last])
+                let endless =
+                    if endless > 0 { format!(", {endless} endless") } else { String::new() };
+                format!(
+                    "{} ({}{endless}) | {median} ms ({worst} ms)",
+                    ballots[middle], ballots[last]
+                )
             }
         };
         println!("| {reach_ms} ms | {plain} | {jittered} |");

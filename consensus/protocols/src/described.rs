@@ -112,8 +112,8 @@ describe! {
             members.saturating_sub(1)
         }
 
-        /// Invalid blocks are detected, with any number of liars. But liars mine, too, so they must have less than
-        /// half of the hash rate.
+        /// Invalid blocks are detected, with any number of liars. But liars mine, too, so they must
+        /// have less than half of the hash rate.
         fn liars_max(members: usize) -> usize {
             members.saturating_sub(1) / 2
         }

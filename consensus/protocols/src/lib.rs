@@ -1,7 +1,7 @@
 //! Replication protocols as state machines: one module each, independent of one another.
 //!
-//! All implement [`synod_core::Protocol`]: inputs and the time go in, records, messages, deliveries and answers
-//! come out. Floor 1: this crate imports the core alone.
+//! All implement [`synod_core::Protocol`]: inputs and the time go in, records, messages, deliveries
+//! and answers come out. Floor 1: this crate imports the core alone.
 
 pub mod backup;
 pub mod benor;

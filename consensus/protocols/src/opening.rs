@@ -19,7 +19,11 @@ pub(crate) struct Start<'a, P: Protocol> {
 }
 
 impl<'a, P: Protocol> Start<'a, P> {
-    pub(crate) fn new(config: &'a Config<P::Options>, found: Recovered<P::Record>, now: Time) -> Self {
+    pub(crate) fn new(
+        config: &'a Config<P::Options>,
+        found: Recovered<P::Record>,
+        now: Time,
+    ) -> Self {
         let Recovered { records, snapshot, applied, .. } = found;
         let state = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
         let is_restart = !records.is_empty();
@@ -27,7 +31,8 @@ impl<'a, P: Protocol> Start<'a, P> {
     }
 }
 
-/// An incarnation of a replica: messages that are numbered within it cannot be confused with earlier ones.
+/// An incarnation of a replica: messages that are numbered within it cannot be confused with
+/// earlier ones.
 #[derive(Clone, Copy, Hash)]
 pub(crate) struct Life {
     pub(crate) number: u64,
@@ -36,7 +41,8 @@ pub(crate) struct Life {
 }
 
 impl Life {
-    /// Begins the incarnation after number `last`, and records it. It has random numbers of its own.
+    /// Begins the incarnation after number `last`, and records it. It has random numbers of its
+    /// own.
     pub(crate) fn begin<P: Protocol>(
         last: u64,
         config: &Config<P::Options>,
@@ -77,7 +83,8 @@ macro_rules! opens {
     };
 }
 
-/// One function for each input, `flush_inputs` for what follows from all of them, and `write_checkpoint`.
+/// One function for each input, `flush_inputs` for what follows from all of them, and
+/// `write_checkpoint`.
 macro_rules! steps {
     ($message:ty) => {
         fn step(

@@ -1,5 +1,5 @@
-//! The options of protocols: each is declared once, with its documentation, its default and its name in
-//! scripts.
+//! The options of protocols: each is declared once, with its documentation, its default and its
+//! name in scripts.
 
 use std::time::Duration;
 
@@ -50,15 +50,17 @@ impl OptionValue for usize {
 }
 
 /// Returns the first broken rule.
-pub(crate) fn check(rules: impl IntoIterator<Item = (bool, &'static str)>) -> Result<(), OptionsError> {
+pub(crate) fn check(
+    rules: impl IntoIterator<Item = (bool, &'static str)>,
+) -> Result<(), OptionsError> {
     match rules.into_iter().find(|(broken, _)| *broken) {
         Some((_, rule)) => Err(OptionsError(rule)),
         None => Ok(()),
     }
 }
 
-/// Declares a protocol's options. The protocol adds `fn rules(&self)`: invalid combinations, each with an error
-/// message.
+/// Declares a protocol's options. The protocol adds `fn rules(&self)`: invalid combinations, each
+/// with an error message.
 macro_rules! options {
     ($(#[$about:meta])* pub struct Options { $($(#[$meaning:meta])* $name:ident: $type:ty = $default:expr,)+ }) => {
         $(#[$about])*
@@ -80,8 +82,8 @@ macro_rules! options {
         }
 
         impl Options {
-            /// Sets the option `name` from text, as in command lines and scripts: `150ms`, `2s`, `64`, `on`,
-            /// `off`.
+            /// Sets the option `name` from text, as in command lines and scripts: `150ms`, `2s`,
+            /// `64`, `on`, `off`.
             ///
             /// Returns false if there is no such option, or the value is invalid.
             pub fn set(&mut self, name: &str, value: &str) -> bool {
@@ -110,39 +112,43 @@ macro_rules! options {
     };
 }
 
-/// Declares the options of a protocol with a leader: those that all of these have, and its own. The protocol adds
-/// `fn own_rules(&self)`; `timed` sets an option of its own to the election timeout, too.
+/// Declares the options of a protocol with a leader: those that all of these have, and its own. The
+/// protocol adds `fn own_rules(&self)`; `timed` sets an option of its own to the election timeout,
+/// too.
 macro_rules! leader_options {
     ($(#[$about:meta])* pub struct Options { $($own:tt)* } $(timed $likewise:ident)?) => {
         $crate::options::options! {
             $(#[$about])*
             pub struct Options {
-                /// The shortest time that a replica waits for its leader before it seeks an election, and that a
-                /// leader waits for a quorum before it steps down. At least twice the heartbeat; ten times is usual.
+                /// The shortest time that a replica waits for its leader before it seeks an
+                /// election, and that a leader waits for a quorum before it steps down. At least
+                /// twice the heartbeat; ten times is usual.
                 election_timeout: Duration = Duration::from_secs(1),
-                /// The width of the random part: a replica waits between `election_timeout` and `election_timeout +
-                /// election_jitter`. Too little, and several seek elections at once and none wins.
+                /// The width of the random part: a replica waits between `election_timeout` and
+                /// `election_timeout + election_jitter`. Too little, and several seek elections at
+                /// once and none wins.
                 election_jitter: Duration = Duration::from_secs(1),
                 /// The longest time between two messages of the leader.
                 heartbeat: Duration = Duration::from_millis(100),
-                /// Serve linearizable reads by the leader's lease, without a round of messages. Correct only while
-                /// clocks drift less than [`clock_drift_max`](Options::clock_drift_max).
+                /// Serve linearizable reads by the leader's lease, without a round of messages.
+                /// Correct only while clocks drift less than
+                /// [`clock_drift_max`](Options::clock_drift_max).
                 lease_reads: bool = false,
-                /// The largest drift between two replicas' clocks within one election timeout. The lease is shorter by
-                /// so much. Below the election timeout.
+                /// The largest drift between two replicas' clocks within one election timeout. The
+                /// lease is shorter by so much. Below the election timeout.
                 clock_drift_max: Duration = Duration::from_millis(100),
-                /// The number of messages with entries in flight to one peer; further entries wait for replies. At
-                /// least 1.
+                /// The number of messages with entries in flight to one peer; further entries wait
+                /// for replies. At least 1.
                 inflight_max: usize = 64,
-                /// Delivered entries stay in memory, for peers that lag, up to this many bytes. A peer that needs
-                /// older ones gets a snapshot.
+                /// Delivered entries stay in memory, for peers that lag, up to this many bytes. A
+                /// peer that needs older ones gets a snapshot.
                 log_bytes_max: usize = 16 << 20,
-                /// The size of entries that must not be dropped yet, such as undecided ones. Past it a leader refuses
-                /// proposals as busy, and at twice as much a follower ignores new entries, which are then sent again.
-                /// At least twice `log_bytes_max`.
+                /// The size of entries that must not be dropped yet, such as undecided ones. Past
+                /// it a leader refuses proposals as busy, and at twice as much a follower ignores
+                /// new entries, which are then sent again. At least twice `log_bytes_max`.
                 backlog_bytes_max: usize = 256 << 20,
-                /// A leader steps down if its own records have not become durable for so long, and a replica in this
-                /// state seeks no election until its disk makes progress again.
+                /// A leader steps down if its own records have not become durable for so long, and
+                /// a replica in this state seeks no election until its disk makes progress again.
                 disk_stuck_after: Duration = Duration::from_secs(2),
                 $($own)*
             }
@@ -236,7 +242,8 @@ macro_rules! promises {
     };
 }
 
-/// Lets a follower acknowledge values. The acknowledgement waits for the disk, because the leader relies on it.
+/// Lets a follower acknowledge values. The acknowledgement waits for the disk, because the leader
+/// relies on it.
 macro_rules! acknowledges {
     ($protocol:ident) => {
         impl $protocol {
@@ -265,7 +272,10 @@ mod tests {
     fn options_are_set_by_name() {
         let mut options = Options::default();
         assert!(options.set("election-timeout", "150ms") && options.set("pre_vote", "off"));
-        assert_eq!((options.election_timeout, options.pre_vote), (Duration::from_millis(150), false));
+        assert_eq!(
+            (options.election_timeout, options.pre_vote),
+            (Duration::from_millis(150), false)
+        );
         assert!(options.set("inflight_max", "3") && options.inflight_max == 3);
         assert!(!options.set("heartbeat", "soon") && !options.set("heartbeat", "10"));
         assert!(!options.set("colour", "red") && !options.set("lease_reads", "maybe"));

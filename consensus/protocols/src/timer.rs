@@ -1,4 +1,5 @@
-//! A view of the timer with which a replica watches its leader, for pictures. No decision depends on it.
+//! A view of the timer with which a replica watches its leader, for pictures. No decision depends
+//! on it.
 
 use std::time::Duration;
 

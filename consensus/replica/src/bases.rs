@@ -1,9 +1,9 @@
 //! The snapshots that the log may refer to after a crash.
 //!
-//! A checkpoint becomes durable some time after it was handed to the disk. A crash before that leads back to an
-//! earlier checkpoint, and so to an earlier snapshot than the newest. Snapshot files are named after their
-//! position: if a different snapshot took one of these names, the log would stand on a state that it does not
-//! belong to.
+//! A checkpoint becomes durable some time after it was handed to the disk. A crash before that
+//! leads back to an earlier checkpoint, and so to an earlier snapshot than the newest. Snapshot
+//! files are named after their position: if a different snapshot took one of these names, the log
+//! would stand on a state that it does not belong to.
 
 use std::collections::VecDeque;
 
@@ -11,8 +11,8 @@ use synod_core::Index;
 
 /// The positions of those snapshots.
 ///
-/// Invariant: the first belongs to the last durable checkpoint, if any; the others belong to checkpoints in
-/// flight, in the order in which the disk gets them.
+/// Invariant: the first belongs to the last durable checkpoint, if any; the others belong to
+/// checkpoints in flight, in the order in which the disk gets them.
 #[derive(Debug, Default)]
 pub(crate) struct Bases {
     positions: VecDeque<Index>,
@@ -55,7 +55,8 @@ mod tests {
         bases.begun(Index(4));
         bases.begun(Index(4));
         bases.begun(Index(7));
-        let held = |bases: &Bases| (1..9).filter(|at| bases.contains(Index(*at))).collect::<Vec<_>>();
+        let held =
+            |bases: &Bases| (1..9).filter(|at| bases.contains(Index(*at))).collect::<Vec<_>>();
         assert_eq!(held(&bases), [2, 4, 7]);
         bases.finished(Index(4));
         assert_eq!(held(&bases), [4, 7]);

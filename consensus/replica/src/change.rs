@@ -4,8 +4,13 @@ use synod_core::{Change, Members, NodeId};
 
 use crate::mutants::Mutant;
 
-/// Whether the `connected` members still form a quorum after `changes`: [`Members::keeps_quorum_after`].
+/// Whether the `connected` members still form a quorum after `changes`:
+/// [`Members::keeps_quorum_after`].
 #[must_use]
-pub fn may_change(members: &Members, changes: &[Change], connected: impl Fn(NodeId) -> bool) -> bool {
+pub fn may_change(
+    members: &Members,
+    changes: &[Change],
+    connected: impl Fn(NodeId) -> bool,
+) -> bool {
     Mutant::ChangesUnhealthy.is_on() || members.keeps_quorum_after(changes, connected)
 }

@@ -1,9 +1,9 @@
 //! The compaction policy: when a snapshot is due.
 //!
-//! A snapshot costs as much as the whole state; the log that it replaces costs disk space and restart time.
-//! Both the number of entries and their bytes since the last snapshot must reach a minimum, and the bytes must
-//! also reach a multiple of the last snapshot's size. So snapshots write at most a constant factor of what
-//! clients wrote.
+//! A snapshot costs as much as the whole state; the log that it replaces costs disk space and
+//! restart time. Both the number of entries and their bytes since the last snapshot must reach a
+//! minimum, and the bytes must also reach a multiple of the last snapshot's size. So snapshots
+//! write at most a constant factor of what clients wrote.
 
 use synod_core::{Batch, Index, batch_bytes};
 
@@ -17,8 +17,8 @@ pub struct CompactionPolicy {
     pub deliveries_min: u64,
     /// At least this many bytes of batches since the last snapshot.
     pub bytes_min: u64,
-    /// The bytes must also reach this multiple of the last snapshot's size. A higher factor writes the state
-    /// less often, and leaves more log to replay at a restart.
+    /// The bytes must also reach this multiple of the last snapshot's size. A higher factor writes
+    /// the state less often, and leaves more log to replay at a restart.
     pub per_snapshot_byte: u64,
 }
 
@@ -78,7 +78,9 @@ impl Growth {
         let policy = self.policy;
         applied.0.saturating_sub(self.since.0) >= policy.deliveries_min.max(1)
             && self.bytes
-                >= policy.bytes_min.max(self.snapshot_bytes.saturating_mul(policy.per_snapshot_byte))
+                >= policy
+                    .bytes_min
+                    .max(self.snapshot_bytes.saturating_mul(policy.per_snapshot_byte))
     }
 }
 

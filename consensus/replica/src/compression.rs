@@ -1,4 +1,5 @@
-//! The compressed form of a snapshot's chunk: one Zstandard frame. Offsets and checksums refer to the plain bytes.
+//! The compressed form of a snapshot's chunk: one Zstandard frame. Offsets and checksums refer to
+//! the plain bytes.
 
 use bytes::Bytes;
 use synod_core::WireError;
@@ -14,14 +15,17 @@ pub(crate) fn compress(plain: &[u8]) -> Option<Bytes> {
     if !(PLAIN_BYTES_MIN..=PLAIN_BYTES_MAX).contains(&plain.len()) {
         return None;
     }
-    zstd::bulk::compress(plain, LEVEL).ok().filter(|frame| frame.len() < plain.len()).map(Bytes::from)
+    zstd::bulk::compress(plain, LEVEL)
+        .ok()
+        .filter(|frame| frame.len() < plain.len())
+        .map(Bytes::from)
 }
 
 /// The plain form. The input is not trusted.
 pub(crate) fn decompress(frame: &[u8]) -> Result<Bytes, WireError> {
     let length = zstd::zstd_safe::get_frame_content_size(frame).ok().flatten().unwrap_or(u64::MAX);
-    let plain =
-        (length <= PLAIN_BYTES_MAX as u64).then(|| zstd::bulk::decompress(frame, length as usize).ok());
+    let plain = (length <= PLAIN_BYTES_MAX as u64)
+        .then(|| zstd::bulk::decompress(frame, length as usize).ok());
     plain.flatten().map(Bytes::from).ok_or(WireError::Invalid {
         what: "length of a compressed chunk",
         value: length,

@@ -1,9 +1,11 @@
-//! The history of deliveries that may be undone, for protocols whose deliveries are probable and not final.
+//! The history of deliveries that may be undone, for protocols whose deliveries are probable and
+//! not final.
 //!
-//! The history holds a few frozen views of the machine, and all batches since the oldest view. Views share
-//! unchanged data, so a view costs as much as what changed after it. They are dense near the present, where a
-//! rewind is likely, and sparse further back. To rewind, the machine takes the newest view that is not after
-//! the target, and applies the batches in between again without replies.
+//! The history holds a few frozen views of the machine, and all batches since the oldest view.
+//! Views share unchanged data, so a view costs as much as what changed after it. They are dense
+//! near the present, where a rewind is likely, and sparse further back. To rewind, the machine
+//! takes the newest view that is not after the target, and applies the batches in between again
+//! without replies.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,18 +13,19 @@ use synod_core::{Batch, CommandId, Index, NodeId};
 
 /// The views, and the batches since the oldest view.
 ///
-/// Invariants: views are in ascending order; there is at least one; the batches follow the oldest view without
-/// gaps.
+/// Invariants: views are in ascending order; there is at least one; the batches follow the oldest
+/// view without gaps.
 #[derive(Debug)]
 pub(crate) struct History<F> {
     views: Vec<(Index, F)>,
     batches: VecDeque<Batch>,
-    /// Commands of this replica's clients whose reply was sent, and whose delivery was undone later.
+    /// Commands of this replica's clients whose reply was sent, and whose delivery was undone
+    /// later.
     answered: BTreeSet<CommandId>,
 }
 
-/// The number of commands that are remembered as answered and undone; beyond it, the oldest may be answered
-/// twice.
+/// The number of commands that are remembered as answered and undone; beyond it, the oldest may be
+/// answered twice.
 const ANSWERED_MAX: usize = 100_000;
 
 impl<F: Clone> History<F> {
@@ -64,7 +67,8 @@ impl<F: Clone> History<F> {
         self.views.iter().rfind(|(place, _)| *place <= at)
     }
 
-    /// Undoes everything after `at`: returns the view to start from, and the batches to apply again.
+    /// Undoes everything after `at`: returns the view to start from, and the batches to apply
+    /// again.
     pub(crate) fn rewind(&mut self, at: Index, me: NodeId) -> (Index, F, Vec<Batch>) {
         assert!(
             self.oldest() <= at && at <= self.newest(),
@@ -76,8 +80,10 @@ impl<F: Clone> History<F> {
         let void = self.batches.split_off(keep);
         self.note_void(&void, me);
         self.views.retain(|(place, _)| *place <= at);
-        let (from, view) = self.views.last().cloned().expect("the oldest view is not after what is settled");
-        let again = self.batches.iter().skip((from.0 - self.oldest().0) as usize).cloned().collect();
+        let (from, view) =
+            self.views.last().cloned().expect("the oldest view is not after what is settled");
+        let again =
+            self.batches.iter().skip((from.0 - self.oldest().0) as usize).cloned().collect();
         (from, view, again)
     }
 
@@ -89,7 +95,8 @@ impl<F: Clone> History<F> {
     }
 
     fn note_void(&mut self, void: &VecDeque<Batch>, me: NodeId) {
-        let own = void.iter().flat_map(|batch| batch.iter()).filter(|command| command.id.origin == me);
+        let own =
+            void.iter().flat_map(|batch| batch.iter()).filter(|command| command.id.origin == me);
         self.answered.extend(own.map(|command| command.id));
         while self.answered.len() > ANSWERED_MAX {
             self.answered.pop_first();
@@ -103,8 +110,11 @@ impl<F: Clone> History<F> {
 
     /// Drops everything before the view at `at`, and returns that view.
     pub(crate) fn forget_before(&mut self, at: Index) -> F {
-        let place =
-            self.views.iter().position(|(place, _)| *place == at).expect("there is a view at this index");
+        let place = self
+            .views
+            .iter()
+            .position(|(place, _)| *place == at)
+            .expect("there is a view at this index");
         self.batches.drain(..(at.0 - self.oldest().0) as usize);
         self.views.drain(..place);
         self.views[0].1.clone()

@@ -1,5 +1,5 @@
-//! The receiving side of a snapshot transfer. It takes chunks strictly in order, so that the disk writes one file from
-//! front to back.
+//! The receiving side of a snapshot transfer. It takes chunks strictly in order, so that the disk
+//! writes one file from front to back.
 
 use std::time::Duration;
 
@@ -55,11 +55,14 @@ impl<M> Incoming<M> {
 
     /// How much of this transfer was passed to the disk, if it is the incoming one.
     pub(crate) fn given(&self, from: NodeId, transfer: TransferId) -> Option<u64> {
-        self.current.as_ref().filter(|it| (it.from, it.transfer) == (from, transfer)).map(|it| it.given)
+        self.current
+            .as_ref()
+            .filter(|it| (it.from, it.transfer) == (from, transfer))
+            .map(|it| it.given)
     }
 
-    /// Processes a chunk. A new transfer replaces one from the same sender, one that has stalled, and any if it
-    /// `is_leader` who sends it.
+    /// Processes a chunk. A new transfer replaces one from the same sender, one that has stalled,
+    /// and any if it `is_leader` who sends it.
     pub(crate) fn on_chunk(
         &mut self,
         now: Time,
@@ -68,11 +71,13 @@ impl<M> Incoming<M> {
         is_leader: impl Fn() -> bool,
     ) -> ChunkAction {
         let fits = chunk.offset.checked_add(chunk.data.len() as u64);
-        let fits =
-            fits.filter(|after| *after <= chunk.total && (*after == chunk.total) == chunk.end.is_some());
+        let fits = fits.filter(|after| {
+            *after <= chunk.total && (*after == chunk.total) == chunk.end.is_some()
+        });
         let Some(after) = fits else { return ChunkAction::Ignored };
-        let is_current =
-            |current: &PartialSnapshot<M>| current.from == from && current.transfer == chunk.transfer;
+        let is_current = |current: &PartialSnapshot<M>| {
+            current.from == from && current.transfer == chunk.transfer
+        };
         let silence_max = self.patience * SILENT_PATIENCES;
         let stale = |current: &PartialSnapshot<M>| {
             current.from == from || current.heard_at + silence_max < now || is_leader()
@@ -117,11 +122,13 @@ impl<M> Incoming<M> {
 
     /// The whole snapshot is on disk: returns the message that came with it.
     pub(crate) fn finish(&mut self, from: NodeId, transfer: TransferId) -> Option<M> {
-        let current = self.current.take_if(|current| current.from == from && current.transfer == transfer)?;
+        let current =
+            self.current.take_if(|current| current.from == from && current.transfer == transfer)?;
         current.message
     }
 
-    /// Aborts the incoming snapshot if it is at position `at`, and returns its sender and transfer ID.
+    /// Aborts the incoming snapshot if it is at position `at`, and returns its sender and transfer
+    /// ID.
     pub(crate) fn abandon_at(&mut self, at: Index) -> Option<(NodeId, TransferId)> {
         let current = self.current.take_if(|current| current.at == at)?;
         Some((current.from, current.transfer))

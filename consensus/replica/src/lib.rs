@@ -1,9 +1,10 @@
 //! The layer between a protocol and its environment, shared by all protocols.
 //!
-//! A [`Replica`] owns one [`Protocol`](synod_core::Protocol) and one [`Machine`](synod_core::Machine). It
-//! groups commands into batches and reads behind read barriers, holds messages back until their records are durable,
-//! applies deliveries, takes snapshots when they are due, and sends snapshots to peers in chunks. It is
-//! sans-IO: disk, network and clients are reached through a [`World`], which the node implements.
+//! A [`Replica`] owns one [`Protocol`](synod_core::Protocol) and one
+//! [`Machine`](synod_core::Machine). It groups commands into batches and reads behind read
+//! barriers, holds messages back until their records are durable, applies deliveries, takes
+//! snapshots when they are due, and sends snapshots to peers in chunks. It is sans-IO: disk,
+//! network and clients are reached through a [`World`], which the node implements.
 //!
 //! The calls of one turn:
 //!

@@ -1,7 +1,8 @@
 //! The replica with one rule left out; see [`synod_core::thread_mutants!`].
 
 synod_core::thread_mutants! {
-    /// A snapshot says that it was taken one delivery earlier than it was: state and position do not belong together (etcd 13766).
+    /// A snapshot says that it was taken one delivery earlier than it was: state and position do
+    /// not belong together (etcd 13766).
     SnapshotBehindItself,
     /// Messages do not wait for the records that they promise.
     PromisesEarly,
@@ -9,7 +10,8 @@ synod_core::thread_mutants! {
     ReadsBeforeApplied,
     /// A restarted replica serves clients before it has reapplied the entries that it had served.
     OpensAtOnce,
-    /// Members are added and removed without checking which are connected, and no quorum may be left (etcd without its strict check).
+    /// Members are added and removed without checking which are connected, and no quorum may be
+    /// left (etcd without its strict check).
     ChangesUnhealthy,
     /// A checkpoint leaves out its last record: a vote, or the newest entry.
     CheckpointForgets,
@@ -27,18 +29,25 @@ synod_core::thread_mutants! {
     RepairTakesShortestLog,
     /// A member that has lost the end of its log does not wait for all voters.
     RepairTrustsOnePeer,
-    /// A snapshot of the old state is taken while an adopted one waits for the disk, and replaces its file.
+    /// A snapshot of the old state is taken while an adopted one waits for the disk, and replaces
+    /// its file.
     SnapshotReplacesAdopted,
-    /// A peer's snapshot replaces the file that the log depends on until its next checkpoint is durable.
+    /// A peer's snapshot replaces the file that the log depends on until its next checkpoint is
+    /// durable.
     PeerReplacesOlderSnapshot,
-    /// A liar's snapshot replaces the member's own file of the same index, before the protocol rejects it.
+    /// A liar's snapshot replaces the member's own file of the same index, before the protocol
+    /// rejects it.
     LiarReplacesSnapshot,
-    /// A peer that hears no answers repeats one chunk of its snapshot, and so keeps all other snapshots out.
+    /// A peer that hears no answers repeats one chunk of its snapshot, and so keeps all other
+    /// snapshots out.
     DeafSenderKeepsTransfer,
-    /// Notes a peer's snapshot as applied before the checkpoint that makes it the start of the log is durable.
+    /// Notes a peer's snapshot as applied before the checkpoint that makes it the start of the log
+    /// is durable.
     NotesSnapshotEarly,
-    /// After all volumes were put back, the older copies wait for ever for writes that no member has.
+    /// After all volumes were put back, the older copies wait for ever for writes that no member
+    /// has.
     RepairWaitsForLostWrites,
-    /// After all volumes were put back, each older copy continues from its own log, and not from the newest copy.
+    /// After all volumes were put back, each older copy continues from its own log, and not from
+    /// the newest copy.
     RepairKeepsOwnCopy,
 }

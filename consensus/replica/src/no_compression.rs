@@ -1,4 +1,5 @@
-//! Replaces `compression` under WebAssembly, where Zstandard would need a C cross-compiler: chunks are sent plain.
+//! Replaces `compression` under WebAssembly, where Zstandard would need a C cross-compiler: chunks
+//! are sent plain.
 
 use bytes::Bytes;
 use synod_core::WireError;

@@ -1,9 +1,10 @@
 //! When a restarted replica may serve clients.
 //!
-//! A replica must never answer from a state older than one that it had served before it stopped. Its disk
-//! restores nearly all of that state, but the other members alone may know that the last entries were decided.
-//! So the replica asks for one read barrier, as a linearizable read does, and serves clients once everything up to the
-//! read barrier is applied. If no read barrier can be had, it serves what its disk knows to be decided.
+//! A replica must never answer from a state older than one that it had served before it stopped.
+//! Its disk restores nearly all of that state, but the other members alone may know that the last
+//! entries were decided. So the replica asks for one read barrier, as a linearizable read does, and
+//! serves clients once everything up to the read barrier is applied. If no read barrier can be had,
+//! it serves what its disk knows to be decided.
 
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ pub enum Opening {
     Closed,
     /// Yes: it has applied everything that was decided before it started.
     UpToDate,
-    /// Yes: no member could give a read barrier, and it has applied everything that its disk knows to be decided.
+    /// Yes: no member could give a read barrier, and it has applied everything that its disk knows
+    /// to be decided.
     Alone,
 }
 
@@ -34,7 +36,8 @@ pub(crate) struct Opener {
     state: Opening,
     /// When to request the next read barrier.
     ask_at: Option<Time>,
-    /// No read barrier can be had: the replica opens once it has applied what its disk knows to be decided.
+    /// No read barrier can be had: the replica opens once it has applied what its disk knows to be
+    /// decided.
     is_alone: bool,
 }
 
@@ -77,7 +80,10 @@ impl Opener {
     pub(crate) fn refused(&mut self, now: Time, reason: &Refusal) {
         match reason {
             // `Invalid`: it has not been added to the cluster yet, so it has never served clients.
-            Refusal::Busy | Refusal::LeaderChanged | Refusal::NotLeader { .. } | Refusal::Invalid(_) => {
+            Refusal::Busy
+            | Refusal::LeaderChanged
+            | Refusal::NotLeader { .. }
+            | Refusal::Invalid(_) => {
                 self.ask_at = Some(now + ASK_AGAIN_AFTER);
             }
             Refusal::NoLeader | Refusal::Unsupported(_) | Refusal::Stopped => {
@@ -98,8 +104,8 @@ impl Opener {
 mod tests {
     use super::*;
 
-    /// A change of leader is waited out. Without a leader the replica opens with what its disk knows, once that
-    /// is applied.
+    /// A change of leader is waited out. Without a leader the replica opens with what its disk
+    /// knows, once that is applied.
     #[test]
     fn a_barrier_opens_and_so_does_the_lack_of_one() {
         let mut opener = Opener::new();

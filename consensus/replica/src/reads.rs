@@ -1,5 +1,5 @@
-//! Linearizable reads: waiting reads share one read barrier, and are served once everything up to the read barrier has been
-//! applied.
+//! Linearizable reads: waiting reads share one read barrier, and are served once everything up to
+//! the read barrier has been applied.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ impl Reads {
         self.asked.push(read);
     }
 
-    /// Returns the read barrier that all reads since the last one share, or `None` if there are no reads.
+    /// Returns the read barrier that all reads since the last one share, or `None` if there are no
+    /// reads.
     pub(crate) fn next_barrier(&mut self) -> Option<ReadId> {
         if self.asked.is_empty() {
             return None;

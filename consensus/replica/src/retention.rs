@@ -1,16 +1,16 @@
 //! Which entries peers still need after the snapshots that they were sent.
 //!
-//! Clients keep writing while a snapshot travels. If those entries were dropped, the peer would need another snapshot,
-//! and might never catch up. So they are kept during the transfer, and after it for as long as the peer is behind and
-//! makes progress.
+//! Clients keep writing while a snapshot travels. If those entries were dropped, the peer would
+//! need another snapshot, and might never catch up. So they are kept during the transfer, and after
+//! it for as long as the peer is behind and makes progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, Retention, Status, Time};
 
-/// The number of checks in a row without progress after which a peer's entries are dropped. It loads the snapshot in
-/// that time.
+/// The number of checks in a row without progress after which a peer's entries are dropped. It
+/// loads the snapshot in that time.
 const IDLE_CHECKS_MAX: u32 = 30;
 
 /// The peers that catch up from a snapshot.
@@ -33,14 +33,20 @@ struct LaggingPeer {
 impl LaggingPeers {
     /// Progress is checked at this interval.
     pub(crate) fn new(interval: Duration) -> LaggingPeers {
-        LaggingPeers { peers: BTreeMap::new(), interval, check_at: Time::ZERO, decided: Index::ZERO }
+        LaggingPeers {
+            peers: BTreeMap::new(),
+            interval,
+            check_at: Time::ZERO,
+            decided: Index::ZERO,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.peers.is_empty()
     }
 
-    /// Takes the transfers in progress (receiver, position, size), and returns what all peers need together.
+    /// Takes the transfers in progress (receiver, position, size), and returns what all peers need
+    /// together.
     pub(crate) fn update(
         &mut self,
         now: Time,
@@ -49,9 +55,12 @@ impl LaggingPeers {
     ) -> Option<Retention> {
         self.peers.values_mut().for_each(|peer| peer.is_receiving = false);
         for (to, after, bytes) in transfers {
-            // The log since the snapshot may be as large as it already, and grow by as much during the transfer.
-            let needs =
-                Retention { after, bytes: usize::try_from(bytes).unwrap_or(usize::MAX).saturating_mul(2) };
+            // The log since the snapshot may be as large as it already, and grow by as much during
+            // the transfer.
+            let needs = Retention {
+                after,
+                bytes: usize::try_from(bytes).unwrap_or(usize::MAX).saturating_mul(2),
+            };
             self.peers.insert(to, LaggingPeer { needs, is_receiving: true, idle_checks: 0 });
         }
         if now >= self.check_at {
@@ -72,7 +81,8 @@ impl LaggingPeers {
                 return true;
             }
             let Some(seen) = status.peers.iter().find(|seen| seen.id == *id) else { return false };
-            peer.idle_checks = if seen.matched > peer.needs.after { 0 } else { peer.idle_checks + 1 };
+            peer.idle_checks =
+                if seen.matched > peer.needs.after { 0 } else { peer.idle_checks + 1 };
             let has_caught_up = seen.matched >= target.max(peer.needs.after);
             peer.needs.after = peer.needs.after.max(seen.matched);
             !has_caught_up && peer.idle_checks < IDLE_CHECKS_MAX
@@ -86,8 +96,14 @@ mod tests {
 
     use super::*;
 
-    /// The position after which entries are kept at this second, while ten entries a second are decided.
-    fn kept(lagging_peers: &mut LaggingPeers, second: u64, is_receiving: bool, matched: u64) -> Option<u64> {
+    /// The position after which entries are kept at this second, while ten entries a second are
+    /// decided.
+    fn kept(
+        lagging_peers: &mut LaggingPeers,
+        second: u64,
+        is_receiving: bool,
+        matched: u64,
+    ) -> Option<u64> {
         let (id, decided) = (NodeId(2), Index(100 + 10 * second));
         let status = || Status {
             role: Role::Leader,
@@ -96,14 +112,21 @@ mod tests {
             decided,
             last: decided,
             members: Members::default(),
-            peers: vec![Peer { id, matched: Index(matched), silent: None, snapshotting: is_receiving }],
+            peers: vec![Peer {
+                id,
+                matched: Index(matched),
+                silent: None,
+                snapshotting: is_receiving,
+            }],
         };
         let transfers = is_receiving.then_some((id, Index(100), 5)).into_iter();
-        let needs = lagging_peers.update(Time::ZERO + Duration::from_secs(second), transfers, status);
+        let needs =
+            lagging_peers.update(Time::ZERO + Duration::from_secs(second), transfers, status);
         needs.map(|needs| needs.after.0)
     }
 
-    /// Entries stay during a long transfer, follow the peer's progress, and are released when it has caught up.
+    /// Entries stay during a long transfer, follow the peer's progress, and are released when it
+    /// has caught up.
     #[test]
     fn entries_stay_until_the_peer_has_caught_up() {
         let lagging_peers = &mut LaggingPeers::new(Duration::from_secs(1));
@@ -118,7 +141,8 @@ mod tests {
     fn a_stalled_peer_is_given_up() {
         let lagging_peers = &mut LaggingPeers::new(Duration::from_secs(1));
         kept(lagging_peers, 0, true, 0);
-        let last = (1..100).take_while(|second| kept(lagging_peers, *second, false, 0).is_some()).last();
+        let last =
+            (1..100).take_while(|second| kept(lagging_peers, *second, false, 0).is_some()).last();
         assert_eq!(last, Some(u64::from(IDLE_CHECKS_MAX) - 1));
     }
 }

@@ -1,9 +1,12 @@
-//! The sending side of a snapshot transfer: chunks in order, with a window of them in flight, resumed after loss.
+//! The sending side of a snapshot transfer: chunks in order, with a window of them in flight,
+//! resumed after loss.
 //!
-//! The receiver reports the first byte that it is missing. After a timeout the sender resumes from there; after too
-//! many timeouts in a row it gives up and tells the protocol. A transfer that makes progress is never given up.
+//! The receiver reports the first byte that it is missing. After a timeout the sender resumes from
+//! there; after too many timeouts in a row it gives up and tells the protocol. A transfer that
+//! makes progress is never given up.
 //!
-//! Another thread opens the snapshot and reads its chunks, one at a time. No timeout runs while a transfer waits for that.
+//! Another thread opens the snapshot and reads its chunks, one at a time. No timeout runs while a
+//! transfer waits for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,14 +21,17 @@ use crate::world::{Chunk, Io, Packet, TransferId};
 
 /// The number of chunks in flight to one peer.
 pub(crate) const WINDOW_CHUNKS: u64 = 4;
-/// How often a piece of a snapshot is sent to a peer again, without any progress, before the transfer is given up.
+/// How often a piece of a snapshot is sent to a peer again, without any progress, before the
+/// transfer is given up.
 const RETRIES_MAX: u32 = 10;
-/// How many of these are not counted because the peer answers: it may be indexing its files, or saving the state.
+/// How many of these are not counted because the peer answers: it may be indexing its files, or
+/// saving the state.
 const ANSWERED_RETRIES_MAX: u32 = 600;
 /// No timeout or pause is longer than this many times [`TransferLimits::patience`].
 const LONGEST_PATIENCES: u32 = 8;
 
-/// The assumed size of a snapshot while it is prepared for a peer: the replica's own form may only name other files.
+/// The assumed size of a snapshot while it is prepared for a peer: the replica's own form may only
+/// name other files.
 const UNOPENED_BYTES: u64 = 512 << 20;
 
 /// How snapshots are sent.
@@ -173,13 +179,19 @@ impl<M: Clone> Transfers<M> {
     /// The receivers, each with the position and the size of its snapshot.
     pub(crate) fn in_progress(&self) -> impl Iterator<Item = (NodeId, Index, u64)> {
         self.outgoing.iter().map(|(to, Outgoing { snapshot, opening, .. })| {
-            (*to, snapshot.at, snapshot.bytes.max(if opening.is_some() { UNOPENED_BYTES } else { 0 }))
+            (
+                *to,
+                snapshot.at,
+                snapshot.bytes.max(if opening.is_some() { UNOPENED_BYTES } else { 0 }),
+            )
         })
     }
 
     /// The peer has everything before `upto`.
     pub(crate) fn on_held(&mut self, now: Time, from: NodeId, transfer: TransferId, upto: u64) {
-        let Some(outgoing) = self.outgoing.get_mut(&from).filter(|outgoing| outgoing.id == transfer) else {
+        let Some(outgoing) =
+            self.outgoing.get_mut(&from).filter(|outgoing| outgoing.id == transfer)
+        else {
             return;
         };
         if upto > outgoing.snapshot.bytes {
@@ -205,21 +217,26 @@ impl<M: Clone> Transfers<M> {
         }
     }
 
-    /// The peer has the whole snapshot. Loading it takes a while, in which the protocol may ask to send it again.
+    /// The peer has the whole snapshot. Loading it takes a while, in which the protocol may ask to
+    /// send it again.
     pub(crate) fn on_arrived(&mut self, now: Time, from: NodeId, transfer: TransferId) {
         let Some(ended) = self.end(from, transfer) else { return };
         let loading = now.since(ended.begun_at).min(self.limits.patience * (LONGEST_PATIENCES / 2));
         self.pauses.insert(from, Pause { until: now + loading, ..Pause::default() });
     }
 
-    /// The peer cannot take the snapshot, probably for lack of disk space. The protocol, which would send it again at
-    /// once, is told after a pause that doubles each time.
+    /// The peer cannot take the snapshot, probably for lack of disk space. The protocol, which
+    /// would send it again at once, is told after a pause that doubles each time.
     pub(crate) fn on_rejected(&mut self, now: Time, from: NodeId, transfer: TransferId) {
         if self.end(from, transfer).is_some() {
             let pause = self.pauses.entry(from).or_default();
             let patiences = 2u32.saturating_pow(pause.rejections).min(LONGEST_PATIENCES);
             let rejections = pause.rejections.saturating_add(1);
-            *pause = Pause { until: now + self.limits.patience * patiences, rejections, has_failed: true };
+            *pause = Pause {
+                until: now + self.limits.patience * patiences,
+                rejections,
+                has_failed: true,
+            };
         }
     }
 
@@ -254,7 +271,8 @@ impl<M: Clone> Transfers<M> {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let reports = self.pauses.values().filter(|pause| pause.has_failed).map(|pause| pause.until);
+        let reports =
+            self.pauses.values().filter(|pause| pause.has_failed).map(|pause| pause.until);
         let sending = self.outgoing.values().filter(|outgoing| !outgoing.awaits_disk());
         sending.map(|outgoing| outgoing.retry_at).chain(reports).min()
     }
@@ -278,7 +296,8 @@ impl<M: Clone> Outgoing<M> {
         emit: &mut impl FnMut(Effect<M>),
     ) -> Option<io::Result<ChunkData>> {
         let (_, read) = self.reading.get_or_insert_with(|| {
-            let (snapshot, offset, is_compressed) = (self.snapshot.clone(), self.sent, self.is_compressed);
+            let (snapshot, offset, is_compressed) =
+                (self.snapshot.clone(), self.sent, self.is_compressed);
             let (read, job) = Fetch::of(move || {
                 let data = snapshot.read(offset, bytes)?;
                 let compressed = is_compressed.then(|| compress(&data)).flatten();
@@ -313,8 +332,8 @@ impl<M: Clone> Outgoing<M> {
             self.retry_at = now + self.patience;
             self.sent = self.held;
             if self.sent == self.snapshot.bytes && self.sent > 0 {
-                // The receiver has everything, but its `Arrived` was lost: sending the last chunk again makes
-                // it repeat that.
+                // The receiver has everything, but its `Arrived` was lost: sending the last chunk
+                // again makes it repeat that.
                 self.sent = (self.snapshot.bytes - 1) / chunk * chunk;
             }
         }
@@ -337,7 +356,15 @@ impl<M: Clone> Outgoing<M> {
             let (transfer, at, total) = (self.id, self.snapshot.at, self.snapshot.bytes);
             emit(Effect::Send(
                 to,
-                Packet::Chunk(Chunk { transfer, at, total, offset: self.sent, data, compressed, end }),
+                Packet::Chunk(Chunk {
+                    transfer,
+                    at,
+                    total,
+                    offset: self.sent,
+                    data,
+                    compressed,
+                    end,
+                }),
             ));
             self.sent = after;
             if self.snapshot.bytes == 0 {
@@ -378,7 +405,8 @@ mod tests {
         Transfers::new(TransferLimits { chunk_bytes: 1, patience: Duration::from_secs(1) }, 0)
     }
 
-    /// A peer without disk space gets the next snapshot after 1, 2, 4, 8 and 8 seconds, however often it is asked for.
+    /// A peer without disk space gets the next snapshot after 1, 2, 4, 8 and 8 seconds, however
+    /// often it is asked for.
     #[test]
     fn rejections_cause_growing_pauses() {
         let (mut transfers, mut starts) = (transfers(), Vec::new());
@@ -394,7 +422,8 @@ mod tests {
         assert_eq!((pump(&mut transfers, at(30)).1, pump(&mut transfers, at(31)).1), (false, true));
     }
 
-    /// While reads take a minute each, nothing times out; a chunk that the receiver has meanwhile is not sent.
+    /// While reads take a minute each, nothing times out; a chunk that the receiver has meanwhile
+    /// is not sent.
     #[test]
     fn a_slow_disk_is_waited_for() {
         let (mut transfers, mut jobs, mut sent) = (transfers(), Vec::new(), Vec::new());
@@ -420,7 +449,8 @@ mod tests {
     #[test]
     fn chunks_are_compressed_for_peers_that_know_it() {
         use synod_core::Wire;
-        let (mut transfers, mut lengths) = (Transfers::new(TransferLimits::default(), 0), Vec::new());
+        let (mut transfers, mut lengths) =
+            (Transfers::new(TransferLimits::default(), 0), Vec::new());
         transfers.compressed_for.insert(PEER);
         for to in [PEER, NodeId(3)] {
             let own = SnapshotRef::in_memory(Index(9), vec![5; 9000].into());
@@ -450,7 +480,8 @@ mod tests {
         assert!(matches!(failed_at, Some(600..620)), "{failed_at:?}");
     }
 
-    /// On a link where a chunk takes three seconds, the transfer completes, and few chunks are sent twice.
+    /// On a link where a chunk takes three seconds, the transfer completes, and few chunks are sent
+    /// twice.
     #[test]
     fn a_slow_transfer_is_not_given_up() {
         let (mut transfers, mut sent) = (transfers(), 0);

@@ -1,7 +1,7 @@
 //! The memory that waits for the disk.
 //!
-//! A protocol bounds its undecided entries. But it may deliver and drop an entry that the others have made durable,
-//! while this replica's own record of it still waits in the disk's queue.
+//! A protocol bounds its undecided entries. But it may deliver and drop an entry that the others
+//! have made durable, while this replica's own record of it still waits in the disk's queue.
 
 use std::collections::VecDeque;
 

@@ -20,8 +20,8 @@ pub trait World<P: Protocol, M: Machine> {
     /// A command from a client of this replica was not decided, and never will be.
     fn refuse(&mut self, id: CommandId, reason: Refusal);
 
-    /// This replica will not learn whether a command was decided. The client can be told; by default it keeps
-    /// waiting.
+    /// This replica will not learn whether a command was decided. The client can be told; by
+    /// default it keeps waiting.
     fn unknown(&mut self, _id: CommandId) {}
 
     /// Everything that the read must see has been applied: serve it now.
@@ -39,30 +39,30 @@ pub trait World<P: Protocol, M: Machine> {
 
 /// The disk and the network of a replica. Implemented by the server and the simulator.
 ///
-/// No call blocks or fails. Slow operations report back to the replica later, and an unrecoverable failure (a
-/// failed write or sync) ends the replica.
+/// No call blocks or fails. Slow operations report back to the replica later, and an unrecoverable
+/// failure (a failed write or sync) ends the replica.
 pub trait Io<P: Protocol, M: Machine> {
-    /// Appends records to the log, in order, and drains `records`. Once all up to `upto` are durable, it calls
-    /// [`Replica::durable`](crate::Replica::durable).
+    /// Appends records to the log, in order, and drains `records`. Once all up to `upto` are
+    /// durable, it calls [`Replica::durable`](crate::Replica::durable).
     fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn);
 
-    /// Restarts the log: `records`, above `snapshot`, replace everything persisted so far. Once they are
-    /// durable, so is everything up to `upto`, and older segments and snapshots may be deleted. Then it calls
-    /// [`Replica::checkpointed`](crate::Replica::checkpointed), in the order in which the log got checkpoints
-    /// and records.
+    /// Restarts the log: `records`, above `snapshot`, replace everything persisted so far. Once
+    /// they are durable, so is everything up to `upto`, and older segments and snapshots may be
+    /// deleted. Then it calls [`Replica::checkpointed`](crate::Replica::checkpointed), in the order
+    /// in which the log got checkpoints and records.
     fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn);
 
-    /// Begins a checkpoint at the moment a snapshot is taken: records persisted from now on are kept when
-    /// [`Io::finish_checkpoint`] replaces the older ones. Returns false if this world only replaces the log
-    /// as a whole.
+    /// Begins a checkpoint at the moment a snapshot is taken: records persisted from now on are
+    /// kept when [`Io::finish_checkpoint`] replaces the older ones. Returns false if this world
+    /// only replaces the log as a whole.
     fn begin_checkpoint(&mut self) -> bool {
         false
     }
 
-    /// Finishes a checkpoint, once its snapshot is saved. `records`, above the snapshot, replace everything
-    /// that was persisted before the checkpoint began; once they are durable it calls
-    /// [`Replica::checkpointed`](crate::Replica::checkpointed). Only after [`Io::begin_checkpoint`] has
-    /// returned true, and with no other checkpoint since.
+    /// Finishes a checkpoint, once its snapshot is saved. `records`, above the snapshot, replace
+    /// everything that was persisted before the checkpoint began; once they are durable it calls
+    /// [`Replica::checkpointed`](crate::Replica::checkpointed). Only after [`Io::begin_checkpoint`]
+    /// has returned true, and with no other checkpoint since.
     fn finish_checkpoint(&mut self, _snapshot: &SnapshotRef, _records: Vec<P::Record>) {
         unreachable!("this world has begun none");
     }
@@ -70,14 +70,14 @@ pub trait Io<P: Protocol, M: Machine> {
     /// Sends a packet. The transport may lose, duplicate or delay it.
     fn send(&mut self, to: NodeId, packet: Packet<P::Message>);
 
-    /// As [`Io::send`], for a packet that may wait until another one goes to the same peer, or until this
-    /// replica is idle.
+    /// As [`Io::send`], for a packet that may wait until another one goes to the same peer, or
+    /// until this replica is idle.
     fn send_low_priority(&mut self, to: NodeId, packet: Packet<P::Message>) {
         self.send(to, packet);
     }
 
-    /// As [`Io::send`], once everything persisted so far is durable. A world that cannot order messages
-    /// behind its disk returns the message, and the replica sends it after
+    /// As [`Io::send`], once everything persisted so far is durable. A world that cannot order
+    /// messages behind its disk returns the message, and the replica sends it after
     /// [`Replica::durable`](crate::Replica::durable).
     ///
     /// # Errors
@@ -86,20 +86,21 @@ pub trait Io<P: Protocol, M: Machine> {
         Err(message)
     }
 
-    /// Everything that this flush persists and sends has been passed on. The rest of the flush, which applies
-    /// commands, may take longer.
+    /// Everything that this flush persists and sends has been passed on. The rest of the flush,
+    /// which applies commands, may take longer.
     fn dispatch(&mut self) {}
 
-    /// The machine has applied everything up to `at`, which depends on no record after `written`. Once that
-    /// record is durable, the position should be stored: [`Recovered::applied`](synod_core::Recovered::applied)
-    /// returns it after a restart.
+    /// The machine has applied everything up to `at`, which depends on no record after `written`.
+    /// Once that record is durable, the position should be stored:
+    /// [`Recovered::applied`](synod_core::Recovered::applied) returns it after a restart.
     fn applied(&mut self, _at: Index, _written: Lsn) {}
 
     /// A message from the protocol for the operator's log.
     fn note(&mut self, _text: String) {}
 
-    /// Runs a job that may wait for the disk, and then calls [`Replica::flush`](crate::Replica::flush). By default it
-    /// runs at once, as suits a disk in memory.
+    /// Runs a job that may wait for the disk, and then calls
+    /// [`Replica::flush`](crate::Replica::flush). By default it runs at once, as suits a disk in
+    /// memory.
     fn fetch(&mut self, job: ReadJob) {
         job();
     }
@@ -108,13 +109,15 @@ pub trait Io<P: Protocol, M: Machine> {
     /// [`Replica::save_failed`](crate::Replica::save_failed).
     fn save(&mut self, at: Index, frozen: M::Frozen);
 
-    /// Deletes a peer's snapshot that was not needed after all, before any later save or piece. By default it stays until
-    /// the next checkpoint.
+    /// Deletes a peer's snapshot that was not needed after all, before any later save or piece. By
+    /// default it stays until the next checkpoint.
     fn discard(&mut self, _at: Index) {}
 
-    /// Writes a piece of a peer's snapshot, then calls [`Replica::staged`](crate::Replica::staged); after the
-    /// last piece, once the whole is verified, [`Replica::installed`](crate::Replica::installed); on failure
-    /// [`Replica::stage_failed`](crate::Replica::stage_failed). A piece at offset 0 starts a new transfer.
+    /// Writes a piece of a peer's snapshot, then calls [`Replica::staged`](crate::Replica::staged);
+    /// after the last piece, once the whole is verified,
+    /// [`Replica::installed`](crate::Replica::installed); on failure
+    /// [`Replica::stage_failed`](crate::Replica::stage_failed). A piece at offset 0 starts a new
+    /// transfer.
     fn stage(&mut self, piece: Piece);
 }
 
@@ -164,8 +167,8 @@ pub struct Chunk<M> {
     pub data: Bytes,
     /// Their compressed form, which is sent in their place: only to a peer that knows it.
     pub compressed: Option<Bytes>,
-    /// In the last chunk: the CRC-32C of the whole snapshot, and the message that the sender's protocol
-    /// attached to it.
+    /// In the last chunk: the CRC-32C of the whole snapshot, and the message that the sender's
+    /// protocol attached to it.
     pub end: Option<(u32, M)>,
 }
 
@@ -235,7 +238,11 @@ impl<M: Wire> Wire for Packet<M> {
                 return message.encode(out);
             }
             Packet::Chunk(chunk) => {
-                out.extend_from_slice(&[if chunk.compressed.is_some() { COMPRESSED_CHUNK } else { 1 }]);
+                out.extend_from_slice(&[if chunk.compressed.is_some() {
+                    COMPRESSED_CHUNK
+                } else {
+                    1
+                }]);
                 return chunk.encode(out);
             }
             Packet::Repair(message) => {

@@ -1,13 +1,14 @@
 //! Byzantine replicas.
 //!
-//! A Byzantine replica, a *liar*, runs the protocol correctly inside and changes what it sends: it equivocates
-//! (sends different messages to different peers), stays silent, replays old messages, sends one peer's message
-//! to another, or behaves correctly for a while, which is the hardest to tolerate. The transport authenticates
-//! senders, so a liar cannot impersonate another replica. Signatures inside messages are the protocol's own,
-//! and [`Family::bend`](crate::family::Family::bend) forges them badly.
+//! A Byzantine replica, a *liar*, runs the protocol correctly inside and changes what it sends: it
+//! equivocates (sends different messages to different peers), stays silent, replays old messages,
+//! sends one peer's message to another, or behaves correctly for a while, which is the hardest to
+//! tolerate. The transport authenticates senders, so a liar cannot impersonate another replica.
+//! Signatures inside messages are the protocol's own, and
+//! [`Family::bend`](crate::family::Family::bend) forges them badly.
 //!
-//! Liars collude: each knows what any of them has received ([`SharedInbox`]), and can send every peer a message that
-//! fits it.
+//! Liars collude: each knows what any of them has received ([`SharedInbox`]), and can send every
+//! peer a message that fits it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -113,10 +114,13 @@ impl<M: Clone> Memory<M> {
 const STATE_BYTES: usize = 64;
 
 impl<M: Clone> Memory<M> {
-    /// A forged snapshot that the receiver did not ask for, with a valid checksum and `message` attached.
+    /// A forged snapshot that the receiver did not ask for, with a valid checksum and `message`
+    /// attached.
     pub(crate) fn false_state(&self, at: Index, message: M, rng: &mut Rng) -> Chunk<M> {
         let given = self.said.iter().rev().find_map(|(_, packet)| match packet {
-            Packet::Chunk(chunk) if chunk.offset == 0 && chunk.end.is_some() => Some(chunk.data.to_vec()),
+            Packet::Chunk(chunk) if chunk.offset == 0 && chunk.end.is_some() => {
+                Some(chunk.data.to_vec())
+            }
             _ => None,
         });
         let mut data = given.unwrap_or_else(|| vec![0; STATE_BYTES]);
@@ -136,7 +140,8 @@ impl<M: Clone> Memory<M> {
 pub enum LieFrequency {
     /// Now and then.
     Sometimes,
-    /// Every time and for every receiver: the message is part of an attack that needs all of its parts.
+    /// Every time and for every receiver: the message is part of an attack that needs all of its
+    /// parts.
     Always,
 }
 
@@ -151,7 +156,8 @@ pub enum States {
 
 /// A false snapshot with a valid checksum; `None` if it has several chunks.
 fn another_state<M: Clone>(chunk: &Chunk<M>, rng: &mut Rng) -> Option<Chunk<M>> {
-    let (_, message) = chunk.end.as_ref().filter(|_| chunk.offset == 0 && !chunk.data.is_empty())?;
+    let (_, message) =
+        chunk.end.as_ref().filter(|_| chunk.offset == 0 && !chunk.data.is_empty())?;
     let mut data = chunk.data.to_vec();
     let place = rng.below(data.len() as u64) as usize;
     data[place] ^= 1 << rng.below(8);

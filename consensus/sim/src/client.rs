@@ -1,7 +1,8 @@
 //! Simulated clients: they send requests, wait, time out, and record everything.
 //!
-//! A client has one operation in flight, and sometimes changes to another replica. An operation without a reply
-//! may have taken effect or not: it stays open in the history, and the client continues as a new process.
+//! A client has one operation in flight, and sometimes changes to another replica. An operation
+//! without a reply may have taken effect or not: it stays open in the history, and the client
+//! continues as a new process.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ pub struct Client {
     pub turn: u64,
     /// Its operation in flight: its place in the records.
     pub open: Option<usize>,
-    /// Its session token, where there is no total order: the vector clock of everything that it has seen.
+    /// Its session token, where there is no total order: the vector clock of everything that it has
+    /// seen.
     pub token: Vector,
 }
 
@@ -95,7 +97,8 @@ impl<S: Subject> Clients<S> {
         (node, subject.choose(client, self.newest, &mut self.rng))
     }
 
-    /// The replica of these clients lost its memory: they continue as new processes, if sessions matter.
+    /// The replica of these clients lost its memory: they continue as new processes, if sessions
+    /// matter.
     pub fn forgotten_by(&mut self, node: NodeId) {
         if self.roaming == Roaming::AsItself {
             return;
@@ -114,7 +117,15 @@ impl<S: Subject> Clients<S> {
         chosen.turn += 1;
         chosen.open = Some(record);
         let (process, turn, ended) = (chosen.process, chosen.turn, Ended::Unknown);
-        self.records.push(Record { process, node, ask, ended, invoked: now, completed: now, floor });
+        self.records.push(Record {
+            process,
+            node,
+            ask,
+            ended,
+            invoked: now,
+            completed: now,
+            floor,
+        });
         turn
     }
 
@@ -126,7 +137,12 @@ impl<S: Subject> Clients<S> {
     }
 
     /// Records the end of an operation, and returns it.
-    pub fn end(&mut self, client: usize, now: Time, ended: Ended<ReplyOf<S>>) -> Option<RecordOf<S>> {
+    pub fn end(
+        &mut self,
+        client: usize,
+        now: Time,
+        ended: Ended<ReplyOf<S>>,
+    ) -> Option<RecordOf<S>> {
         let place = self.clients[client].open.take()?;
         let record = &mut self.records[place];
         record.ended = ended;

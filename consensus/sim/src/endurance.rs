@@ -1,9 +1,10 @@
 //! Long runs: one cluster simulated for, say, a year, with a summary to commit.
 //!
-//! A campaign runs many clusters, each for a minute. Problems that need months (growing numbers, accumulating
-//! files, a cluster none of whose first members is left) only show here. [`swarm::long_life`] makes the plan;
-//! the simulated [`Operator`] replaces lost machines; at the end all faults are healed, the cluster must decide,
-//! and the checker gets the history of the whole run.
+//! A campaign runs many clusters, each for a minute. Problems that need months (growing numbers,
+//! accumulating files, a cluster none of whose first members is left) only show here.
+//! [`swarm::long_life`] makes the plan; the simulated [`Operator`] replaces lost machines; at the
+//! end all faults are healed, the cluster must decide, and the checker gets the history of the
+//! whole run.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -116,7 +117,10 @@ impl LongRun {
         row("machines replaced by the operator", books.replaced.to_string());
         row("machines switched off", books.retired.to_string());
         row("damage spared, because the cluster was not whole", books.spared.to_string());
-        row("longest time without a decision", format!("{:.0} s", books.longest_pause.as_secs_f64()));
+        row(
+            "longest time without a decision",
+            format!("{:.0} s", books.longest_pause.as_secs_f64()),
+        );
         row("the healed core decided again after", recovery);
         row("faults planned", planned.to_string());
         for (kind, count) in &counts.faults {

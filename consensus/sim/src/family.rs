@@ -1,6 +1,7 @@
 //! The description of a protocol for the simulator.
 //!
-//! A protocol is described by implementing [`Family`] for an empty type; [`crate::families`] does so for ours.
+//! A protocol is described by implementing [`Family`] for an empty type; [`crate::families`] does
+//! so for ours.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -32,15 +33,16 @@ pub trait Family: Sized + 'static {
     /// The largest difference between the machines' clocks at the start.
     const CLOCKS_APART: Duration = Duration::from_nanos(1 << 40);
 
-    /// Whether any replica can be elected whose log is as up to date as those of a majority (Raft 5.4.1). Every
-    /// decided entry must then be in all logs that could win an election, which the simulator checks without
-    /// waiting for one.
+    /// Whether any replica can be elected whose log is as up to date as those of a majority (Raft
+    /// 5.4.1). Every decided entry must then be in all logs that could win an election, which the
+    /// simulator checks without waiting for one.
     const ELECTS_BY_LOG: bool = false;
 
     /// Whether a replica can tell a false snapshot from a true one.
     const STATES: States = States::True;
 
-    /// The promise in this message that its sender must keep across crashes, given its present state.
+    /// The promise in this message that its sender must keep across crashes, given its present
+    /// state.
     fn promise(
         _message: &<Self::Protocol as Protocol>::Message,
         _sender: &Self::Protocol,
@@ -48,14 +50,14 @@ pub trait Family: Sized + 'static {
         None
     }
 
-    /// What a replica has forgotten of a promise, if anything. Checked after a restart, and whenever it makes
-    /// another promise.
+    /// What a replica has forgotten of a promise, if anything. Checked after a restart, and
+    /// whenever it makes another promise.
     fn forgot(_promised: &Promise, _protocol: &Self::Protocol) -> Option<String> {
         None
     }
 
-    /// The end of a replica's durable log, and the configuration there. For protocols that [elect by
-    /// log](Family::ELECTS_BY_LOG).
+    /// The end of a replica's durable log, and the configuration there. For protocols that [elect
+    /// by log](Family::ELECTS_BY_LOG).
     fn durable(_protocol: &Self::Protocol) -> Option<(Index, Members)> {
         None
     }
@@ -75,7 +77,8 @@ pub trait Family: Sized + 'static {
         Self::LEVEL
     }
 
-    /// Whether a linearizable read that is served, and not refused, sees every command that was applied before it.
+    /// Whether a linearizable read that is served, and not refused, sees every command that was
+    /// applied before it.
     fn serves_only_linearizable_reads(options: &<Self::Protocol as Protocol>::Options) -> bool {
         Self::level(options) == Consistency::Linearizable
     }
@@ -96,13 +99,14 @@ pub trait Family: Sized + 'static {
     /// The longest election timeout. Recovery times are measured in it.
     fn election_timeout(options: &<Self::Protocol as Protocol>::Options) -> Duration;
 
-    /// The heartbeat interval and the shortest election timeout, for a protocol that elects by them.
+    /// The heartbeat interval and the shortest election timeout, for a protocol that elects by
+    /// them.
     fn timing(_options: &<Self::Protocol as Protocol>::Options) -> Option<(Duration, Duration)> {
         None
     }
 
-    /// The longest time in which a healthy core replies. Clients use it as a timeout, and liveness is measured
-    /// in it.
+    /// The longest time in which a healthy core replies. Clients use it as a timeout, and liveness
+    /// is measured in it.
     fn answer_within(options: &<Self::Protocol as Protocol>::Options) -> Duration {
         Self::election_timeout(options)
     }
@@ -124,8 +128,8 @@ pub trait Family: Sized + 'static {
         true
     }
 
-    /// Whether this replica reports that it can no longer follow the others: it is then counted, and not
-    /// compared.
+    /// Whether this replica reports that it can no longer follow the others: it is then counted,
+    /// and not compared.
     fn is_estranged(_protocol: &Self::Protocol) -> bool {
         false
     }
@@ -150,8 +154,8 @@ pub trait Family: Sized + 'static {
         format!("term {number}")
     }
 
-    /// Appends the entries of the replica's in-memory log, by ascending index: for log matching and leader
-    /// completeness.
+    /// Appends the entries of the replica's in-memory log, by ascending index: for log matching and
+    /// leader completeness.
     fn log(_protocol: &Self::Protocol, _entries: &mut Vec<LogEntry>) {}
 
     /// How often a liar changes this message.
@@ -159,7 +163,8 @@ pub trait Family: Sized + 'static {
         LieFrequency::Sometimes
     }
 
-    /// A forged snapshot that a liar sends along with this message: its position, and the attached message.
+    /// A forged snapshot that a liar sends along with this message: its position, and the attached
+    /// message.
     fn unasked_state(
         _message: &<Self::Protocol as Protocol>::Message,
         _lie: Lie<'_, <Self::Protocol as Protocol>::Message>,
@@ -168,8 +173,8 @@ pub trait Family: Sized + 'static {
         None
     }
 
-    /// This message without the facts that a safety rule needs, so that the rule has no effect; `None` if no such rule
-    /// reads the message. A script uses it to show what the rule prevents.
+    /// This message without the facts that a safety rule needs, so that the rule has no effect;
+    /// `None` if no such rule reads the message. A script uses it to show what the rule prevents.
     fn forge(
         _message: &<Self::Protocol as Protocol>::Message,
     ) -> Option<<Self::Protocol as Protocol>::Message> {
@@ -202,19 +207,19 @@ pub enum Consistency {
 pub enum Finality {
     /// Always: a lost command is a violation.
     Certain,
-    /// A failover may lose recent ones (asynchronous primary-backup). Lost acknowledged commands are counted
-    /// and reported.
+    /// A failover may lose recent ones (asynchronous primary-backup). Lost acknowledged commands
+    /// are counted and reported.
     Revocable,
-    /// A chain with more work may undo them (proof of work); the replica that replied then mines them again.
-    /// Commands that are lost for good are counted, too.
+    /// A chain with more work may undo them (proof of work); the replica that replied then mines
+    /// them again. Commands that are lost for good are counted, too.
     Probable,
 }
 
 /// A promise that a replica made to others, and that its disk must keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promise {
-    /// The instance that the promise is about, for protocols in which each one has ballots of its own;
-    /// otherwise it covers all.
+    /// The instance that the promise is about, for protocols in which each one has ballots of its
+    /// own; otherwise it covers all.
     pub place: Option<Index>,
     /// The replica has reached this term, and never returns to an earlier one.
     pub term: u64,

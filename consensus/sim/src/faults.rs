@@ -1,8 +1,8 @@
 //! The faults: their kinds, with the names of `--faults`, and the single faults of a plan.
 //!
-//! Each seed draws a plan ([`crate::swarm`]), which is then executed. So one fault can be left out without a
-//! change to the others, which is how shrinking works. A fault names its victim indirectly ([`Target`]): who
-//! leads is known only at the time of the fault.
+//! Each seed draws a plan ([`crate::swarm`]), which is then executed. So one fault can be left out
+//! without a change to the others, which is how shrinking works. A fault names its victim
+//! indirectly ([`Target`]): who leads is known only at the time of the fault.
 
 use std::fmt;
 use std::time::Duration;
@@ -142,8 +142,8 @@ impl FaultSet {
         FaultKind::ALL.iter().copied().filter(move |kind| self.has(*kind))
     }
 
-    /// Parses `all`, `none`, or names separated by commas; `-name` removes one from those before it (from all,
-    /// if it comes first).
+    /// Parses `all`, `none`, or names separated by commas; `-name` removes one from those before it
+    /// (from all, if it comes first).
     ///
     /// # Errors
     /// The unknown name, with its column.
@@ -206,8 +206,8 @@ pub enum Target {
     Node(NodeId),
 }
 
-/// The event that triggers a fault. The worst moments come right after another event, and a timer alone rarely
-/// hits them.
+/// The event that triggers a fault. The worst moments come right after another event, and a timer
+/// alone rarely hits them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cue {
     /// Only the time.
@@ -220,7 +220,8 @@ pub enum Cue {
     Members,
     /// The next partition.
     Apart,
-    /// The next time that an operator asks a leader for a configuration change or a transfer of leadership.
+    /// The next time that an operator asks a leader for a configuration change or a transfer of
+    /// leadership.
     Asked,
 }
 
@@ -253,7 +254,8 @@ pub enum Side {
 pub enum Packets {
     /// All.
     Any,
-    /// Packets of a kind that makes up less than a fiftieth of all so far: votes, say, among heartbeats.
+    /// Packets of a kind that makes up less than a fiftieth of all so far: votes, say, among
+    /// heartbeats.
     Rare,
 }
 
@@ -262,20 +264,21 @@ pub enum Packets {
 pub enum Until {
     /// When its time is over.
     Clock,
-    /// When a leader has been elected, so that the previous one returns without knowing of it; at the latest
-    /// when its time is over.
+    /// When a leader has been elected, so that the previous one returns without knowing of it; at
+    /// the latest when its time is over.
     Lead,
 }
 
-/// A fault. `target`: its victim; `lasts`, `down`: its duration; `draw`: a random number for open choices;
-/// `loss`: what a power failure destroys; `skip`: how many events pass before it.
+/// A fault. `target`: its victim; `lasts`, `down`: its duration; `draw`: a random number for open
+/// choices; `loss`: what a power failure destroys; `skip`: how many events pass before it.
 #[allow(missing_docs, reason = "the fields mean the same in every variant, and are told above")]
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
     /// A network partition, for this time or until some time after the next election.
     Partition { shape: Shape, lasts: Duration, until: Until, draw: u64 },
-    /// Partitions a leader that was just asked for something from the result; or, after a configuration change,
-    /// the members that need not know of it from the leader and the new member.
+    /// Partitions a leader that was just asked for something from the result; or, after a
+    /// configuration change, the members that need not know of it from the leader and the new
+    /// member.
     LeaveOut { lasts: Duration },
     /// A link delays all packets.
     Clog { draw: u64, lasts: Duration },
@@ -287,8 +290,8 @@ pub enum Fault {
     Blackout { loss: Loss, down: Duration },
     /// The power fails at a call to the disk, after `skip` others.
     CrashAtDisk { target: Target, trap: DiskTrap, loss: Loss, down: Duration },
-    /// The process ends at a packet that it sends, after `skip` others, or `skip` others of a rare kind. With a
-    /// `loss` its machine loses power, too.
+    /// The process ends at a packet that it sends, after `skip` others, or `skip` others of a rare
+    /// kind. With a `loss` its machine loses power, too.
     CrashAtSend {
         target: Target,
         side: Side,
@@ -329,7 +332,8 @@ pub enum Fault {
     FalseHint { target: Target, lasts: Duration },
     /// The next step of a cluster that grows to `voters`.
     Grow { voters: usize, draw: u64 },
-    /// A member restarts with the current release; if it has that and `may_roll_back`, with an older one.
+    /// A member restarts with the current release; if it has that and `may_roll_back`, with an
+    /// older one.
     Upgrade { target: Target, may_roll_back: bool, down: Duration },
     /// A client sends a command that the older release does not know.
     NewCommand { draw: u64 },
@@ -352,7 +356,8 @@ impl fmt::Display for Planned {
 mod tests {
     use super::*;
 
-    /// Names are parsed and printed alike, removal works, and an unknown name is reported with its column.
+    /// Names are parsed and printed alike, removal works, and an unknown name is reported with its
+    /// column.
     #[test]
     fn sets_are_named() {
         let set = FaultSet::parse("loss,partition").expect("both exist");

@@ -1,9 +1,9 @@
 //! The simulator: deterministic clusters without a clock, socket, disk or thread.
 //!
-//! There are two ways to run a cluster. [`script`] executes a text file step by step and compares the effects
-//! with those in the file: the golden traces of every protocol. [`world`] runs a cluster for a while with
-//! clients and with all faults that a [`swarm`] drew from a seed, while [`oracle`]s with a global view check
-//! invariants.
+//! There are two ways to run a cluster. [`script`] executes a text file step by step and compares
+//! the effects with those in the file: the golden traces of every protocol. [`world`] runs a
+//! cluster for a while with clients and with all faults that a [`swarm`] drew from a seed, while
+//! [`oracle`]s with a global view check invariants.
 //!
 //! | part | contents |
 //! |---|---|
@@ -19,7 +19,8 @@
 //! | [`shrink`], [`report`] | minimal failures, the figures |
 //! | [`trace`], [`diagram`] | recorded runs, as text and as pictures |
 //!
-//! The simulator is generic over the protocol and over the state machine. It does not depend on the key-value store.
+//! The simulator is generic over the protocol and over the state machine. It does not depend on the
+//! key-value store.
 
 pub mod byzantine;
 pub mod client;

@@ -1,8 +1,9 @@
 //! The audit trail around the state machine under test.
 //!
-//! [`Audited`] keeps a *chain*: a digest over every command applied since the start, in order, and over the state
-//! machine's own digest after each. Two replicas with the same chain after the same number of commands had the same
-//! state at every index. Snapshots include the chain, so that a restored replica continues it.
+//! [`Audited`] keeps a *chain*: a digest over every command applied since the start, in order, and
+//! over the state machine's own digest after each. Two replicas with the same chain after the same
+//! number of commands had the same state at every index. Snapshots include the chain, so that a
+//! restored replica continues it.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -10,8 +11,8 @@ use std::io;
 use std::sync::Arc;
 
 use synod_core::{
-    Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef, SnapshotSource,
-    Stamp, Tuning, Vector,
+    Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef,
+    SnapshotSource, Stamp, Tuning, Vector,
 };
 use synod_node::Application;
 use synod_node::workers::{FileGuard, Intake};
@@ -19,7 +20,8 @@ use synod_node::workers::{FileGuard, Intake};
 use crate::own_files::OwnFiles;
 
 /// Writes a peer's snapshot in a replica's own form.
-pub type Converter = Box<dyn FnOnce(&SnapshotRef, &mut dyn io::Write) -> io::Result<FileGuard> + Send>;
+pub type Converter =
+    Box<dyn FnOnce(&SnapshotRef, &mut dyn io::Write) -> io::Result<FileGuard> + Send>;
 
 /// A state machine that the oracles can inspect.
 pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
@@ -36,7 +38,8 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
         self.state_digest()
     }
 
-    /// Called after each command and each restore, with the number of commands so far and their chain.
+    /// Called after each command and each restore, with the number of commands so far and their
+    /// chain.
     fn reached(&mut self, _count: u64, _chain: u64) {}
 
     /// The name that its member must publish, if any.
@@ -98,7 +101,8 @@ pub struct Audited<M> {
     pub chain: u64,
     /// The commands applied since the oracles last took them.
     pub trail: Vec<Applied>,
-    /// The IDs of all applied commands: kept if there is no total order, or if commands may be undone.
+    /// The IDs of all applied commands: kept if there is no total order, or if commands may be
+    /// undone.
     pub seen: Option<BTreeSet<CommandId>>,
     /// A command that was applied twice.
     pub doubled: Option<CommandId>,
@@ -106,8 +110,8 @@ pub struct Audited<M> {
     pub pasts: Vec<Vector>,
     /// What had been applied before the present delivery.
     past: Vector,
-    /// A command whose clock was below the floor that no future command should violate: its clock, and the
-    /// floor.
+    /// A command whose clock was below the floor that no future command should violate: its clock,
+    /// and the floor.
     pub late: Option<(u64, u64)>,
     /// Bytes that make each snapshot larger, as a large state would.
     pub ballast: u64,
@@ -153,7 +157,9 @@ impl<M: Auditable> Audited<M> {
     fn audit(&mut self, at: Index, command: &Command) {
         let payload = digest(&command.payload);
         self.count += 1;
-        for number in [at.0, command.id.origin.0, command.id.number, payload, self.inner.running_digest()] {
+        for number in
+            [at.0, command.id.origin.0, command.id.number, payload, self.inner.running_digest()]
+        {
             self.chain = mix(self.chain, number);
         }
         let (count, id, chain) = (self.count, command.id, self.chain);
@@ -200,7 +206,10 @@ impl<M: Auditable> Machine for Audited<M> {
         let own = Contained::read(snapshot)?.inner;
         let header = snapshot.read(0, (snapshot.bytes - own.bytes) as usize)?;
         let inner = self.inner.for_peer(&own)?;
-        Ok(SnapshotRef::in_memory(snapshot.at, [header, inner.read(0, usize::MAX)?].concat().into()))
+        Ok(SnapshotRef::in_memory(
+            snapshot.at,
+            [header, inner.read(0, usize::MAX)?].concat().into(),
+        ))
     }
 
     fn freeze(&self) -> Self::Frozen {
@@ -228,7 +237,13 @@ impl<M: Auditable> Merging<M::Reply, FrozenAudited<M::Frozen>> for Audited<M> {
         self.inner.merging().expect(MERGES).stamped(stamp);
     }
 
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> M::Reply {
+    fn apply_stamped(
+        &mut self,
+        at: Index,
+        stamp: &Stamp,
+        command: &Command,
+        audience: Audience,
+    ) -> M::Reply {
         let floor = self.inner.floor();
         if stamp.clock <= floor {
             self.late = Some((stamp.clock, floor));
@@ -294,7 +309,11 @@ impl Contained {
             let parts = bytes.chunks_exact(8);
             let numbers: Vec<u64> =
                 parts.map(|part| u64::from_le_bytes(part.try_into().unwrap_or_default())).collect();
-            if numbers.len() == count { Ok(numbers) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+            if numbers.len() == count {
+                Ok(numbers)
+            } else {
+                Err(io::ErrorKind::UnexpectedEof.into())
+            }
         };
         let header = numbers(0, HEADER_NUMBERS)?;
         let [count, chain, seen, ballast] = header[..] else {
@@ -319,7 +338,8 @@ impl Contained {
     }
 }
 
-/// Before the state machine's own snapshot: count, chain, the number of command IDs that follow, and the ballast after those.
+/// Before the state machine's own snapshot: count, chain, the number of command IDs that follow,
+/// and the ballast after those.
 const HEADER_NUMBERS: usize = 4;
 
 /// A snapshot without its header.
@@ -364,7 +384,8 @@ impl<Z> FrozenAudited<Z> {
             out.write_all(&number.to_le_bytes())?;
         }
         // Compression must not make it lighter.
-        let ballast: Vec<_> = (0..self.ballast.div_ceil(8)).map(|word| mix(1, word).to_le_bytes()).collect();
+        let ballast: Vec<_> =
+            (0..self.ballast.div_ceil(8)).map(|word| mix(1, word).to_le_bytes()).collect();
         out.write_all(&ballast.as_flattened()[..self.ballast as usize])
     }
 }

@@ -1,5 +1,6 @@
-//! Mutants of the layers other than the protocol: log, replica, node and state machine. The option `mutant=NAME`
-//! activates one, as with a protocol's own; they exist only with the cargo feature `mutants`.
+//! Mutants of the layers other than the protocol: log, replica, node and state machine. The option
+//! `mutant=NAME` activates one, as with a protocol's own; they exist only with the cargo feature
+//! `mutants`.
 
 use std::marker::PhantomData;
 
@@ -29,7 +30,11 @@ pub fn all<S: Subject>() -> Vec<Mutant> {
 /// The mutants of a protocol; for Raft also those of the other layers.
 #[must_use]
 pub fn of<F: Family, S: Subject>() -> Vec<Mutant> {
-    let own = F::Protocol::mutants().into_iter().map(|(name, story)| Mutant { part: F::NAME, name, story });
+    let own = F::Protocol::mutants().into_iter().map(|(name, story)| Mutant {
+        part: F::NAME,
+        name,
+        story,
+    });
     own.chain(all::<S>().into_iter().filter(|_| F::NAME == "raft")).collect()
 }
 

@@ -1,9 +1,9 @@
-//! The simulated network: packets are delayed, lost, duplicated, reordered, corrupted and held back, and links
-//! are cut.
+//! The simulated network: packets are delayed, lost, duplicated, reordered, corrupted and held
+//! back, and links are cut.
 //!
-//! A packet's fate is drawn when it is sent; a link that is cut when the packet would arrive loses it, too.
-//! Delays have a heavy tail from counted random bits (each doubling is half as likely), which needs no
-//! logarithm: the same seed must give the same nanosecond on every machine.
+//! A packet's fate is drawn when it is sent; a link that is cut when the packet would arrive loses
+//! it, too. Delays have a heavy tail from counted random bits (each doubling is half as likely),
+//! which needs no logarithm: the same seed must give the same nanosecond on every machine.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ pub struct Rates {
     pub delay_min: Duration,
     /// The unit of the delays' tail, which doubles.
     pub delay_step: Duration,
-    /// How often the tail may double: the longest delay is `delay_min + delay_step * 2^doublings_max`.
+    /// How often the tail may double: the longest delay is
+    /// `delay_min + delay_step * 2^doublings_max`.
     pub doublings_max: u32,
     /// The share of packets that are lost.
     pub loss: f64,
@@ -129,7 +130,8 @@ pub struct Load {
     pub takes: Duration,
 }
 
-/// A packet that would wait this many times as long as it takes to leave is dropped: queues are bounded.
+/// A packet that would wait this many times as long as it takes to leave is dropped: queues are
+/// bounded.
 const QUEUED_PACKETS: u32 = 256;
 
 impl Network {

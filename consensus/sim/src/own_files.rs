@@ -19,8 +19,8 @@ pub struct RepairEffects {
 
 /// The files of a state machine.
 pub trait OwnFiles {
-    /// The parts of files that the state needs. With a position, only those that were written after the snapshot there:
-    /// their repair must succeed without a peer.
+    /// The parts of files that the state needs. With a position, only those that were written after
+    /// the snapshot there: their repair must succeed without a peer.
     fn parts(&mut self, after: Option<Index>) -> Vec<(String, Range<u64>)>;
 
     /// Reads all files, and returns whether the state has damage.

@@ -1,8 +1,8 @@
 //! The eight shapes of network partitions.
 //!
-//! Sources: Jepsen's nemeses (halves, bridge, ring of majorities, one alone), TigerBeetle's asymmetric cuts,
-//! and the partial partitions of the Cloudflare incident of 2020-11-02 (a leader that only some can reach,
-//! chained switches).
+//! Sources: Jepsen's nemeses (halves, bridge, ring of majorities, one alone), TigerBeetle's
+//! asymmetric cuts, and the partial partitions of the Cloudflare incident of 2020-11-02 (a leader
+//! that only some can reach, chained switches).
 
 use synod_core::{NodeId, Rng};
 
@@ -55,10 +55,15 @@ impl Shape {
         }
     }
 
-    /// The links that this shape cuts among `nodes` (from, to). `leader` is the present leader, if there is
-    /// one.
+    /// The links that this shape cuts among `nodes` (from, to). `leader` is the present leader, if
+    /// there is one.
     #[must_use]
-    pub fn cuts(self, nodes: &[NodeId], leader: Option<NodeId>, rng: &mut Rng) -> Vec<(NodeId, NodeId)> {
+    pub fn cuts(
+        self,
+        nodes: &[NodeId],
+        leader: Option<NodeId>,
+        rng: &mut Rng,
+    ) -> Vec<(NodeId, NodeId)> {
         let mut order = nodes.to_vec();
         for i in (1..order.len()).rev() {
             order.swap(i, rng.below(i as u64 + 1) as usize);
@@ -84,7 +89,8 @@ impl Shape {
                 Shape::Halves => (a < minority) != (b < minority),
                 // With fewer than three replicas there is no bridge, only a cut.
                 Shape::Bridge => (a != 0 || n < 3) && b != 0 && (a <= n / 2) != (b <= n / 2),
-                // With three replicas, two neighbours are all others: the ring is then cut in one direction.
+                // With three replicas, two neighbours are all others: the ring is then cut in one
+                // direction.
                 Shape::MajoritiesRing if n <= 3 => (b + n - a) % n == 1,
                 Shape::MajoritiesRing => {
                     let apart = (a + n - b) % n;
@@ -105,8 +111,8 @@ impl Shape {
 mod tests {
     use super::*;
 
-    /// Every shape cuts some links among five replicas, never one from a replica to itself; the ring leaves
-    /// every replica a majority.
+    /// Every shape cuts some links among five replicas, never one from a replica to itself; the
+    /// ring leaves every replica a majority.
     #[test]
     fn shapes_are_what_they_say() {
         let nodes: Vec<NodeId> = (1..=5).map(NodeId).collect();

@@ -50,9 +50,11 @@ pub struct Plan<O> {
     pub patience: Duration,
     /// The number of keys.
     pub keys: u64,
-    /// Which of the subject's request mixes the clients use: below [`WORKLOADS`], and 0 is a typical one.
+    /// Which of the subject's request mixes the clients use: below [`WORKLOADS`], and 0 is a
+    /// typical one.
     pub workload: usize,
-    /// Whether the first client keeps using the previous leader after an election, to find stale reads.
+    /// Whether the first client keeps using the previous leader after an election, to find stale
+    /// reads.
     pub loyal: bool,
     /// Whether two more clients use the new and the previous leader after every election (see
     /// `world/callers.rs`).
@@ -73,7 +75,8 @@ pub struct Plan<O> {
     pub changes: Changes,
     /// Whether members replace themselves, are promoted and are scaled without an operator.
     pub is_automatic: bool,
-    /// Whether members hold requests until there is a leader, as the server does, or refuse them at once.
+    /// Whether members hold requests until there is a leader, as the server does, or refuse them at
+    /// once.
     pub waits_for_leader: bool,
     /// How members detect failures.
     pub detection: Detection,
@@ -83,7 +86,8 @@ pub struct Plan<O> {
     pub unsynced_bytes_max: usize,
     /// The faults.
     pub planned: Vec<Planned>,
-    /// The mutant of log, replica, node or state machine ([`crate::mutants`]) that all replicas run with.
+    /// The mutant of log, replica, node or state machine ([`crate::mutants`]) that all replicas run
+    /// with.
     pub defect: Option<&'static str>,
 }
 

@@ -1,8 +1,8 @@
 //! The report of a campaign: figures that add up over seeds and over shards.
 //!
-//! A report is one JSON object. [`Report::merge`] adds the reports of shards, and refuses those of different
-//! campaigns. It contains the trace hash of every seed: if two machines disagree about one, the simulator is
-//! not deterministic.
+//! A report is one JSON object. [`Report::merge`] adds the reports of shards, and refuses those of
+//! different campaigns. It contains the trace hash of every seed: if two machines disagree about
+//! one, the simulator is not deterministic.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -144,7 +144,9 @@ pub enum MergeError {
         other: String,
     },
     /// A seed has different hashes in two reports.
-    #[error("seed {seed} has the trace hashes {one} and {other}: the same seed must happen alike everywhere")]
+    #[error(
+        "seed {seed} has the trace hashes {one} and {other}: the same seed must happen alike everywhere"
+    )]
     Hash {
         /// Which seed.
         seed: u64,
@@ -240,7 +242,8 @@ impl Report {
         let mut hashes: BTreeMap<u64, String> =
             sum.seeds.iter().map(|seed| (seed.seed, seed.hash.clone())).collect();
         for other in reports {
-            let nodes = |report: &Report| report.nodes.map_or("any".to_owned(), |nodes| nodes.to_string());
+            let nodes =
+                |report: &Report| report.nodes.map_or("any".to_owned(), |nodes| nodes.to_string());
             for (what, one, two) in [
                 ("protocol", sum.protocol.clone(), other.protocol.clone()),
                 ("faults", sum.faults_allowed.clone(), other.faults_allowed.clone()),
@@ -255,7 +258,11 @@ impl Report {
                 if let Some(known) = hashes.insert(seed.seed, seed.hash.clone())
                     && known != seed.hash
                 {
-                    return Err(MergeError::Hash { seed: seed.seed, one: known, other: seed.hash.clone() });
+                    return Err(MergeError::Hash {
+                        seed: seed.seed,
+                        one: known,
+                        other: seed.hash.clone(),
+                    });
                 }
             }
             sum.seeds.extend(other.seeds);
@@ -263,7 +270,8 @@ impl Report {
             sum.simulated_seconds += other.simulated_seconds;
             sum.progress_shares += other.progress_shares;
             sum.recovery_elections += other.recovery_elections;
-            sum.worst_recovery_elections = sum.worst_recovery_elections.max(other.worst_recovery_elections);
+            sum.worst_recovery_elections =
+                sum.worst_recovery_elections.max(other.worst_recovery_elections);
             for (name, more) in other.counts {
                 *sum.counts.entry(name).or_default() += more;
             }
@@ -354,7 +362,8 @@ mod tests {
         report
     }
 
-    /// Shards add up; a seed with different hashes on two machines is named, and so are different campaigns.
+    /// Shards add up; a seed with different hashes on two machines is named, and so are different
+    /// campaigns.
     #[test]
     fn shards_add_up() {
         let sum = Report::merge([report(2, "b"), report(1, "a")]).expect("they fit");

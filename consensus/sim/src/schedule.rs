@@ -12,7 +12,8 @@ use crate::plan::Plan;
 /// Draws the times of the faults: each kind at its own rate, over the whole safety phase.
 pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
     let mut planned = Vec::new();
-    // The more kinds a seed has, the rarer each: a cluster that never decides anything shows little.
+    // The more kinds a seed has, the rarer each: a cluster that never decides anything shows
+    // little.
     let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
     for kind in FaultKind::ALL.iter().copied() {
         if (matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull)
@@ -25,13 +26,17 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
         if !plan.faults.has(kind) {
             continue;
         }
-        // The mean time between two faults of a kind. Faults with many variants, or that only matter in
-        // combination, are more frequent.
-        let often =
-            matches!(kind, FaultKind::CrashPoint | FaultKind::Members | FaultKind::Transfer | FaultKind::Rot);
+        // The mean time between two faults of a kind. Faults with many variants, or that only
+        // matter in combination, are more frequent.
+        let often = matches!(
+            kind,
+            FaultKind::CrashPoint | FaultKind::Members | FaultKind::Transfer | FaultKind::Rot
+        );
         let pace = plan.election * (1 + rng.below(16) as u32) / if often { 2 } else { 1 };
         let pace = match kind {
-            FaultKind::Rollback | FaultKind::LateMount | FaultKind::Revert => (pace / 4).min(plan.safety / 6),
+            FaultKind::Rollback | FaultKind::LateMount | FaultKind::Revert => {
+                (pace / 4).min(plan.safety / 6)
+            }
             FaultKind::Growth => plan.election,
             FaultKind::Decay | FaultKind::ReadError => pace.min(plan.safety / 4),
             FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
@@ -58,7 +63,8 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
             ];
             let cue = cues[rng.below(cues.len() as u64) as usize];
             // Half of them at once, before the cue has other effects.
-            let after = rng.span(Duration::ZERO, plan.election / 10).saturating_sub(plan.election / 20);
+            let after =
+                rng.span(Duration::ZERO, plan.election / 10).saturating_sub(plan.election / 20);
             if let Some(fault) = fault(kind, &mut rng, plan) {
                 let (cue, after) = if lurks { (cue, after) } else { (Cue::Clock, Duration::ZERO) };
                 planned.push(Planned { at, cue, after, kind, fault });
@@ -72,10 +78,11 @@ pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
     planned
 }
 
-/// Every other time that a leader is asked for a transfer or a configuration change, it is partitioned from the
-/// result; or, once the members change, the others are.
+/// Every other time that a leader is asked for a transfer or a configuration change, it is
+/// partitioned from the result; or, once the members change, the others are.
 fn left_out(rng: &mut Rng, planned: &[Planned], election: Duration) -> Vec<Planned> {
-    let asks = planned.iter().filter(|it| matches!(it.kind, FaultKind::Members | FaultKind::Transfer));
+    let asks =
+        planned.iter().filter(|it| matches!(it.kind, FaultKind::Members | FaultKind::Transfer));
     asks.filter_map(|ask| {
         // Half of them at once, while the request is still in flight.
         let after = rng.span(Duration::ZERO, election / 10).saturating_sub(election / 20);
@@ -91,7 +98,8 @@ fn left_out(rng: &mut Rng, planned: &[Planned], election: Duration) -> Vec<Plann
 
 pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option<Fault> {
     let election = plan.election;
-    let target = if rng.chance(0.4) { Target::Leader(rng.next_u64()) } else { Target::Any(rng.next_u64()) };
+    let target =
+        if rng.chance(0.4) { Target::Leader(rng.next_u64()) } else { Target::Any(rng.next_u64()) };
     // One in three is back before the others notice, with its messages still in flight.
     let down = if rng.chance(0.3) {
         rng.span(election / 400, election / 20)
@@ -111,7 +119,8 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
     };
     // A disk that fails at every start would do nothing else if it were retried at once.
     let repair = down.max(election / 2);
-    let harm = |rng: &mut Rng, damage| Some(Fault::Harm { target: victim(rng)?, damage, down: repair });
+    let harm =
+        |rng: &mut Rng, damage| Some(Fault::Harm { target: victim(rng)?, damage, down: repair });
     match kind {
         FaultKind::Partition => {
             let shape = Shape::ALL[rng.below(Shape::ALL.len() as u64) as usize];
@@ -125,8 +134,11 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         FaultKind::CrashPoint if rng.chance(0.5) => {
             let side = if rng.chance(0.5) { Side::Before } else { Side::After };
             let loss = rng.chance(0.5).then_some(loss);
-            let (packets, skip) =
-                if rng.chance(0.5) { (Packets::Rare, rng.below(4)) } else { (Packets::Any, rng.below(30)) };
+            let (packets, skip) = if rng.chance(0.5) {
+                (Packets::Rare, rng.below(4))
+            } else {
+                (Packets::Any, rng.below(30))
+            };
             Some(Fault::CrashAtSend { target, side, packets, skip, loss, down })
         }
         FaultKind::CrashPoint => {
@@ -169,10 +181,14 @@ pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option
         FaultKind::Transfer => Some(Fault::Transfer { draw }),
         FaultKind::ZeroedEnd => harm(rng, Damage::ZeroedEnd),
         FaultKind::Reset => Some(Fault::Reset { target }),
-        FaultKind::FalseHint => Some(Fault::FalseHint { target: Target::Leader(draw), lasts: down }),
+        FaultKind::FalseHint => {
+            Some(Fault::FalseHint { target: Target::Leader(draw), lasts: down })
+        }
         FaultKind::Growth => Some(Fault::Grow { voters: plan.grown_voters(), draw }),
         FaultKind::OlderRelease if rng.chance(0.4) => Some(Fault::NewCommand { draw }),
-        FaultKind::OlderRelease => Some(Fault::Upgrade { target, may_roll_back: rng.chance(0.3), down }),
+        FaultKind::OlderRelease => {
+            Some(Fault::Upgrade { target, may_roll_back: rng.chance(0.3), down })
+        }
         FaultKind::Rollback | FaultKind::LateMount | FaultKind::Clone | FaultKind::Revert => {
             Some(Fault::Accident { target, lasts, draw })
         }
@@ -207,6 +223,10 @@ fn trap(rng: &mut Rng, effect: Effect) -> Trap {
     match rng.below(4) {
         0 => Trap { skip: rng.below(40), only: None, effect },
         1 => Trap { skip: rng.below(8), only: Some(common[rng.below(2) as usize]), effect },
-        _ => Trap { skip: rng.below(3), only: Some(rare[rng.below(rare.len() as u64) as usize]), effect },
+        _ => Trap {
+            skip: rng.below(3),
+            only: Some(rare[rng.below(rare.len() as u64) as usize]),
+            effect,
+        },
     }
 }

@@ -1,9 +1,9 @@
 //! Shrinks a failing seed to the fewest faults with which it still fails.
 //!
-//! First whole kinds of faults are left out, then single faults of the plan (by halves, then by quarters, and
-//! so on: delta debugging, Zeller 2002), then the time after the failure. A smaller plan counts only if the
-//! *same* property is violated. All random numbers of a plan are drawn whether they are used or not, so that
-//! leaving one fault out does not change the others.
+//! First whole kinds of faults are left out, then single faults of the plan (by halves, then by
+//! quarters, and so on: delta debugging, Zeller 2002), then the time after the failure. A smaller
+//! plan counts only if the *same* property is violated. All random numbers of a plan are drawn
+//! whether they are used or not, so that leaving one fault out does not change the others.
 
 use std::time::Duration;
 
@@ -32,7 +32,8 @@ pub struct Shrunk {
     pub faults_before: usize,
 }
 
-/// Shrinks a seed that violates `violation` with these options. `may_continue` is asked before each run.
+/// Shrinks a seed that violates `violation` with these options. `may_continue` is asked before each
+/// run.
 ///
 /// # Errors
 /// If the options are invalid.
@@ -70,7 +71,8 @@ pub fn shrink<F: Family, S: Subject>(
             wishes.faults = wishes.faults.without(kind)
         })?;
     }
-    let mut kept: Vec<usize> = (0..swarm::draw::<F, S>(seed, &best.wishes)?.planned.len()).collect();
+    let mut kept: Vec<usize> =
+        (0..swarm::draw::<F, S>(seed, &best.wishes)?.planned.len()).collect();
     let mut chunk = kept.len().div_ceil(2);
     while chunk > 0 {
         let mut at = 0;
@@ -82,7 +84,9 @@ pub fn shrink<F: Family, S: Subject>(
                 .map(|(_, n)| *n)
                 .collect();
             let tried = fewer.clone();
-            if attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| wishes.keep = Some(tried))? {
+            if attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| {
+                wishes.keep = Some(tried)
+            })? {
                 kept = fewer;
             } else {
                 at += chunk;

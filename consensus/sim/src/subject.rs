@@ -1,8 +1,8 @@
 //! The state machine under test, with its workload and its oracles.
 //!
-//! The simulator knows nothing of what commands mean. A [`Subject`] creates the state machines, chooses the clients'
-//! requests, serves their reads and checks the results. The key-value store is one subject, and the state machine of
-//! an application is another.
+//! The simulator knows nothing of what commands mean. A [`Subject`] creates the state machines,
+//! chooses the clients' requests, serves their reads and checks the results. The key-value store is
+//! one subject, and the state machine of an application is another.
 
 use std::fmt::Debug;
 use std::io;
@@ -40,12 +40,16 @@ pub trait Subject: Sized + 'static {
     /// Creates an empty state machine, each time that a replica starts.
     fn machine(&self, start: Start) -> Self::Machine;
 
-    /// Gives a new state machine the replica's disk, for files of its own. Its snapshots may refer to them if
-    /// `may_link`.
+    /// Gives a new state machine the replica's disk, for files of its own. Its snapshots may refer
+    /// to them if `may_link`.
     ///
     /// # Errors
     /// Those of the disk.
-    fn attach(_machine: &mut Self::Machine, _disk: Arc<dyn Disk>, _may_link: bool) -> io::Result<()> {
+    fn attach(
+        _machine: &mut Self::Machine,
+        _disk: Arc<dyn Disk>,
+        _may_link: bool,
+    ) -> io::Result<()> {
         Ok(())
     }
 
@@ -69,8 +73,8 @@ pub trait Subject: Sized + 'static {
     /// The reply to a read, or to a renewal that the leader has confirmed.
     fn serve(machine: &Self::Machine, ask: &Self::Ask) -> ReplyOf<Self>;
 
-    /// The position of the state that gave a reply. With a total order it is never below that of a reply that
-    /// preceded the request.
+    /// The position of the state that gave a reply. With a total order it is never below that of a
+    /// reply that preceded the request.
     fn position(reply: &ReplyOf<Self>) -> i64;
 
     /// Called when an operation ends.
@@ -93,7 +97,8 @@ pub trait Subject: Sized + 'static {
         Ok(())
     }
 
-    /// A violation that the state machines have found themselves. Polled after every flush and every operation.
+    /// A violation that the state machines have found themselves. Polled after every flush and
+    /// every operation.
     fn violation(&mut self) -> Option<Broken> {
         None
     }
@@ -102,7 +107,12 @@ pub trait Subject: Sized + 'static {
     ///
     /// # Errors
     /// If it does not have the consistency level.
-    fn judge(&self, name: &str, level: Consistency, records: &[RecordOf<Self>]) -> Result<Judged, Broken>;
+    fn judge(
+        &self,
+        name: &str,
+        level: Consistency,
+        records: &[RecordOf<Self>],
+    ) -> Result<Judged, Broken>;
 
     /// The clients that watch for changes, if the state machine supports that.
     fn watchers(&mut self) -> Option<&mut dyn Watchers<Self::Machine>> {
@@ -114,7 +124,8 @@ pub trait Subject: Sized + 'static {
         None
     }
 
-    /// The size of a state machine's own files, if it keeps its values there and its snapshots only name them.
+    /// The size of a state machine's own files, if it keeps its values there and its snapshots only
+    /// name them.
     fn file_usage(_machine: &Self::Machine) -> Option<FileUsage> {
         None
     }
@@ -189,7 +200,8 @@ pub enum Route {
     Renewal(i64),
 }
 
-/// Clients that receive every change from one replica. The simulator decides when and where they connect and poll.
+/// Clients that receive every change from one replica. The simulator decides when and where they
+/// connect and poll.
 pub trait Watchers<M> {
     /// Opens a stream for a watcher, in place of its previous one.
     fn connect(&mut self, watcher: usize, machine: &mut M);
@@ -200,7 +212,8 @@ pub trait Watchers<M> {
     /// Requests a progress notification.
     fn request_progress(&mut self, watcher: usize, machine: &mut M);
 
-    /// The watchers that have new responses if they are connected to this machine, in ascending order.
+    /// The watchers that have new responses if they are connected to this machine, in ascending
+    /// order.
     fn take_ready(&mut self, machine: &mut M) -> Vec<usize>;
 
     /// Whether any stream of this machine has to catch up.

@@ -1,8 +1,9 @@
 //! Swarm testing: each seed draws its own cluster and workload, with only some kinds of faults.
 //!
-//! "Swarm testing" (Groce et al., 2012): a test that may do everything at any time does most things rarely. A
-//! seed here draws a *subset* of the allowed faults, then rates for each, a workload, a disk, a network and the
-//! protocol's options; so some seeds are all crashes, some all partitions, some nearly without faults.
+//! "Swarm testing" (Groce et al., 2012): a test that may do everything at any time does most things
+//! rarely. A seed here draws a *subset* of the allowed faults, then rates for each, a workload, a
+//! disk, a network and the protocol's options; so some seeds are all crashes, some all partitions,
+//! some nearly without faults.
 
 use std::time::Duration;
 
@@ -30,9 +31,11 @@ pub struct RunOptions {
     pub safety: Duration,
     /// Options of the protocol by name, which override the drawn ones.
     pub options: Vec<(String, String)>,
-    /// Keeps only the faults of the plan with these numbers; `None`: all. For shrinking and replaying.
+    /// Keeps only the faults of the plan with these numbers; `None`: all. For shrinking and
+    /// replaying.
     pub keep: Option<Vec<usize>>,
-    /// The number of Byzantine replicas, which may exceed what the protocol tolerates, to test the oracles.
+    /// The number of Byzantine replicas, which may exceed what the protocol tolerates, to test the
+    /// oracles.
     pub liars: Option<usize>,
 }
 
@@ -88,7 +91,10 @@ pub enum RunOptionsError {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<PlanOf<F>, RunOptionsError> {
+pub fn draw<F: Family, S: Subject>(
+    seed: u64,
+    wishes: &RunOptions,
+) -> Result<PlanOf<F>, RunOptionsError> {
     let mut rng = Rng::new(seed ^ 0x5eed_0f5e_ed0f);
     let possible = F::nodes();
     let nodes = match wishes.nodes {
@@ -118,7 +124,8 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     }
     let election = F::election_timeout(&options);
 
-    // One seed in eight has no faults, one in eight has all; the others draw each kind with even odds.
+    // One seed in eight has no faults, one in eight has all; the others draw each kind with even
+    // odds.
     let mood = rng.below(8);
     let mut faults = FaultSet::NONE;
     for kind in FaultKind::ALL.iter().filter(|kind| !kind.is_accident()) {
@@ -150,7 +157,8 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
         faults = faults.without(FaultKind::Growth);
     }
     let nodes = if faults.has(FaultKind::Growth) { 1 } else { nodes };
-    if <F::Protocol as synod_core::Protocol>::REPAIR.is_none() || nodes == 1 && !faults.has(FaultKind::Growth)
+    if <F::Protocol as synod_core::Protocol>::REPAIR.is_none()
+        || nodes == 1 && !faults.has(FaultKind::Growth)
     {
         faults = faults.without(FaultKind::Decay);
     }
@@ -159,20 +167,24 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     }
     let is_requested = rng.chance(0.5) || faults.has(FaultKind::Growth);
     let mut older = victims(&mut rng.fork(), nodes, nodes as usize);
-    older.truncate(rng.between(1, nodes) as usize * usize::from(faults.has(FaultKind::OlderRelease)));
+    older.truncate(
+        rng.between(1, nodes) as usize * usize::from(faults.has(FaultKind::OlderRelease)),
+    );
 
     let clocks = F::clocks(&options);
     if clocks != Clocks::Free {
         // No system's leases survive a pause or a clock jump: see the paper's own caveat.
         faults = faults.without(FaultKind::Jump);
     }
-    // Every number is drawn whether it is needed or not: leaving a fault out must not change the others.
+    // Every number is drawn whether it is needed or not: leaving a fault out must not change the
+    // others.
     let drift_ppm = match clocks {
         Clocks::Free => rng.below(200_000) as u32,
         Clocks::Bounded(ppm) => rng.below(u64::from(ppm) + 1) as u32,
     };
     let drift_ppm = if faults.has(FaultKind::Drift) { drift_ppm } else { 0 };
-    // One in four takes a snapshot after every decision, for example in the middle of a configuration change.
+    // One in four takes a snapshot after every decision, for example in the middle of a
+    // configuration change.
     let snapshot_every = [1, 6, 60, 60][rng.below(4) as usize].min(rng.between(3, 60));
     let rates = network(&mut rng.fork(), faults, election);
     let slow = rng.between(1, 20);
@@ -189,14 +201,16 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     } else {
         Vec::new()
     };
-    // Liars use up the faults that the protocol tolerates, so no other replica may be lost permanently. And with
-    // configuration changes, a majority of the new members may be a minority of the present ones.
-    let victims = match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
-        // A repair may need an answer from every voter.
-        _ if faults.has(FaultKind::Decay) || faults.has(FaultKind::ReadError) => liars.clone(),
-        (true, false) if !faults.has_accident() => victims,
-        _ => liars.clone(),
-    };
+    // Liars use up the faults that the protocol tolerates, so no other replica may be lost
+    // permanently. And with configuration changes, a majority of the new members may be a minority
+    // of the present ones.
+    let victims =
+        match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
+            // A repair may need an answer from every voter.
+            _ if faults.has(FaultKind::Decay) || faults.has(FaultKind::ReadError) => liars.clone(),
+            (true, false) if !faults.has_accident() => victims,
+            _ => liars.clone(),
+        };
     let mut plan = Plan {
         nodes,
         election,
@@ -211,8 +225,8 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
         clients: rng.between(1, 6) as usize,
         watchers: rng.below(4) as usize,
         think: Duration::from_millis(rng.between(5, 250)),
-        // Clients with a short timeout ask often where there is no reply: a deposed leader then gets reads
-        // until it steps down.
+        // Clients with a short timeout ask often where there is no reply: a deposed leader then
+        // gets reads until it steps down.
         patience: F::answer_within(&options) * [1, 2, 4, 4, 8][rng.below(5) as usize] / 2,
         keys: rng.between(1, 6),
         workload: rng.below(WORKLOADS as u64) as usize,
@@ -255,8 +269,9 @@ pub fn draw<F: Family, S: Subject>(seed: u64, wishes: &RunOptions) -> Result<Pla
     Ok(plan)
 }
 
-/// Adds accidents to one seed in five, or to most seeds if the members never change. They exclude some faults: a member can
-/// be shown to have a wrong directory only by peers that have known it, and have kept their own.
+/// Adds accidents to one seed in five, or to most seeds if the members never change. They exclude
+/// some faults: a member can be shown to have a wrong directory only by peers that have known it,
+/// and have kept their own.
 fn with_accidents(faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
     let excluded = [
         FaultKind::Members,
@@ -271,9 +286,14 @@ fn with_accidents(faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
         || !allowed.has(FaultKind::Members)
             && !faults.has(FaultKind::Decay)
             && !faults.has(FaultKind::ReadError);
-    let drawn = ACCIDENTS.into_iter().filter(|kind| rng.chance(0.6) && has_turn && allowed.has(*kind));
+    let drawn =
+        ACCIDENTS.into_iter().filter(|kind| rng.chance(0.6) && has_turn && allowed.has(*kind));
     let faults = drawn.fold(faults, FaultSet::with);
-    if faults.has_accident() { excluded.into_iter().fold(faults, FaultSet::without) } else { faults }
+    if faults.has_accident() {
+        excluded.into_iter().fold(faults, FaultSet::without)
+    } else {
+        faults
+    }
 }
 
 fn usual_nodes(rng: &mut Rng, low: u64, high: u64) -> u64 {
@@ -314,11 +334,12 @@ fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
     rates
 }
 
-/// The plan of a long run: a wide-area cluster of three, with every kind of fault at `pace` on average.
+/// The plan of a long run: a wide-area cluster of three, with every kind of fault at `pace` on
+/// average.
 ///
-/// Heartbeats of 1 s and election timeouts of 10 to 20 s suit a cluster across continents; one packet in a
-/// thousand is lost, one duplicated, one in ten thousand corrupted. Disks are corrupted at a tenth of the pace,
-/// each time on one machine.
+/// Heartbeats of 1 s and election timeouts of 10 to 20 s suit a cluster across continents; one
+/// packet in a thousand is lost, one duplicated, one in ten thousand corrupted. Disks are corrupted
+/// at a tenth of the pace, each time on one machine.
 ///
 /// # Errors
 /// If the protocol does not support the options.
@@ -339,7 +360,8 @@ pub fn long_life<F: Family, S: Subject>(
         ("lease_reads", "off"),
     ];
     let mut scratch = F::options(&mut Rng::new(seed));
-    let slow = slow.iter().filter(|(name, value)| F::Protocol::set_option(&mut scratch, name, value));
+    let slow =
+        slow.iter().filter(|(name, value)| F::Protocol::set_option(&mut scratch, name, value));
     let wishes = RunOptions {
         nodes: Some(3.clamp(*F::nodes().start(), *F::nodes().end())),
         faults: FaultSet::NONE,
@@ -357,9 +379,11 @@ pub fn long_life<F: Family, S: Subject>(
         FaultKind::Decay,
         FaultKind::ReadError,
     ];
-    plan.faults = for_short_runs.into_iter().chain(ACCIDENTS).fold(FaultSet::all(), FaultSet::without);
+    plan.faults =
+        for_short_runs.into_iter().chain(ACCIDENTS).fold(FaultSet::all(), FaultSet::without);
     plan.changes = Changes::Direct;
-    plan.is_automatic = manages_members::<F::Protocol>() && F::finality(&plan.options) == Finality::Certain;
+    plan.is_automatic =
+        manages_members::<F::Protocol>() && F::finality(&plan.options) == Finality::Certain;
     // Beats would multiply the events of a year.
     plan.detection = Detection::Off;
     plan.rates = Rates::calm(Duration::from_millis(20), Duration::from_millis(10));
@@ -380,7 +404,11 @@ pub fn long_life<F: Family, S: Subject>(
         let mut rng = rng.fork();
         let harms = matches!(
             kind,
-            FaultKind::Rot | FaultKind::Misdirect | FaultKind::Stale | FaultKind::Wipe | FaultKind::ZeroedEnd
+            FaultKind::Rot
+                | FaultKind::Misdirect
+                | FaultKind::Stale
+                | FaultKind::Wipe
+                | FaultKind::ZeroedEnd
         );
         let pace = if harms { pace * 10 } else { pace };
         let mut at = Time::ZERO;
@@ -390,7 +418,13 @@ pub fn long_life<F: Family, S: Subject>(
                 break;
             }
             if let Some(fault) = fault(kind, &mut rng, &plan) {
-                plan.planned.push(Planned { at, cue: Cue::Clock, after: Duration::ZERO, kind, fault });
+                plan.planned.push(Planned {
+                    at,
+                    cue: Cue::Clock,
+                    after: Duration::ZERO,
+                    kind,
+                    fault,
+                });
             }
         }
     }

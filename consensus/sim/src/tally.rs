@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef, Stamp};
+use synod_core::{
+    Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef, Stamp,
+};
 
 /// The applied commands; a reply is their number so far.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +49,8 @@ impl Machine for Tally {
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        let bytes = source.read(0, usize::try_from(source.bytes).map_err(|_| io::ErrorKind::InvalidData)?)?;
+        let bytes = source
+            .read(0, usize::try_from(source.bytes).map_err(|_| io::ErrorKind::InvalidData)?)?;
         self.applied = decode(bytes).ok_or(io::ErrorKind::InvalidData)?;
         Ok(())
     }
@@ -76,13 +79,23 @@ fn decode(mut bytes: Bytes) -> Option<Vec<(Index, CommandId, Bytes)>> {
         }
         let [at, origin, number, length] = numbers;
         let length = usize::try_from(length).ok().filter(|length| *length <= bytes.len())?;
-        applied.push((Index(at), CommandId { origin: NodeId(origin), number }, bytes.split_to(length)));
+        applied.push((
+            Index(at),
+            CommandId { origin: NodeId(origin), number },
+            bytes.split_to(length),
+        ));
     }
     Some(applied)
 }
 
 impl Merging<u64, Tally> for Tally {
-    fn apply_stamped(&mut self, at: Index, _: &Stamp, command: &Command, audience: Audience) -> u64 {
+    fn apply_stamped(
+        &mut self,
+        at: Index,
+        _: &Stamp,
+        command: &Command,
+        audience: Audience,
+    ) -> u64 {
         self.apply(at, command, audience)
     }
 

@@ -1,9 +1,9 @@
 //! Recorded runs: a list of events that can be read, filtered, drawn and replayed.
 //!
-//! A recorded run is the list of [`TraceEvent`]s of one seed. As text it has the form of the golden traces'
-//! effects, one line each, with the time in front; [`crate::diagram`] draws it, and [`shiviz`] exports it for
-//! ShiViz. Recording takes a line of text for each event, so a sweep does not record: a failed seed is run
-//! again, with exactly the same events.
+//! A recorded run is the list of [`TraceEvent`]s of one seed. As text it has the form of the golden
+//! traces' effects, one line each, with the time in front; [`crate::diagram`] draws it, and
+//! [`shiviz`] exports it for ShiViz. Recording takes a line of text for each event, so a sweep does
+//! not record: a failed seed is run again, with exactly the same events.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -167,7 +167,8 @@ impl TraceKind {
     }
 }
 
-/// Records events, if enabled. Clones write into the same recording, so that it survives a panic of the run.
+/// Records events, if enabled. Clones write into the same recording, so that it survives a panic of
+/// the run.
 #[derive(Clone, Debug, Default)]
 pub struct Recorder {
     recording: Option<Rc<RefCell<Recording>>>,
@@ -237,18 +238,20 @@ impl Recording {
             self.happenings.push(TraceEvent { what: TraceKind::Omitted(0), ..happening });
             self.happenings.len() - 1
         });
-        if let Some(TraceEvent { what: TraceKind::Omitted(count), .. }) = self.happenings.get_mut(place) {
+        if let Some(TraceEvent { what: TraceKind::Omitted(count), .. }) =
+            self.happenings.get_mut(place)
+        {
             *count += 1;
         }
     }
 }
 
-/// The number of recorded events: about half a gigabyte of memory. What comes later is counted only, except for
-/// the turns of the story.
+/// The number of recorded events: about half a gigabyte of memory. What comes later is counted
+/// only, except for the turns of the story.
 pub const HAPPENINGS_MAX: usize = 2_000_000;
 
-/// The number of changes of role, faults and starts that are recorded beyond [`HAPPENINGS_MAX`], so that a long
-/// run's story has an end.
+/// The number of changes of role, faults and starts that are recorded beyond [`HAPPENINGS_MAX`], so
+/// that a long run's story has an end.
 const TURNS_MAX: usize = 200_000;
 
 /// The events to show.
@@ -271,7 +274,8 @@ impl Filter {
     #[must_use]
     pub fn shows(&self, happening: &TraceEvent) -> bool {
         (self.nodes.is_empty() || happening.node.is_some_and(|node| self.nodes.contains(&node)))
-            && (self.kinds.is_empty() || self.kinds.iter().any(|kind| kind == happening.what.kind()))
+            && (self.kinds.is_empty()
+                || self.kinds.iter().any(|kind| kind == happening.what.kind()))
             && self.from.is_none_or(|from| happening.at >= from)
             && self.to.is_none_or(|to| happening.at <= to)
             && self.text.as_ref().is_none_or(|text| happening.what.text().contains(text.as_str()))

@@ -1,5 +1,5 @@
-//! Backup files: [`MAGIC`], an index, a [snapshot](crate::state::snapshot) for a new cluster that begins at that index,
-//! and the CRC-32C of all that. Numbers are little-endian.
+//! Backup files: [`MAGIC`], an index, a [snapshot](crate::state::snapshot) for a new cluster that
+//! begins at that index, and the CRC-32C of all that. Numbers are little-endian.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -19,7 +19,11 @@ use crate::state::snapshot::{ClusterPart, Head};
 const MAGIC: &[u8; 15] = b"synod-backup 1\n";
 const SUM_BYTES: u64 = 4;
 
-pub(crate) fn write(path: &Path, Capture { applied, view }: Capture, jobs: &Jobs) -> io::Result<()> {
+pub(crate) fn write(
+    path: &Path,
+    Capture { applied, view }: Capture,
+    jobs: &Jobs,
+) -> io::Result<()> {
     let at = Index(applied.position.index + 1);
     // With an identity of its own, founders that restore different backups refuse each other.
     let mut lineage = Lineage::default();
@@ -42,7 +46,8 @@ pub(crate) fn write(path: &Path, Capture { applied, view }: Capture, jobs: &Jobs
         view.write_to(&mut out).map_err(io::Error::other)?;
         out.write_all(&out.crc32c().to_le_bytes())
     });
-    let named = written.and_then(|()| file.sync_all()).and_then(|()| fs::rename(&unfinished, &path));
+    let named =
+        written.and_then(|()| file.sync_all()).and_then(|()| fs::rename(&unfinished, &path));
     named.inspect_err(|_| _ = fs::remove_file(&unfinished))?;
     File::open(path.parent().unwrap_or(&path))?.sync_all()
 }
@@ -55,14 +60,16 @@ pub(crate) fn restore<P: Described>(
     founders: &Members,
 ) -> Result<(), BoxError> {
     let mut file = File::open(path)?;
-    let mut content = Crc32cReader::new((&file).take(file.metadata()?.len().saturating_sub(SUM_BYTES)));
+    let mut content =
+        Crc32cReader::new((&file).take(file.metadata()?.len().saturating_sub(SUM_BYTES)));
     let mut start = Vec::new();
     (&mut content).take(MAGIC.len() as u64 + 8).read_to_end(&mut start)?;
     let at = start.strip_prefix(MAGIC).and_then(|index| index.try_into().ok());
     let at = Index(u64::from_le_bytes(
         at.ok_or("it is not a file of `Node::backup`, or a later release wrote it")?,
     ));
-    let records = P::founding(at, founders.clone()).ok_or("only Raft can found a cluster from a backup")?;
+    let records =
+        P::founding(at, founders.clone()).ok_or("only Raft can found a cluster from a backup")?;
 
     let (mut log, found) = Log::open(disk, identity, LogOptions::default())?;
     // These few may be from a restore that was interrupted.

@@ -36,8 +36,8 @@ pub struct Config {
 impl Config {
     /// The node `id`, with its files in `data_dir`.
     ///
-    /// `founders` are the cluster's initial members, each with a non-zero ID and a `host:port`. Every node gets the same
-    /// list at every start, also after the members have changed.
+    /// `founders` are the cluster's initial members, each with a non-zero ID and a `host:port`.
+    /// Every node gets the same list at every start, also after the members have changed.
     pub fn new<A: Into<String>>(
         id: u64,
         data_dir: impl Into<PathBuf>,
@@ -63,12 +63,14 @@ impl Config {
         }
     }
 
-    /// The `host:port` of a node that is not a founder, as given to [`Node::add_learner`](crate::Node::add_learner).
+    /// The `host:port` of a node that is not a founder, as given to
+    /// [`Node::add_learner`](crate::Node::add_learner).
     pub fn join_as(self, address: impl Into<String>) -> Config {
         Config { join_as: Some(address.into()), ..self }
     }
 
-    /// Listens here, for example at `0.0.0.0:7001`, and not at the address that the other nodes connect to.
+    /// Listens here, for example at `0.0.0.0:7001`, and not at the address that the other nodes
+    /// connect to.
     pub fn listen(self, address: SocketAddr) -> Config {
         Config { listen: Some(address), ..self }
     }
@@ -78,8 +80,9 @@ impl Config {
         Config { cluster_name: name.into(), ..self }
     }
 
-    /// Uses mutual TLS between the nodes, with these PEM files. The certificate must be valid for this node's host, as
-    /// server and as client. Without TLS, anybody who can reach the port can change the state.
+    /// Uses mutual TLS between the nodes, with these PEM files. The certificate must be valid for
+    /// this node's host, as server and as client. Without TLS, anybody who can reach the port can
+    /// change the state.
     ///
     /// It needs one of the cargo features `tls` (the default), `tls-ring` and `tls-aws-lc-rs`.
     pub fn tls(
@@ -91,9 +94,10 @@ impl Config {
         Config { tls: Some(PeerTls::new(certificate, key, ca)), ..self }
     }
 
-    /// Replaces a silent leader after this time, from 50 ms to 60 s; heartbeats come ten times as often. By default the
-    /// time adapts to the network, between 300 ms and 1 s. With this setting, a node that has lost its quorum also
-    /// waits this long before calls fail with `Error::Unavailable`.
+    /// Replaces a silent leader after this time, from 50 ms to 60 s; heartbeats come ten times as
+    /// often. By default the time adapts to the network, between 300 ms and 1 s. With this setting,
+    /// a node that has lost its quorum also waits this long before calls fail with
+    /// `Error::Unavailable`.
     pub fn election_timeout(self, timeout: Duration) -> Config {
         Config { election_timeout: Some(timeout), ..self }
     }
@@ -108,38 +112,47 @@ impl Config {
         Config { leader_priority: priority, ..self }
     }
 
-    /// Takes a snapshot after this many bytes of commands, or twice the last snapshot's size if that is more; by default
-    /// 64 MiB. A state machine with files only syncs them then.
+    /// Takes a snapshot after this many bytes of commands, or twice the last snapshot's size if
+    /// that is more; by default 64 MiB. A state machine with files only syncs them then.
     pub fn snapshot_bytes(self, bytes: u64) -> Config {
         Config { snapshot_bytes: Some(bytes), ..self }
     }
 
-    /// The new `host:port` of each node that has moved. The founders and [`join_as`](Config::join_as) stay as they were.
-    /// It needs no quorum, so all nodes may move at once.
+    /// The new `host:port` of each node that has moved. The founders and
+    /// [`join_as`](Config::join_as) stay as they were. It needs no quorum, so all nodes may move at
+    /// once.
     pub fn moved<A: Into<String>>(self, addresses: impl IntoIterator<Item = (u64, A)>) -> Config {
-        Config { moved: addresses.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
+        Config {
+            moved: addresses.into_iter().map(|(id, address)| (id, address.into())).collect(),
+            ..self
+        }
     }
 
-    /// Founds a cluster with the state in this [backup](crate::Node::backup). Every founder gets the same file and an
-    /// empty data directory; later starts do not read the file. Only with Raft.
+    /// Founds a cluster with the state in this [backup](crate::Node::backup). Every founder gets
+    /// the same file and an empty data directory; later starts do not read the file. Only with
+    /// Raft.
     pub fn restore_from(self, backup: impl Into<PathBuf>) -> Config {
         Config { backup: Some(backup.into()), ..self }
     }
 
-    /// After the permanent loss of a majority: this node continues as the only member, with its whole log. Commands that
-    /// only the others had are lost. Use it for one start of one node. Only with Raft.
+    /// After the permanent loss of a majority: this node continues as the only member, with its
+    /// whole log. Commands that only the others had are lost. Use it for one start of one node.
+    /// Only with Raft.
     pub fn force_new_cluster(self) -> Config {
         Config { is_forced: true, ..self }
     }
 
-    /// How fast the node reads its log and its snapshot to find damage, and the pause between two passes; by default
-    /// 8 MiB a second and 12 hours. A rate of 0 turns it off.
+    /// How fast the node reads its log and its snapshot to find damage, and the pause between two
+    /// passes; by default 8 MiB a second and 12 hours. A rate of 0 turns it off.
     pub fn scrub(self, bytes_per_second: u64, interval: Duration) -> Config {
         Config { scrub_bytes_per_second: bytes_per_second, scrub_interval: interval, ..self }
     }
 
     pub(crate) fn new_addresses(&self) -> Result<BTreeMap<u64, Address>, Error> {
-        self.moved.iter().map(|(id, address)| Ok((*id, self.url(address).map_err(Error::Start)?))).collect()
+        self.moved
+            .iter()
+            .map(|(id, address)| Ok((*id, self.url(address).map_err(Error::Start)?)))
+            .collect()
     }
 
     /// The URL for a `host:port`.
@@ -154,7 +167,9 @@ impl Config {
         let mut founders = BTreeMap::new();
         for (id, address) in &self.founders {
             let address = self.url(address).map_err(Error::Start)?;
-            if founders.values().any(|other| *other == address) || founders.insert(*id, address).is_some() {
+            if founders.values().any(|other| *other == address)
+                || founders.insert(*id, address).is_some()
+            {
                 return Err(Error::start(format!(
                     "founder {id} has the ID or the address of another founder"
                 )));
@@ -169,7 +184,9 @@ impl Config {
         let own = match (founders.get(&self.id), &self.join_as) {
             (Some(own), None) => Ok(own.clone()),
             (None, Some(address)) => self.url(address),
-            (Some(_), Some(_)) => Err(format!("node {} is a founder, and cannot use `join_as`", self.id)),
+            (Some(_), Some(_)) => {
+                Err(format!("node {} is a founder, and cannot use `join_as`", self.id))
+            }
             (None, None) => {
                 Err(format!("node {} is not a founder; give its address with `join_as`", self.id))
             }

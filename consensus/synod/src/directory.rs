@@ -59,7 +59,9 @@ impl NodeFile {
         };
         let difference = match () {
             () if found.format != FORMAT => "was written by a later release".to_owned(),
-            () if found.id != self.id => format!("belongs to node {}, not to node {}", found.id, self.id),
+            () if found.id != self.id => {
+                format!("belongs to node {}, not to node {}", found.id, self.id)
+            }
             () if found.protocol != self.protocol => {
                 format!("uses {}, not {}", found.protocol, self.protocol)
             }
@@ -73,7 +75,11 @@ impl NodeFile {
 
     pub(crate) fn peers(&self) -> KnownPeers {
         KnownPeers {
-            addresses: self.addresses.iter().map(|(id, urls)| (NodeId(*id), urls.clone())).collect(),
+            addresses: self
+                .addresses
+                .iter()
+                .map(|(id, urls)| (NodeId(*id), urls.clone()))
+                .collect(),
             levels: self.levels.iter().map(|(id, level)| (NodeId(*id), Level(*level))).collect(),
         }
     }

@@ -7,14 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::BoxError;
 
-/// A replicated state in files of its own, such as a database. Every [`StateMachine`](crate::StateMachine) implements it.
+/// A replicated state in files of its own, such as a database. Every
+/// [`StateMachine`](crate::StateMachine) implements it.
 ///
-/// The node calls [`apply_batch`](Self::apply_batch) and [`commit_batch`](Self::commit_batch) in turns, on a thread that may block.
-/// The two must be one transaction: after a crash the files hold all of both, or nothing. It need not be durable before
-/// [`sync_commits`](Self::sync_commits), because the log is kept until then.
+/// The node calls [`apply_batch`](Self::apply_batch) and [`commit_batch`](Self::commit_batch) in
+/// turns, on a thread that may block. The two must be one transaction: after a crash the files hold
+/// all of both, or nothing. It need not be durable before [`sync_commits`](Self::sync_commits),
+/// because the log is kept until then.
 ///
-/// An error stops this node, except one of [`state_view`](Self::state_view). So return errors only for local failures, such
-/// as a full disk, and reject a bad command with a reply.
+/// An error stops this node, except one of [`state_view`](Self::state_view). So return errors only
+/// for local failures, such as a full disk, and reject a bad command with a reply.
 pub trait DiskStateMachine: Send + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned;
@@ -33,16 +35,20 @@ pub trait DiskStateMachine: Send + 'static {
         0
     }
 
-    /// The position of the last commit; the default one if the files are new. Commands up to it are not applied again.
+    /// The position of the last commit; the default one if the files are new. Commands up to it are
+    /// not applied again.
     fn applied_position(&self) -> Result<Position, BoxError>;
 
-    /// Begins a transaction, applies the commands in order, and returns one reply for each. The last one is at `index` in
-    /// the log.
+    /// Begins a transaction, applies the commands in order, and returns one reply for each. The
+    /// last one is at `index` in the log.
     ///
-    /// It must be deterministic, as [`StateMachine::apply`](crate::StateMachine::apply). Nodes divide the log into
-    /// different batches, so nothing may depend on the batch or on its index.
-    fn apply_batch(&mut self, index: u64, commands: Vec<Self::Command>)
-    -> Result<Vec<Self::Reply>, BoxError>;
+    /// It must be deterministic, as [`StateMachine::apply`](crate::StateMachine::apply). Nodes
+    /// divide the log into different batches, so nothing may depend on the batch or on its index.
+    fn apply_batch(
+        &mut self,
+        index: u64,
+        commands: Vec<Self::Command>,
+    ) -> Result<Vec<Self::Reply>, BoxError>;
 
     /// Stores `commit` in that transaction, and ends it.
     fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError>;
@@ -50,16 +56,22 @@ pub trait DiskStateMachine: Send + 'static {
     /// What [`Commit::replies`] had last for this client.
     fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError>;
 
-    /// Makes all commits so far survive a power failure. The node then drops the log that led to them.
+    /// Makes all commits so far survive a power failure. The node then drops the log that led to
+    /// them.
     fn sync_commits(&mut self) -> Result<(), BoxError>;
 
-    /// A view of the present state and the stored replies, which later commits do not change. Commands wait for this
-    /// call, so leave the copying to the view. It is needed for a new or lagging node, a backup or a comparison.
+    /// A view of the present state and the stored replies, which later commits do not change.
+    /// Commands wait for this call, so leave the copying to the view. It is needed for a new or
+    /// lagging node, a backup or a comparison.
     fn state_view(&mut self) -> Result<Box<dyn StateView>, BoxError>;
 
-    /// Replaces the whole state with what a view at `position` has written. A crash must leave the old state or the
-    /// new one.
-    fn install_snapshot(&mut self, position: Position, snapshot: &mut dyn Read) -> Result<(), BoxError>;
+    /// Replaces the whole state with what a view at `position` has written. A crash must leave the
+    /// old state or the new one.
+    fn install_snapshot(
+        &mut self,
+        position: Position,
+        snapshot: &mut dyn Read,
+    ) -> Result<(), BoxError>;
 }
 
 /// A state at one moment. Another thread uses it while commands are applied.
@@ -67,8 +79,9 @@ pub trait StateView: Send + 'static {
     /// Writes the state, for [`DiskStateMachine::install_snapshot`].
     fn write_to(&mut self, out: &mut dyn Write) -> Result<(), BoxError>;
 
-    /// Writes bytes that are equal for equal states, for [`Node::compare_states`](crate::Node::compare_states). Override
-    /// it if those of [`write_to`](Self::write_to) are not.
+    /// Writes bytes that are equal for equal states, for
+    /// [`Node::compare_states`](crate::Node::compare_states). Override it if those of
+    /// [`write_to`](Self::write_to) are not.
     fn write_comparable(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
         self.write_to(out)
     }
@@ -86,8 +99,9 @@ impl StateView for Vec<u8> {
 pub struct Commit {
     /// For [`DiskStateMachine::applied_position`].
     pub position: Position,
-    /// For [`DiskStateMachine::stored_reply`]: clients of [`Node::propose_once`](crate::Node::propose_once), each with the
-    /// bytes to store, or with `None` to delete them.
+    /// For [`DiskStateMachine::stored_reply`]: clients of
+    /// [`Node::propose_once`](crate::Node::propose_once), each with the bytes to store, or with
+    /// `None` to delete them.
     pub replies: Vec<(u64, Option<Vec<u8>>)>,
 }
 
@@ -118,7 +132,8 @@ impl Position {
     /// Reads its stored form.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 24]) -> Position {
-        let [index, part, digest] = std::array::from_fn(|at| u64::from_be_bytes(bytes.as_chunks().0[at]));
+        let [index, part, digest] =
+            std::array::from_fn(|at| u64::from_be_bytes(bytes.as_chunks().0[at]));
         Position { index, part, digest }
     }
 

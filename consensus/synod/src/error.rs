@@ -31,7 +31,8 @@ pub enum Error {
     /// A snapshot, a backup or a comparison has failed. The node continues.
     #[error("{0}")]
     Snapshot(String),
-    /// The node has stopped, for this reason. A request in flight may still take effect on the other nodes.
+    /// The node has stopped, for this reason. A request in flight may still take effect on the
+    /// other nodes.
     #[error("the node has stopped: {0}")]
     Stopped(String),
 }
@@ -47,7 +48,10 @@ impl Error {
             Failure::Stopped => return None,
             Failure::NoLeader | Failure::Isolated => return Some(Error::Unavailable),
             Failure::Busy => return Some(Error::Busy),
-            Failure::LeaderChanged | Failure::TimedOut(_) | Failure::TransferTimedOut | Failure::Behind => {
+            Failure::LeaderChanged
+            | Failure::TimedOut(_)
+            | Failure::TransferTimedOut
+            | Failure::Behind => {
                 return Some(Error::Timeout);
             }
             Failure::NotLeader => "this node is not the leader",
@@ -58,7 +62,9 @@ impl Error {
             Failure::NoLearner => "that node is not a learner",
             Failure::NoMember => "there is no such member, or it was removed; IDs cannot be reused",
             Failure::UrlTaken => "another member has that address",
-            Failure::TooManyLearners | Failure::TooManyMembers => "the cluster has as many members as it may",
+            Failure::TooManyLearners | Failure::TooManyMembers => {
+                "the cluster has as many members as it may"
+            }
             Failure::OlderMember(_) => "a member runs an older release",
             Failure::NoSpace => "the disk is nearly full",
             Failure::TooLarge => "the command is too large",

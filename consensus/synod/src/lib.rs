@@ -1,7 +1,8 @@
 //! Replicates your state machine with Raft, or with another consensus protocol.
 //!
-//! You implement [`StateMachine`], or [`DiskStateMachine`] for a state in files. A [`Node`] adds a crash-safe log,
-//! connections to its peers with optional TLS, snapshots, membership changes, linearizable reads and exactly-once proposals.
+//! You implement [`StateMachine`], or [`DiskStateMachine`] for a state in files. A [`Node`] adds a
+//! crash-safe log, connections to its peers with optional TLS, snapshots, membership changes,
+//! linearizable reads and exactly-once proposals.
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
@@ -49,8 +50,8 @@
 //!
 //! With the cargo feature `sim`, the module `sim` tests a state machine under simulated faults.
 //!
-//! Later releases stay compatible with the items of this module and of `sim`. [`protocol`] and [`engine`] are lower
-//! layers, which may change with a minor version.
+//! Later releases stay compatible with the items of this module and of `sim`. [`protocol`] and
+//! [`engine`] are lower layers, which may change with a minor version.
 
 mod backup;
 mod config;

@@ -7,9 +7,11 @@ use serde::de::DeserializeOwned;
 
 use crate::{BoxError, Commit, DiskStateMachine, Position, StateView};
 
-/// A replicated state. Every node applies the same commands in the same order, and so holds the same state.
+/// A replicated state. Every node applies the same commands in the same order, and so holds the
+/// same state.
 ///
-/// Commands and replies are stored in the format of [`encode`](crate::encode). For a state in files, see [`DiskStateMachine`].
+/// Commands and replies are stored in the format of [`encode`](crate::encode). For a state in
+/// files, see [`DiskStateMachine`].
 pub trait StateMachine: Send + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned;
@@ -19,24 +21,26 @@ pub trait StateMachine: Send + 'static {
     /// The highest [feature level](Self::feature_level) that this version of the program knows.
     const FEATURE_LEVEL: u64 = 0;
 
-    /// The feature level that a command needs. It is refused until every member knows that level; once it is applied,
-    /// versions with a lower level no longer start.
+    /// The feature level that a command needs. It is refused until every member knows that level;
+    /// once it is applied, versions with a lower level no longer start.
     fn feature_level(_command: &Self::Command) -> u64 {
         0
     }
 
     /// Applies a command.
     ///
-    /// The new state and the reply must depend only on the old state and the command: not on the clock, on random
-    /// numbers, on files, or on the iteration order of a hash map. Reject a bad command with a reply, because a panic
-    /// stops every node. It runs again after a restart, so it should have no side effects.
+    /// The new state and the reply must depend only on the old state and the command: not on the
+    /// clock, on random numbers, on files, or on the iteration order of a hash map. Reject a bad
+    /// command with a reply, because a panic stops every node. It runs again after a restart, so it
+    /// should have no side effects.
     fn apply(&mut self, command: Self::Command) -> Self::Reply;
 
-    /// The whole state. A snapshot replaces the log before it, and brings new or lagging nodes up to date.
+    /// The whole state. A snapshot replaces the log before it, and brings new or lagging nodes up
+    /// to date.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// Replaces the whole state with that of a snapshot. A node also calls it with each snapshot that it has just taken, to
-    /// prove it readable.
+    /// Replaces the whole state with that of a snapshot. A node also calls it with each snapshot
+    /// that it has just taken, to prove it readable.
     ///
     /// # Errors
     /// If the snapshot cannot be decoded. Leave the state unchanged then.
@@ -58,7 +62,11 @@ impl<S: StateMachine> DiskStateMachine for S {
         Ok(Position::default())
     }
 
-    fn apply_batch(&mut self, _: u64, commands: Vec<S::Command>) -> Result<Vec<S::Reply>, BoxError> {
+    fn apply_batch(
+        &mut self,
+        _: u64,
+        commands: Vec<S::Command>,
+    ) -> Result<Vec<S::Reply>, BoxError> {
         Ok(commands.into_iter().map(|command| self.apply(command)).collect())
     }
 

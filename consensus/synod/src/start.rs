@@ -13,16 +13,17 @@ use synod_wal::{Log, RealDisk};
 use crate::directory::NodeFile;
 use crate::disk_machine::Storage;
 use crate::engine::{
-    self, ArrivalPort, Directory, DirectoryError, DirectoryState, Exclusion, OpenedDirectory, Pages, Parts,
-    Settings,
+    self, ArrivalPort, Directory, DirectoryError, DirectoryState, Exclusion, OpenedDirectory,
+    Pages, Parts, Settings,
 };
 use crate::running::service::Library;
 use crate::running::shared::Shared;
 use crate::state::replicated::{Replicated, SharedState};
 use crate::{Config, Error, Position, backup};
 
-/// The page of the peer port that says whether a node has run before. Nodes of other releases request it with the query
-/// `cluster=C&id=N` and compare the body with `true`, so path, query and body must never change.
+/// The page of the peer port that says whether a node has run before. Nodes of other releases
+/// request it with the query `cluster=C&id=N` and compare the body with `true`, so path, query and
+/// body must never change.
 const STARTED_PAGE: &str = "/synod/started";
 
 /// How long a node without data waits for the founders to say that.
@@ -55,8 +56,9 @@ pub(crate) async fn open<P: Described + Send + 'static>(
         settings.limits.compaction.per_snapshot_byte = 0;
     }
     let members = Members::of(founders.keys().copied().map(NodeId));
-    let security =
-        Arc::new(PeerSecurity::open(&config.tls.clone().unwrap_or_default()).map_err(Error::start)?);
+    let security = Arc::new(
+        PeerSecurity::open(&config.tls.clone().unwrap_or_default()).map_err(Error::start)?,
+    );
     let (id, directory, cluster) =
         (NodeId(config.id), &config.data_dir, cluster_id(&config.cluster_name, &founders));
 
@@ -78,19 +80,28 @@ pub(crate) async fn open<P: Described + Send + 'static>(
             directory.display()
         ))
     };
-    let identity =
-        synod_net::Identity { me: id, cluster, protocol: P::NAME, addresses: vec![own.clone()], security };
+    let identity = synod_net::Identity {
+        me: id,
+        cluster,
+        protocol: P::NAME,
+        addresses: vec![own.clone()],
+        security,
+    };
     let has_log = synod_wal::has_log(&*disk).map_err(Error::start)?;
     let reports = match found {
         Some(_) if !has_log => return Err(lost()),
         Some(_) => Vec::new(),
         None if founders.keys().eq([&id.0]) => {
-            let founder = LoneFounder { id, cluster, founders_digest: settings.founders_digest, name: 0 };
+            let founder =
+                LoneFounder { id, cluster, founders_digest: settings.founders_digest, name: 0 };
             ArrivalPort::listen(identity.clone(), vec![listen(config, &own)?], founder).await
         }
         None => {
             let answers = ask_peers(&identity, founders.clone()).await;
-            answers.into_iter().filter_map(|(_, has_run)| has_run.then_some(PeerReport::HasRun)).collect()
+            answers
+                .into_iter()
+                .filter_map(|(_, has_run)| has_run.then_some(PeerReport::HasRun))
+                .collect()
         }
     };
     if Arrival::choose(Past::MustCreate, &reports) == Arrival::Refuse {
@@ -102,8 +113,9 @@ pub(crate) async fn open<P: Described + Send + 'static>(
     let log_identity = synod_wal::Identity { cluster, node: id };
     match (state, &config.backup) {
         (DirectoryState::Restored, Some(path)) => {
-            backup::restore::<P>(path, disk.clone(), log_identity, &members)
-                .map_err(|error| Error::start(format!("cannot restore {}: {error}", path.display())))?
+            backup::restore::<P>(path, disk.clone(), log_identity, &members).map_err(|error| {
+                Error::start(format!("cannot restore {}: {error}", path.display()))
+            })?
         }
         (DirectoryState::Forced, _) => check_forced::<P>(&identity, &members, &file).await?,
         _ => {}
@@ -123,7 +135,8 @@ pub(crate) async fn open<P: Described + Send + 'static>(
         })?;
     settings.run = Some(run);
     file.first_number = engine::first_command_number(file.first_number);
-    let unwritable = |error| Error::start(format!("cannot write to {}: {error}", directory.display()));
+    let unwritable =
+        |error| Error::start(format!("cannot write to {}: {error}", directory.display()));
     file.save(directory).map_err(unwritable)?;
 
     let urls = vec![own.to_string()];
@@ -133,8 +146,12 @@ pub(crate) async fn open<P: Described + Send + 'static>(
         peer_urls: urls,
     });
     settings.first_number = file.first_number;
-    let protocol =
-        synod_core::Config { id, members, seed: file.first_number, options: options_of::<P>(&settings) };
+    let protocol = synod_core::Config {
+        id,
+        members,
+        seed: file.first_number,
+        options: options_of::<P>(&settings),
+    };
     if state == DirectoryState::Forced {
         continue_alone::<P>(&protocol, &mut log, &mut found, position)?;
     }
@@ -182,7 +199,9 @@ fn directory_state(
              files away, if this is to be a new node",
             position.index
         ),
-        None if config.is_forced => "is empty, and `force_new_cluster` needs the data of a member".to_owned(),
+        None if config.is_forced => {
+            "is empty, and `force_new_cluster` needs the data of a member".to_owned()
+        }
         None if restores => return Ok(DirectoryState::Restored),
         None => return Ok(DirectoryState::New),
     };
@@ -202,7 +221,8 @@ async fn check_forced<P: Described>(
         )));
     }
     let peers = file.peers().addresses.into_iter();
-    let peers = peers.filter_map(|(id, urls)| Some((id.0, Address::parse("address", urls.first()?).ok()?)));
+    let peers =
+        peers.filter_map(|(id, urls)| Some((id.0, Address::parse("address", urls.first()?).ok()?)));
     match ask_peers(identity, peers.collect()).await.first() {
         Some((id, _)) => Err(Error::start(format!(
             "node {id} is running, and would continue without this one; stop it permanently, or start without \
@@ -218,13 +238,16 @@ fn continue_alone<P: Described>(
     found: &mut Recovered<P::Record>,
     position: Position,
 ) -> Result<(), Error> {
-    if position.index > P::open(config, found.clone(), Time::ZERO, &mut Output::default()).status().last.0 {
+    if position.index
+        > P::open(config, found.clone(), Time::ZERO, &mut Output::default()).status().last.0
+    {
         return Err(Error::start(
             "the state machine's files are ahead of this node's log; start without `force_new_cluster`, use \
              `backup_stale`, and restore that",
         ));
     }
-    let records = P::alone(config.id, &config.members, &found.records).expect("the protocol was checked");
+    let records =
+        P::alone(config.id, &config.members, &found.records).expect("the protocol was checked");
     records.iter().try_for_each(|record| log.append(record).map(drop)).map_err(Error::start)?;
     log.sync().map_err(Error::start)?;
     found.records.extend(records);
@@ -277,7 +300,8 @@ fn listen(config: &Config, own: &Address) -> Result<PeerListener, Error> {
     let listener = shown.to_socket_addrs().and_then(|mut addresses| {
         synod_net::listen(addresses.next().ok_or(std::io::ErrorKind::AddrNotAvailable)?, false)
     });
-    let listener = listener.map_err(|error| Error::start(format!("cannot listen on {shown}: {error}")))?;
+    let listener =
+        listener.map_err(|error| Error::start(format!("cannot listen on {shown}: {error}")))?;
     Ok(PeerListener { listener: Listener::Tcp(listener), is_tls: config.tls.is_some() })
 }
 
@@ -288,17 +312,22 @@ fn pages(cluster: u64, state: Arc<SharedState>) -> Pages {
             .filter(|_| path == STARTED_PAGE)?
             .parse()
             .ok()?;
-        let has_run = state.members.lock().get(&id).is_some_and(|it| it.has_started() || it.is_tombstone());
+        let has_run =
+            state.members.lock().get(&id).is_some_and(|it| it.has_started() || it.is_tombstone());
         Some(Box::pin(std::future::ready(has_run.to_string())))
     })
 }
 
 /// Those of these peers that are up, and whether each knows that this node has run.
-async fn ask_peers(identity: &synod_net::Identity, peers: BTreeMap<u64, Address>) -> Vec<(u64, bool)> {
+async fn ask_peers(
+    identity: &synod_net::Identity,
+    peers: BTreeMap<u64, Address>,
+) -> Vec<(u64, bool)> {
     let synod_net::Identity { me: id, cluster, security, .. } = identity;
     let path = format!("{STARTED_PAGE}?cluster={cluster}&id={}", id.0);
     let asking = peers.iter().filter(|(other, _)| **other != id.0).map(|(other, address)| async {
-        let answer = tokio::time::timeout(ASK_MAX, synod_net::http::get(address, &path, security)).await;
+        let answer =
+            tokio::time::timeout(ASK_MAX, synod_net::http::get(address, &path, security)).await;
         let (status, body) = answer.ok()?.ok()?;
         (status == 200).then_some((*other, body == "true"))
     });

@@ -17,7 +17,8 @@ pub struct Choices {
     pub left_out: Vec<String>,
 }
 
-/// Suites that other implementations know and this one does not, because they lack forward secrecy or authenticated encryption.
+/// Suites that other implementations know and this one does not, because they lack forward secrecy
+/// or authenticated encryption.
 const WEAK: &[&str] = &[
     "TLS_RSA_WITH_RC4_128_SHA",
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -48,7 +49,8 @@ impl Default for Choices {
 }
 
 impl Choices {
-    /// Reads the values of `--tls-min-version`, `--tls-max-version` and `--cipher-suites`; empty ones ask for nothing.
+    /// Reads the values of `--tls-min-version`, `--tls-max-version` and `--cipher-suites`; empty
+    /// ones ask for nothing.
     ///
     /// # Errors
     /// One sentence: which value, and what is allowed.
@@ -59,7 +61,8 @@ impl Choices {
             "TLS1.3" => Ok(3),
             other => Err(TlsError::new(format!("--{flag}={other}: expected TLS1.2 or TLS1.3"))),
         };
-        let (from, to) = (number("tls-min-version", oldest, 2)?, number("tls-max-version", newest, 3)?);
+        let (from, to) =
+            (number("tls-min-version", oldest, 2)?, number("tls-max-version", newest, 3)?);
         if from > to {
             return Err(TlsError::new(format!(
                 "--tls-min-version={oldest} is above --tls-max-version={newest}"
@@ -125,7 +128,9 @@ impl Choices {
 
 /// Why TLS cannot be set up with these choices.
 pub(crate) fn misfit(_: rustls::Error) -> TlsError {
-    TlsError::new("--cipher-suites has no suite for the versions of --tls-min-version and --tls-max-version")
+    TlsError::new(
+        "--cipher-suites has no suite for the versions of --tls-min-version and --tls-max-version",
+    )
 }
 
 /// As etcd writes it.

@@ -51,9 +51,11 @@ impl ClientFiles {
     }
 
     fn config(&self, revoked: &RevocationFile) -> Result<ClientConfig, TlsError> {
-        let trust =
-            (!self.trusts_everybody).then(|| Trust::read(self.rules.authorities.as_deref())).transpose()?;
-        let servers = Servers { trust, revoked: revoked.clone(), allowed: self.rules.allowed.clone() };
+        let trust = (!self.trusts_everybody)
+            .then(|| Trust::read(self.rules.authorities.as_deref()))
+            .transpose()?;
+        let servers =
+            Servers { trust, revoked: revoked.clone(), allowed: self.rules.allowed.clone() };
         let builder = ClientConfig::builder_with_provider(self.rules.choices.provider.clone())
             .with_protocol_versions(self.rules.choices.versions())
             .map_err(choices::misfit)?
@@ -61,7 +63,9 @@ impl ClientFiles {
             .with_custom_certificate_verifier(Arc::new(servers));
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
-            Some((certificate, key)) => builder.with_client_cert_resolver(identity::read(certificate, key)?),
+            Some((certificate, key)) => {
+                builder.with_client_cert_resolver(identity::read(certificate, key)?)
+            }
         };
         config.alpn_protocols = self.rules.alpn();
         Ok(config)

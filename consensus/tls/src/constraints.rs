@@ -1,4 +1,5 @@
-//! Where etcd applies the name constraints of a CA more strictly than RFC 5280 and AWS-LC. These rules only refuse.
+//! Where etcd applies the name constraints of a CA more strictly than RFC 5280 and AWS-LC. These
+//! rules only refuse.
 
 use std::mem::discriminant;
 use std::net::IpAddr;
@@ -15,8 +16,7 @@ pub(crate) fn check(path: &[&X509Certificate<'_>], depth: usize) -> Result<(), R
     for limits in path[depth + 1..].iter().filter_map(|ca| ca.name_constraints().ok().flatten()) {
         // AWS-LC does not apply constraints to such a CA at all.
         if depth > 0 && certificate.subject().as_raw() == certificate.issuer().as_raw() {
-            let why =
-                "is a self-issued CA with alternative names below name constraints, which is not supported";
+            let why = "is a self-issued CA with alternative names below name constraints, which is not supported";
             return Err(refuse(certificate, why));
         }
         for name in &listed.value.general_names {
@@ -25,7 +25,8 @@ pub(crate) fn check(path: &[&X509Certificate<'_>], depth: usize) -> Result<(), R
             let is_excluded =
                 limits.value.excluded_subtrees.iter().flatten().any(|subtree| match subtree.base {
                     GeneralName::RFC822Name(parent) | GeneralName::URI(parent) => {
-                        discriminant(name) == discriminant(&subtree.base) && is_within(domain, parent)
+                        discriminant(name) == discriminant(&subtree.base)
+                            && is_within(domain, parent)
                     }
                     _ => false,
                 });
@@ -37,10 +38,13 @@ pub(crate) fn check(path: &[&X509Certificate<'_>], depth: usize) -> Result<(), R
     Ok(())
 }
 
-/// Whether there is a constraint, and each is a domain, a mail address or a network with a contiguous mask.
+/// Whether there is a constraint, and each is a domain, a mail address or a network with a
+/// contiguous mask.
 pub(crate) fn are_well_formed(limits: &NameConstraints<'_>) -> bool {
-    let is_suffix = |text: &str| text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text));
-    let mut subtrees = limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten().peekable();
+    let is_suffix =
+        |text: &str| text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text));
+    let mut subtrees =
+        limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten().peekable();
     subtrees.peek().is_some()
         && subtrees.all(|subtree| match subtree.base {
             GeneralName::RFC822Name(text) if text.contains('@') => {
@@ -69,7 +73,8 @@ fn domain<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
         GeneralName::DNSName(host) => host,
         GeneralName::RFC822Name(address) => {
             let is_plain = |(local, _): &(&str, &str)| {
-                is_domain(local) && !local.contains(['"', '\\', '(', ')', ',', ':', ';', '<', '>', '[', ']'])
+                is_domain(local)
+                    && !local.contains(['"', '\\', '(', ')', ',', ':', ';', '<', '>', '[', ']'])
             };
             address.split_once('@').filter(is_plain).map_or("", |(_, domain)| domain)
         }
@@ -81,10 +86,12 @@ fn domain<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
 }
 
 fn is_domain(text: &str) -> bool {
-    text.split('.').all(|label| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic()))
+    text.split('.')
+        .all(|label| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic()))
 }
 
 fn is_within(domain: &str, parent: &str) -> bool {
     let parent = parent.to_ascii_lowercase();
-    parent.is_empty() || format!(".{}", domain.to_ascii_lowercase()).ends_with(&format!(".{parent}"))
+    parent.is_empty()
+        || format!(".{}", domain.to_ascii_lowercase()).ends_with(&format!(".{parent}"))
 }

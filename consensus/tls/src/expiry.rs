@@ -15,8 +15,9 @@ type Load = Box<dyn Fn(&Path) -> Option<Vec<CertificateDer<'static>>> + Send>;
 static FILES: Mutex<BTreeMap<PathBuf, (i64, Load)>> = Mutex::new(BTreeMap::new());
 
 fn earliest(certificates: &[CertificateDer<'_>]) -> i64 {
-    let ends =
-        certificates.iter().filter_map(|der| Some(x509::parse(der).ok()?.validity().not_after.timestamp()));
+    let ends = certificates
+        .iter()
+        .filter_map(|der| Some(x509::parse(der).ok()?.validity().not_after.timestamp()));
     ends.min().unwrap_or_default()
 }
 
@@ -28,10 +29,11 @@ pub(crate) fn register(file: &Path, certificates: &[CertificateDer<'_>], load: L
         .insert(file.to_owned(), (earliest(certificates), load));
 }
 
-/// The files of certificates and CAs in use, each with the earliest expiry in it, in seconds since 1970.
+/// The files of certificates and CAs in use, each with the earliest expiry in it, in seconds
+/// since 1970.
 ///
-/// Reads the files, so that a renewal shows before the next handshake. An unusable file keeps its previous time, as a
-/// handshake keeps its previous certificate.
+/// Reads the files, so that a renewal shows before the next handshake. An unusable file keeps its
+/// previous time, as a handshake keeps its previous certificate.
 pub fn certificate_expiries() -> Vec<(PathBuf, i64)> {
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
     for (file, (expiry, load)) in files.iter_mut() {

@@ -1,7 +1,8 @@
 //! Handshakes, on a thread of their own.
 //!
-//! A signature takes a millisecond of work, and a client may take seconds to say its part: neither is to hold a member's own thread, on
-//! which everything else happens. The connection moves to the other thread for its handshake, and back.
+//! A signature takes a millisecond of work, and a client may take seconds to say its part: neither
+//! is to hold a member's own thread, on which everything else happens. The connection moves to the
+//! other thread for its handshake, and back.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -22,7 +23,8 @@ const HANDSHAKES_MAX: usize = 4096;
 
 static TURNS: Semaphore = Semaphore::const_new(HANDSHAKES_MAX);
 
-/// The thread's runtime; none if there is no thread to be had, and then handshakes are made where they are asked for.
+/// The thread's runtime; none if there is no thread to be had, and then handshakes are made where
+/// they are asked for.
 static THREAD: LazyLock<Option<Handle>> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build().ok()?;
     let handle = runtime.handle().clone();
@@ -39,7 +41,11 @@ fn late() -> io::Error {
 ///
 /// # Errors
 /// Why there is no connection: in the words of TLS, or the socket's.
-pub async fn accept(socket: Socket, config: Arc<ServerConfig>, within: Duration) -> io::Result<TlsStream> {
+pub async fn accept(
+    socket: Socket,
+    config: Arc<ServerConfig>,
+    within: Duration,
+) -> io::Result<TlsStream> {
     elsewhere(socket, within, move |socket| async move {
         TlsAcceptor::from(config).accept(socket).await.map(tokio_rustls::TlsStream::from)
     })
@@ -56,8 +62,9 @@ pub async fn connect(
     host: &str,
     within: Duration,
 ) -> io::Result<TlsStream> {
-    let name = ServerName::try_from(host.to_owned())
-        .map_err(|_| io::Error::other(format!("'{host}' is not a valid host name for a certificate")))?;
+    let name = ServerName::try_from(host.to_owned()).map_err(|_| {
+        io::Error::other(format!("'{host}' is not a valid host name for a certificate"))
+    })?;
     elsewhere(socket, within, move |socket| async move {
         TlsConnector::from(config).connect(name, socket).await.map(tokio_rustls::TlsStream::from)
     })

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use rcgen::{
-    CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose,
+    PKCS_ECDSA_P256_SHA256,
 };
 
 use crate::{TlsError, names, pem};
@@ -23,7 +24,11 @@ const EARLIER: Duration = Duration::from_secs(3600);
 ///
 /// # Errors
 /// One sentence, when they cannot be written.
-pub fn certificate(directory: &Path, hosts: &[String], years: u32) -> Result<(PathBuf, PathBuf), TlsError> {
+pub fn certificate(
+    directory: &Path,
+    hosts: &[String],
+    years: u32,
+) -> Result<(PathBuf, PathBuf), TlsError> {
     let (certificate, key) = (directory.join("cert.pem"), directory.join("key.pem"));
     if key.exists()
         && let Ok(chain) = pem::certificates(&certificate)
@@ -45,7 +50,11 @@ pub fn certificate(directory: &Path, hosts: &[String], years: u32) -> Result<(Pa
     asked.not_before = (now - EARLIER).into();
     asked.not_after = (now + YEAR * years).into();
     let signed = asked.self_signed(&secret).map_err(|error| wrong(&error))?;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(|error| wrong(&error))?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .map_err(|error| wrong(&error))?;
     for (path, text) in [(&key, secret.serialize_pem()), (&certificate, signed.pem())] {
         let mut options = fs::OpenOptions::new();
         let file = options.write(true).create(true).truncate(true).mode(0o600).open(path);

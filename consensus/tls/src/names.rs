@@ -25,8 +25,9 @@ pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAdd
             GeneralName::DNSName(name) => names.push((*name).to_owned()),
             GeneralName::IPAddress(bytes) => {
                 addresses.extend(<[u8; 4]>::try_from(*bytes).map(IpAddr::from));
-                addresses
-                    .extend(<[u8; 16]>::try_from(*bytes).map(|bytes| IpAddr::from(bytes).to_canonical()));
+                addresses.extend(
+                    <[u8; 16]>::try_from(*bytes).map(|bytes| IpAddr::from(bytes).to_canonical()),
+                );
             }
             _ => {}
         }
@@ -41,7 +42,8 @@ pub(crate) fn time_left(certificate: &CertificateDer<'_>) -> Option<Duration> {
     Some(end.duration_since(SystemTime::now()).unwrap_or_default())
 }
 
-/// The names that a certificate must have one of, besides a valid signature; an empty list allows all.
+/// The names that a certificate must have one of, besides a valid signature; an empty list allows
+/// all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedNames {
     /// Common names, one of which must be the certificate's.
@@ -54,7 +56,8 @@ impl AllowedNames {
     /// Whether the certificate is one of those.
     pub(crate) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Refusal> {
         // In etcd's words, which alerting rules look for.
-        let refuse = |why| Err(Refusal::Invalid(format!("client certificate authentication failed: {why}")));
+        let refuse =
+            |why| Err(Refusal::Invalid(format!("client certificate authentication failed: {why}")));
         if !self.common_names.is_empty() {
             let name = common_name(certificate).unwrap_or_default();
             if !self.common_names.contains(&name) {
@@ -63,7 +66,10 @@ impl AllowedNames {
             }
         }
         if !self.hosts.is_empty() && !self.hosts.iter().any(|host| is_for(certificate, host)) {
-            return refuse(format!("it is valid for none of the allowed hosts ({})", self.hosts.join(", ")));
+            return refuse(format!(
+                "it is valid for none of the allowed hosts ({})",
+                self.hosts.join(", ")
+            ));
         }
         Ok(())
     }
@@ -79,8 +85,9 @@ pub(crate) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     }
 }
 
-/// Whether a name in a certificate covers a host. A wildcard stands for exactly one label, also directly below a
-/// top-level name, as in `*.etcd`: libraries for the public web refuse that, and Kubernetes' short names need it.
+/// Whether a name in a certificate covers a host. A wildcard stands for exactly one label, also
+/// directly below a top-level name, as in `*.etcd`: libraries for the public web refuse that, and
+/// Kubernetes' short names need it.
 #[must_use]
 pub fn covers(name: &str, host: &str) -> bool {
     let is_label = |label: &str| {
@@ -104,8 +111,11 @@ pub(crate) fn check_host(certificate: &CertificateDer<'_>, host: &str) -> Result
     }
     let (mut names, addresses) = hosts(certificate);
     names.extend(addresses.iter().map(IpAddr::to_string));
-    let listed =
-        if names.is_empty() { "no host".to_owned() } else { names.join(", ").escape_debug().to_string() };
+    let listed = if names.is_empty() {
+        "no host".to_owned()
+    } else {
+        names.join(", ").escape_debug().to_string()
+    };
     Err(Refusal::Invalid(format!(
         "the certificate is valid for {listed}, not {host}: add that host to its subjectAltName"
     )))

@@ -25,16 +25,21 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     fs::read(path).map_err(unreadable)
 }
 
-/// Removes what editors and `cat` leave, and would hide a section: byte order marks, indentation, a missing line break.
+/// Removes what editors and `cat` leave, and would hide a section: byte order marks, indentation, a
+/// missing line break.
 fn tidy(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "").replace("----------", "-----\n-----");
+    let text = String::from_utf8_lossy(bytes)
+        .replace('\u{feff}', "")
+        .replace("----------", "-----\n-----");
     text.split(['\n', '\r']).flat_map(|line| [line.trim(), "\n"]).collect()
 }
 
 /// All sections of one kind.
 fn sections<T: PemObject>(path: &Path, text: &str) -> Result<Vec<T>, TlsError> {
     let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
-    found.map_err(|_| TlsError::in_file(path, "it is damaged: a PEM section is truncated, or is not base64"))
+    found.map_err(|_| {
+        TlsError::in_file(path, "it is damaged: a PEM section is truncated, or is not base64")
+    })
 }
 
 /// All certificates of a file, in order; at least one.
@@ -45,9 +50,10 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         return Err(TlsError::in_file(path, why));
     }
     match found.iter().position(|der| x509::parse(der).is_err()) {
-        Some(index) => {
-            Err(TlsError::in_file(path, format!("it is damaged: certificate {} is not X.509", index + 1)))
-        }
+        Some(index) => Err(TlsError::in_file(
+            path,
+            format!("it is damaged: certificate {} is not X.509", index + 1),
+        )),
         None => Ok(found),
     }
 }
@@ -67,7 +73,8 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     })
 }
 
-/// The public key in a file, or that of its first certificate: a SubjectPublicKeyInfo, or an RSA key in PKCS #1.
+/// The public key in a file, or that of its first certificate: a SubjectPublicKeyInfo, or an RSA
+/// key in PKCS #1.
 ///
 /// # Errors
 /// One sentence that names the file.
@@ -77,8 +84,11 @@ pub fn public_key(path: &Path) -> Result<Vec<u8>, TlsError> {
         return Ok(key.to_vec());
     }
     let certificates = sections::<CertificateDer<'static>>(path, &text)?;
-    let key = certificates.first().and_then(|der| Some(x509::parse(der).ok()?.public_key().raw.to_vec()));
-    key.ok_or_else(|| TlsError::in_file(path, "there is no public key or certificate in it (in PEM)"))
+    let key =
+        certificates.first().and_then(|der| Some(x509::parse(der).ok()?.public_key().raw.to_vec()));
+    key.ok_or_else(|| {
+        TlsError::in_file(path, "there is no public key or certificate in it (in PEM)")
+    })
 }
 
 /// The revocation lists of a file in PEM or DER, one after the other in DER; at least one.
@@ -93,7 +103,8 @@ pub(crate) fn revocation_lists(path: &Path) -> Result<Vec<u8>, TlsError> {
     if lists.is_empty() || lists.iter().any(|list| list.first() != Some(&0x30)) {
         return Err(TlsError::in_file(path, "there is no revocation list in it"));
     }
-    // PEM readers skip whatever is outside of their sections, and a skipped list would admit those that it revokes.
+    // PEM readers skip whatever is outside of their sections, and a skipped list would admit those
+    // that it revokes.
     let is_binary = bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
     if is_binary || text.matches("CRL--").count() != 2 * lists.len() {
         let why = "it mixes PEM with DER or with a damaged section: convert each list with `openssl crl -outform PEM`";
@@ -106,7 +117,8 @@ pub(crate) fn revocation_lists(path: &Path) -> Result<Vec<u8>, TlsError> {
 mod tests {
     use super::*;
 
-    /// No certificate of a bundle is lost to a byte order mark, line ends, indentation or a missing line break.
+    /// No certificate of a bundle is lost to a byte order mark, line ends, indentation or a missing
+    /// line break.
     #[test]
     fn bundles_are_read_as_people_save_them() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,5 @@
-//! A TLS connection that several threads write to, each without waiting for another: what members' links need.
+//! A TLS connection that several threads write to, each without waiting for another: what members'
+//! links need.
 
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -77,7 +78,9 @@ impl Pipe {
                 match session.write_tls(&mut SocketWriter(&self.socket)) {
                     Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                     Ok(_) => {}
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock && taken > 0 => return Ok(taken),
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock && taken > 0 => {
+                        return Ok(taken);
+                    }
                     Err(error) => return Err(error),
                 }
             }
@@ -131,7 +134,9 @@ impl Pipe {
         let mut session = self.session();
         let before = out.len();
         loop {
-            let state = session.process_new_packets().map_err(|error| io::Error::other(sentence(&error)))?;
+            let state = session
+                .process_new_packets()
+                .map_err(|error| io::Error::other(sentence(&error)))?;
             let there = state.plaintext_bytes_to_read();
             let at = out.len();
             out.resize(at + there, 0);

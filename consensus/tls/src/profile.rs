@@ -1,4 +1,5 @@
-//! What etcd demands of a certificate beyond AWS-LC's path validation: a strict encoding, strong algorithms, and a purpose.
+//! What etcd demands of a certificate beyond AWS-LC's path validation: a strict encoding, strong
+//! algorithms, and a purpose.
 //!
 //! These rules only refuse. `cli/tests/cli/tls/matrix.rs` compares the result with etcd's.
 
@@ -42,7 +43,9 @@ pub(crate) fn check_encoding(certificate: &X509Certificate<'_>) -> Result<(), Re
         "two different signature algorithms".to_owned()
     } else if attributes.any(|attribute| x509::text(attribute).is_none()) {
         "a subject or issuer with characters that its string type does not allow".to_owned()
-    } else if let Some(wrong) = extensions.iter().find(|one| !seen.insert(&one.oid) || is_malformed(one)) {
+    } else if let Some(wrong) =
+        extensions.iter().find(|one| !seen.insert(&one.oid) || is_malformed(one))
+    {
         format!("a malformed or repeated extension ({})", wrong.oid)
     } else if key_bits(certificate).is_none() && has_rsa_or_ec_key(certificate) {
         "a key with unusual parameters".to_owned()
@@ -56,8 +59,10 @@ fn is_malformed(extension: &X509Extension<'_>) -> bool {
     match extension.parsed_extension() {
         // Of the extensions that the parser knows, etcd reads those of RFC 5280, 4.2.1 and 4.2.2.1.
         ParsedExtension::ParseError { .. } => {
-            matches!(extension.oid.as_bytes(), [0x55, 0x1d, 14 | 15 | 17 | 19 | 30..=33 | 35..=37 | 54])
-                || extension.oid == oids::OID_PKIX_AUTHORITY_INFO_ACCESS
+            matches!(
+                extension.oid.as_bytes(),
+                [0x55, 0x1d, 14 | 15 | 17 | 19 | 30..=33 | 35..=37 | 54]
+            ) || extension.oid == oids::OID_PKIX_AUTHORITY_INFO_ACCESS
         }
         ParsedExtension::SubjectAlternativeName(listed) => {
             listed.general_names.iter().any(|name| match name {
@@ -93,15 +98,21 @@ fn key_bits(certificate: &X509Certificate<'_>) -> Option<usize> {
     let parameters = key.algorithm.parameters.as_ref()?;
     match key.parsed().ok()? {
         PublicKey::RSA(rsa) => {
-            let is_usual = parameters.tag() == Tag::Null && i32::try_from(rsa.try_exponent().ok()?).is_ok();
+            let is_usual =
+                parameters.tag() == Tag::Null && i32::try_from(rsa.try_exponent().ok()?).is_ok();
             let first = rsa.modulus.iter().position(|byte| *byte != 0)?;
-            is_usual.then(|| 8 * (rsa.modulus.len() - first) - rsa.modulus[first].leading_zeros() as usize)
+            is_usual.then(|| {
+                8 * (rsa.modulus.len() - first) - rsa.modulus[first].leading_zeros() as usize
+            })
         }
         // Only uncompressed points.
         PublicKey::EC(point) if point.data().first() == Some(&4) => {
             let curve = Oid::try_from(parameters).ok()?;
-            let curves =
-                [(oids::OID_EC_P256, 256), (oids::OID_NIST_EC_P384, 384), (oids::OID_NIST_EC_P521, 521)];
+            let curves = [
+                (oids::OID_EC_P256, 256),
+                (oids::OID_NIST_EC_P384, 384),
+                (oids::OID_NIST_EC_P521, 521),
+            ];
             curves.into_iter().find(|(known, _)| *known == curve).map(|(_, bits)| bits)
         }
         _ => None,
@@ -119,7 +130,10 @@ pub(crate) fn check_key(certificate: &X509Certificate<'_>) -> Result<(), Refusal
         None if *algorithm == oids::OID_SIG_ED25519 => return Ok(()),
         None => "a key of an unsupported kind".to_owned(),
     };
-    Err(refuse(certificate, &format!("has {key}: issue it again with a new key ({SUPPORTED_KEYS})")))
+    Err(refuse(
+        certificate,
+        &format!("has {key}: issue it again with a new key ({SUPPORTED_KEYS})"),
+    ))
 }
 
 /// Whether a certificate is signed with SHA-256 or better, or with Ed25519.
@@ -137,7 +151,9 @@ fn has_strong_signature(certificate: &X509Certificate<'_>) -> bool {
         ]
         .contains(&signature.algorithm);
     }
-    let Some(Ok(pss)) = signature.parameters.as_ref().map(RsaSsaPssParams::try_from) else { return false };
+    let Some(Ok(pss)) = signature.parameters.as_ref().map(RsaSsaPssParams::try_from) else {
+        return false;
+    };
     // One hash for the message and the mask, and a salt as long as that hash.
     let hashes = [
         (oids::OID_NIST_HASH_SHA256, 32),
@@ -157,7 +173,9 @@ fn is_unhandled(extension: &X509Extension<'_>) -> bool {
     };
     extension.critical
         && match extension.parsed_extension() {
-            ParsedExtension::SubjectAlternativeName(listed) => !listed.general_names.iter().any(is_known),
+            ParsedExtension::SubjectAlternativeName(listed) => {
+                !listed.general_names.iter().any(is_known)
+            }
             ParsedExtension::NameConstraints(limits) => {
                 let mut subtrees =
                     limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten();
@@ -187,8 +205,11 @@ pub(crate) fn check_path(path: &[&X509Certificate<'_>], purpose: Purpose) -> Res
             ));
         }
         // Unlike RFC 5280, etcd counts self-issued certificates.
-        let limit =
-            certificate.basic_constraints().ok().flatten().and_then(|it| it.value.path_len_constraint);
+        let limit = certificate
+            .basic_constraints()
+            .ok()
+            .flatten()
+            .and_then(|it| it.value.path_len_constraint);
         if limit.is_some_and(|limit| depth.saturating_sub(1) > limit as usize) {
             return Err(too_deep(certificate));
         }
@@ -199,10 +220,9 @@ pub(crate) fn check_path(path: &[&X509Certificate<'_>], purpose: Purpose) -> Res
             "is signed with a weak or unsupported algorithm, such as SHA-1: sign it again with SHA-256"
         } else if certificate.issuer().as_raw() != issuer.subject().as_raw() {
             "spells or encodes the name of its issuer differently than the CA does: issue it again"
-        } else if above
-            .iter()
-            .any(|ca| ca.subject().as_raw() == subject && ca.public_key().raw == certificate.public_key().raw)
-        {
+        } else if above.iter().any(|ca| {
+            ca.subject().as_raw() == subject && ca.public_key().raw == certificate.public_key().raw
+        }) {
             "has the subject and the key of a CA above it: trust this certificate itself"
         } else {
             continue;
@@ -216,9 +236,12 @@ pub(crate) fn too_deep(ca: &X509Certificate<'_>) -> Refusal {
     refuse(ca, "has more intermediate CAs below it than its path length (pathlen) allows")
 }
 
-/// The purposes of a CA limit all certificates below it. AWS-LC's own check would refuse `anyExtendedKeyUsage`.
+/// The purposes of a CA limit all certificates below it. AWS-LC's own check would refuse
+/// `anyExtendedKeyUsage`.
 fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<(), Refusal> {
-    let Some(listed) = certificate.extended_key_usage().map_err(|_| malformed())? else { return Ok(()) };
+    let Some(listed) = certificate.extended_key_usage().map_err(|_| malformed())? else {
+        return Ok(());
+    };
     let (is_listed, name) = match purpose {
         Purpose::Client => (listed.value.client_auth, "clientAuth"),
         Purpose::Server => (listed.value.server_auth, "serverAuth"),
@@ -226,5 +249,8 @@ fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<
     if is_listed || listed.value.any {
         return Ok(());
     }
-    Err(refuse(certificate, &format!("has an incompatible key usage: add {name} to its extendedKeyUsage")))
+    Err(refuse(
+        certificate,
+        &format!("has an incompatible key usage: add {name} to its extendedKeyUsage"),
+    ))
 }

@@ -22,7 +22,8 @@ impl From<Refusal> for Error {
             Refusal::UnknownIssuer => CertificateError::UnknownIssuer,
             Refusal::Expired => CertificateError::Expired,
             Refusal::Revoked => CertificateError::Revoked,
-            // The only error of rustls that carries a text and sends the alert `bad_certificate`, as etcd does.
+            // The only error of rustls that carries a text and sends the alert `bad_certificate`,
+            // as etcd does.
             Refusal::Invalid(why) => CertificateError::NotValidForNameContext {
                 expected: ServerName::from(IpAddr::from([0; 4])),
                 presented: vec![why],
@@ -47,32 +48,42 @@ pub(crate) fn explain(error: io::Error) -> io::Error {
 pub(crate) fn sentence(error: &Error) -> String {
     let text = match error {
         Error::InvalidCertificate(wrong) => match wrong {
-            CertificateError::NotValidForNameContext { presented, .. } => return presented.concat(),
+            CertificateError::NotValidForNameContext { presented, .. } => {
+                return presented.concat();
+            }
             CertificateError::UnknownIssuer => {
                 "the certificate is signed by an unknown CA: trust that CA, or send the intermediate CAs with the certificate"
             }
-            CertificateError::Expired => "the certificate has expired: renew it, or correct the clock",
+            CertificateError::Expired => {
+                "the certificate has expired: renew it, or correct the clock"
+            }
             CertificateError::Revoked => "the certificate, or a CA above it, was revoked",
             _ => "the handshake is not signed with the key of the certificate",
         },
         // In the words of Go's library, which etcd logs and alerting rules look for.
         Error::AlertReceived(alert) => return format!("remote error: tls: {}", alert_text(*alert)),
         Error::NoCertificatesPresented => "the client sent no certificate",
-        Error::NoApplicationProtocol => "the other side offers no protocol (ALPN) that this port serves",
+        Error::NoApplicationProtocol => {
+            "the other side offers no protocol (ALPN) that this port serves"
+        }
         Error::PeerIncompatible(
             PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled
             | PeerIncompatible::SupportedVersionsExtensionRequired
             | PeerIncompatible::ServerDoesNotSupportTls12Or13
             | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig,
-        ) => "the two sides have no TLS version in common: see --tls-min-version and --tls-max-version",
+        ) => {
+            "the two sides have no TLS version in common: see --tls-min-version and --tls-max-version"
+        }
         Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
             "the two sides have no cipher suite in common: see --cipher-suites"
         }
         Error::PeerIncompatible(_) => {
             "the two sides have no TLS version, key exchange or signature algorithm in common"
         }
-        Error::InvalidMessage(_) => "the other side does not speak TLS: is its port plain text (http://)?",
+        Error::InvalidMessage(_) => {
+            "the other side does not speak TLS: is its port plain text (http://)?"
+        }
         Error::DecryptError => "a TLS record cannot be decrypted: it was modified in transit",
         _ => "the other side has violated the TLS protocol",
     };

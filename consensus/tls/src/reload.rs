@@ -72,8 +72,8 @@ impl<T> Reloadable<T> {
         })
     }
 
-    /// What the files say now. While they cannot be used, what they said before: a certificate and its key are seldom replaced in the same
-    /// moment.
+    /// What the files say now. While they cannot be used, what they said before: a certificate and
+    /// its key are seldom replaced in the same moment.
     pub fn current(&self) -> Arc<T> {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         let was_outdated = held.is_outdated;
@@ -94,7 +94,8 @@ impl<T> Reloadable<T> {
 
     fn refresh(&self, held: &mut Loaded<T>) -> Result<(), TlsError> {
         let now: Vec<Fingerprint> = self.paths.iter().map(|path| Fingerprint::of(path)).collect();
-        // A failure is retried even if no file has changed: the process may have been out of file descriptors.
+        // A failure is retried even if no file has changed: the process may have been out of file
+        // descriptors.
         if now == held.seen && !now.contains(&Fingerprint::Unsettled) && !held.is_outdated {
             return Ok(());
         }

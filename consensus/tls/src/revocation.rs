@@ -21,8 +21,9 @@ impl Revoked {
         let der = pem::revocation_lists(path)?;
         let mut rest = &der[..];
         while !rest.trim_ascii().is_empty() {
-            let (next, list) = CertificateRevocationList::from_der(rest)
-                .map_err(|_| TlsError::in_file(path, "the revocation list is damaged or truncated"))?;
+            let (next, list) = CertificateRevocationList::from_der(rest).map_err(|_| {
+                TlsError::in_file(path, "the revocation list is damaged or truncated")
+            })?;
             let issuer: Arc<[u8]> = list.issuer().as_raw().into();
             for entry in list.iter_revoked_certificates() {
                 revoked.0.entry(entry.serial().to_bytes_be()).or_default().push(issuer.clone());
@@ -40,17 +41,20 @@ impl Revoked {
     /// Whether the certificate's own issuer lists it.
     pub(crate) fn has_certificate(&self, certificate: &X509Certificate<'_>) -> bool {
         let issuers = self.0.get(&certificate.serial.to_bytes_be());
-        issuers.is_some_and(|all| all.iter().any(|issuer| **issuer == *certificate.issuer().as_raw()))
+        issuers
+            .is_some_and(|all| all.iter().any(|issuer| **issuer == *certificate.issuer().as_raw()))
     }
 }
 
-/// A file of revocation lists, or none. It is reloaded on its own, so that a broken key file cannot hold it back.
+/// A file of revocation lists, or none. It is reloaded on its own, so that a broken key file cannot
+/// hold it back.
 #[derive(Clone, Debug)]
 pub(crate) struct RevocationFile(Option<Arc<Reloadable<Revoked>>>);
 
 impl RevocationFile {
     pub(crate) fn open(path: Option<PathBuf>) -> Result<RevocationFile, TlsError> {
-        let open = |path: PathBuf| Reloadable::new(vec![path.clone()], move || Revoked::read(&path));
+        let open =
+            |path: PathBuf| Reloadable::new(vec![path.clone()], move || Revoked::read(&path));
         Ok(RevocationFile(path.map(open).transpose()?.map(Arc::new)))
     }
 

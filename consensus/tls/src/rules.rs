@@ -14,7 +14,8 @@ use crate::{profile, x509};
 /// Whom one side of a connection trusts, and how it speaks.
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
-    /// Whom the other side's certificates must come from; none: the authorities that this machine trusts.
+    /// Whom the other side's certificates must come from; none: the authorities that this machine
+    /// trusts.
     pub authorities: Option<PathBuf>,
     /// Which of these certificates will do.
     pub allowed: AllowedNames,
@@ -30,7 +31,8 @@ impl Rules {
     }
 }
 
-/// Handshake signatures are verified with the bare key, because rustls parses only certificates of version 3.
+/// Handshake signatures are verified with the bare key, because rustls parses only certificates of
+/// version 3.
 fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
     let parsed = x509::parse(certificate)?;
     profile::check_key(&parsed)?;
@@ -46,8 +48,11 @@ pub(crate) fn verify_tls12_signature(
     let key = webpki::RawPublicKeyEntity::try_from(&key).map_err(|_| x509::malformed())?;
     // In TLS 1.2 a scheme does not fix the curve, so it stands for several algorithms.
     let schemes = PROVIDER.signature_verification_algorithms.mapping.iter();
-    let mut algorithms = schemes.filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);
-    match algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok()) {
+    let mut algorithms =
+        schemes.filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);
+    match algorithms
+        .any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok())
+    {
         true => Ok(HandshakeSignatureValid::assertion()),
         false => Err(CertificateError::BadSignature.into()),
     }
@@ -59,7 +64,12 @@ pub(crate) fn verify_tls13_signature(
     signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
     let known = &PROVIDER.signature_verification_algorithms;
-    rustls::crypto::verify_tls13_signature_with_raw_key(message, &public_key(certificate)?, signed, known)
+    rustls::crypto::verify_tls13_signature_with_raw_key(
+        message,
+        &public_key(certificate)?,
+        signed,
+        known,
+    )
 }
 
 /// The part of a verifier that is the same on both sides.

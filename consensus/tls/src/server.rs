@@ -60,7 +60,8 @@ impl ServerFiles {
         };
         let mut config = builder.with_cert_resolver(identity);
         config.alpn_protocols = self.rules.alpn();
-        // Every connection proves again who it is: what was revoked or has expired meanwhile does not come back by a ticket.
+        // Every connection proves again who it is: what was revoked or has expired meanwhile does
+        // not come back by a ticket.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config)

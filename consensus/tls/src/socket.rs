@@ -10,7 +10,8 @@ use tokio::net::{TcpStream, UnixStream};
 
 use crate::names;
 
-/// The size of one read. TLS asks for a few thousand bytes at a time, and each read costs a system call.
+/// The size of one read. TLS asks for a few thousand bytes at a time, and each read costs a system
+/// call.
 const READ_MAX: usize = 32 * 1024;
 /// How TLS begins: the type of a record with a handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -90,7 +91,8 @@ impl From<UnixStream> for Socket {
 }
 
 impl Socket {
-    /// Reads the first bytes, and says whether they are TLS; nothing when there are none. They are not lost.
+    /// Reads the first bytes, and says whether they are TLS; nothing when there are none. They are
+    /// not lost.
     ///
     /// # Errors
     /// The socket's.
@@ -133,7 +135,11 @@ impl Socket {
         self.taken < self.ahead.len()
     }
 
-    fn poll_inner(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_inner(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         match &mut self.inner {
             Inner::Tcp(stream) => Pin::new(stream).poll_read(context, buffer),
             Inner::Unix(stream) => Pin::new(stream).poll_read(context, buffer),
@@ -218,7 +224,8 @@ impl AsyncWrite for Socket {
     }
 }
 
-/// A connection after its handshake. What is written may stay here until a flush, even the first few bytes.
+/// A connection after its handshake. What is written may stay here until a flush, even the first
+/// few bytes.
 #[derive(Debug)]
 pub struct TlsStream(pub(crate) tokio_rustls::TlsStream<Socket>);
 

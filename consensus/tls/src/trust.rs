@@ -35,8 +35,10 @@ impl Trust {
         };
         let mut trust = Trust { certificates: Vec::new(), subjects: Vec::new() };
         for certificate in found {
-            // Only the machine's list can have others: those of a file were parsed when it was read.
-            if let Ok(subject) = x509::parse(&certificate).map(|it| it.subject().as_raw().to_vec()) {
+            // Only the machine's list can have others: those of a file were parsed when it was
+            // read.
+            if let Ok(subject) = x509::parse(&certificate).map(|it| it.subject().as_raw().to_vec())
+            {
                 trust.subjects.push(subject.into());
                 trust.certificates.push(certificate);
             }
@@ -90,8 +92,13 @@ impl Trust {
             }
             let outcome = C::new(anchor).and_then(|anchor| {
                 C::search(&chain, &anchor, purpose, now)?;
-                // Otherwise a client could hide a revoked intermediate CA that is trusted too, by not sending it.
-                if revoked.has_certificate(anchor.fields()) { Err(Refusal::Revoked) } else { Ok(()) }
+                // Otherwise a client could hide a revoked intermediate CA that is trusted too, by
+                // not sending it.
+                if revoked.has_certificate(anchor.fields()) {
+                    Err(Refusal::Revoked)
+                } else {
+                    Ok(())
+                }
             });
             match outcome {
                 Ok(()) => return Ok(()),

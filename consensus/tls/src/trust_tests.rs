@@ -20,7 +20,8 @@ fn read(name: &str) -> String {
 fn webpki_is_no_weaker() {
     let chains: Value = serde_json::from_str(&read("chains.json")).unwrap();
     let certificates = |names: &Value| -> Vec<CertificateDer<'static>> {
-        let files = names.as_array().unwrap().iter().map(|name| &chains["files"][name.as_str().unwrap()]);
+        let files =
+            names.as_array().unwrap().iter().map(|name| &chains["files"][name.as_str().unwrap()]);
         files
             .flat_map(|pem| CertificateDer::pem_slice_iter(pem.as_str().unwrap().as_bytes()))
             .flatten()
@@ -38,18 +39,22 @@ fn webpki_is_no_weaker() {
         }
         let (chain, mut trusted) = (certificates(&case["chain"]), certificates(&case["trusted"]));
         trusted.retain(|der| x509::parse(der).is_ok());
-        let subjects = trusted.iter().map(|der| x509::parse(der).unwrap().subject().as_raw().to_vec().into());
+        let subjects =
+            trusted.iter().map(|der| x509::parse(der).unwrap().subject().as_raw().to_vec().into());
         let trust = Trust { subjects: subjects.collect(), certificates: trusted };
         let Some((leaf, others)) = chain.split_first() else { continue };
         for (purpose, etcd) in [(Purpose::Client, answer[1]), (Purpose::Server, answer[3])] {
             if matches!(purpose, Purpose::Server) && names::check_host(leaf, "127.0.0.1").is_err() {
                 continue;
             }
-            let is_valid = etcd == "admitted" && trust.verify(leaf, others, purpose, &revoked, now).is_ok();
+            let is_valid =
+                etcd == "admitted" && trust.verify(leaf, others, purpose, &revoked, now).is_ok();
             match trust.verify_with::<webpki::Parsed<'_>>(leaf, others, purpose, &revoked, now) {
                 Ok(()) if is_valid => admitted += 1,
                 Ok(()) => weaker.push((answer[0], purpose)),
-                Err(why) if etcd == "admitted" => println!("stricter: {}, {purpose:?}: {why:?}", answer[0]),
+                Err(why) if etcd == "admitted" => {
+                    println!("stricter: {}, {purpose:?}: {why:?}", answer[0])
+                }
                 Err(_) => {}
             }
         }

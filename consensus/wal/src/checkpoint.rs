@@ -12,7 +12,9 @@ use crate::error::LogError;
 use crate::mutants::Mutant;
 use crate::names;
 use crate::retired::Retired;
-use crate::segment::{BATCH_HEADER_BYTES, HEADER_BYTES, Header, Kind, RECORD_HEADER_BYTES, Run, seal_batch};
+use crate::segment::{
+    BATCH_HEADER_BYTES, HEADER_BYTES, Header, Kind, RECORD_HEADER_BYTES, Run, seal_batch,
+};
 
 /// A record of the log; a larger one is refused.
 pub const RECORD_BYTES_MAX: usize = 256 << 20;
@@ -20,8 +22,8 @@ pub const RECORD_BYTES_MAX: usize = 256 << 20;
 pub const BATCH_BYTES_MAX: usize = 1 << 30;
 /// A checkpoint is written in pieces of about this size.
 const CHECKPOINT_BATCH_BYTES: usize = 1 << 20;
-/// The files that a checkpoint has replaced. Dropping it deletes them, on another thread if need be. Files that
-/// remain, after a crash or a failed deletion, are deleted at the next start.
+/// The files that a checkpoint has replaced. Dropping it deletes them, on another thread if need
+/// be. Files that remain, after a crash or a failed deletion, are deleted at the next start.
 pub struct Superseded {
     disk: Arc<dyn Disk>,
     segments: Vec<u64>,
@@ -94,7 +96,10 @@ impl From<std::io::Error> for MakeError {
 }
 
 /// Appends a record with its length prefix; leaves `buffer` unchanged if the record is too large.
-pub(crate) fn put_record(buffer: &mut BytesMut, encode: impl FnOnce(&mut BytesMut)) -> Result<(), LogError> {
+pub(crate) fn put_record(
+    buffer: &mut BytesMut,
+    encode: impl FnOnce(&mut BytesMut),
+) -> Result<(), LogError> {
     let start = buffer.len();
     buffer.extend_from_slice(&[0; RECORD_HEADER_BYTES]);
     encode(buffer);
@@ -114,7 +119,8 @@ pub(crate) fn put_record(buffer: &mut BytesMut, encode: impl FnOnce(&mut BytesMu
     Ok(())
 }
 
-/// Writes a checkpoint's records after the space reserved for the header; returns their size in bytes.
+/// Writes a checkpoint's records after the space reserved for the header; returns their size in
+/// bytes.
 pub(crate) fn write_checkpoint<R: Wire>(
     header: &Header,
     file: &dyn DiskFile,

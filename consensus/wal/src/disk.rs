@@ -1,21 +1,23 @@
-//! The interface to the file system. The log and the snapshots access files only through [`Disk`], so that a
-//! simulator can replace it.
+//! The interface to the file system. The log and the snapshots access files only through [`Disk`],
+//! so that a simulator can replace it.
 //!
-//! A disk is one flat folder. The calls are few and synchronous, and each documents what survives a power
-//! failure:
+//! A disk is one flat folder. The calls are few and synchronous, and each documents what survives a
+//! power failure:
 //!
-//! - [`DiskFile::write_at`] guarantees nothing until [`DiskFile::sync_data`] or [`DiskFile::sync_all`] has
-//!   returned. Any part of the unsynced data may survive: nothing, everything, a prefix cut at any byte, or any
-//!   set of whole 512-byte sectors. The rest reads as it did before: in a file that only grows into
-//!   preallocated room, as zeros.
-//! - [`Disk::create`], [`Disk::rename`] and [`Disk::remove`] guarantee nothing until [`Disk::sync_dir`] has
-//!   returned; any subset of the changes since then may be lost, in any order (RocksDB issue 10573: a rename
-//!   without a directory sync). Syncing a file does not sync its name, nor the reverse.
-//! - A failed sync leaves the unsynced bytes of that file unknown for ever; a second sync that succeeds proves
-//!   nothing (the "fsyncgate" of 2018; Rebello et al., ATC 2020). So a failed sync is never retried.
+//! - [`DiskFile::write_at`] guarantees nothing until [`DiskFile::sync_data`] or
+//!   [`DiskFile::sync_all`] has returned. Any part of the unsynced data may survive: nothing,
+//!   everything, a prefix cut at any byte, or any set of whole 512-byte sectors. The rest reads as
+//!   it did before: in a file that only grows into preallocated room, as zeros.
+//! - [`Disk::create`], [`Disk::rename`] and [`Disk::remove`] guarantee nothing until
+//!   [`Disk::sync_dir`] has returned; any subset of the changes since then may be lost, in any
+//!   order (RocksDB issue 10573: a rename without a directory sync). Syncing a file does not sync
+//!   its name, nor the reverse.
+//! - A failed sync leaves the unsynced bytes of that file unknown for ever; a second sync that
+//!   succeeds proves nothing (the "fsyncgate" of 2018; Rebello et al., ATC 2020). So a failed sync
+//!   is never retried.
 //!
-//! Slow and stuck disks need no hook: a simulator calls [`Log::write`](crate::Log::write) when the write starts
-//! and [`Log::sync_written`](crate::Log::sync_written) when it should end.
+//! Slow and stuck disks need no hook: a simulator calls [`Log::write`](crate::Log::write) when the
+//! write starts and [`Log::sync_written`](crate::Log::sync_written) when it should end.
 
 use std::io;
 
@@ -41,7 +43,8 @@ pub trait Disk: Send + Sync {
     /// Opens a regular file for reading and writing.
     ///
     /// # Errors
-    /// If there is no such file, if it is a symbolic link or not a regular file, or if permission is denied.
+    /// If there is no such file, if it is a symbolic link or not a regular file, or if permission
+    /// is denied.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
     /// Opens a file for reads that reach the disk, and leave the page cache as it is.
@@ -64,13 +67,14 @@ pub trait Disk: Send + Sync {
     /// If it could not be removed.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Holds a file that is about to be removed or replaced, so that its space is freed later and in steps. `None` if
-    /// there is no such file, or freeing it takes this disk no time.
+    /// Holds a file that is about to be removed or replaced, so that its space is freed later and
+    /// in steps. `None` if there is no such file, or freeing it takes this disk no time.
     fn retire(&self, _name: &str) -> Option<Retired> {
         None
     }
 
-    /// The space of the volume that a file of this name is on; `None` if it is unknown or unlimited.
+    /// The space of the volume that a file of this name is on; `None` if it is unknown or
+    /// unlimited.
     fn space(&self, _name: &str) -> Option<Space> {
         None
     }
@@ -101,10 +105,12 @@ pub trait DiskFile: Send + Sync {
     /// When the length cannot be found out.
     fn length(&self) -> io::Result<u64>;
 
-    /// Reserves room up to `length` and makes the file that long; what was not there reads as zeros.
+    /// Reserves room up to `length` and makes the file that long; what was not there reads as
+    /// zeros.
     ///
     /// # Errors
-    /// [`io::ErrorKind::StorageFull`] when there is not enough room: better now than in the middle of a write.
+    /// [`io::ErrorKind::StorageFull`] when there is not enough room: better now than in the middle
+    /// of a write.
     fn preallocate(&self, length: u64) -> io::Result<()>;
 
     /// Truncates the file to `length` and frees the space behind it.
@@ -119,7 +125,8 @@ pub trait DiskFile: Send + Sync {
     /// [`io::ErrorKind::UnexpectedEof`] when the file ends earlier; or when it cannot be read.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
-    /// As [`DiskFile::read_at`], if that needs no wait for the disk. False, with anything in `buffer`, otherwise.
+    /// As [`DiskFile::read_at`], if that needs no wait for the disk. False, with anything in
+    /// `buffer`, otherwise.
     fn read_cached_at(&self, _offset: u64, _buffer: &mut [u8]) -> bool {
         false
     }
@@ -130,8 +137,8 @@ pub trait DiskFile: Send + Sync {
     /// If not everything was written; a part may have been.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// As [`DiskFile::write_at`], for many bytes that are synced next and seldom read: the disk may start on them at
-    /// once, and they need not stay in the page cache.
+    /// As [`DiskFile::write_at`], for many bytes that are synced next and seldom read: the disk may
+    /// start on them at once, and they need not stay in the page cache.
     ///
     /// # Errors
     /// As [`DiskFile::write_at`].
@@ -142,7 +149,8 @@ pub trait DiskFile: Send + Sync {
     /// Makes every byte written so far durable, and the length, if it grew.
     ///
     /// # Errors
-    /// If it may have failed: any of the unsynced bytes may then be lost, and a second sync proves nothing.
+    /// If it may have failed: any of the unsynced bytes may then be lost, and a second sync proves
+    /// nothing.
     fn sync_data(&self) -> io::Result<()>;
 
     /// As [`DiskFile::sync_data`], with all of the file's metadata: for a new file.
@@ -151,8 +159,9 @@ pub trait DiskFile: Send + Sync {
     /// As [`DiskFile::sync_data`].
     fn sync_all(&self) -> io::Result<()>;
 
-    /// Syncs, then drops the page cache of the file from `from` on, so that the next read returns what the
-    /// *disk* holds: after a failed sync the operating system may serve bytes that were never written.
+    /// Syncs, then drops the page cache of the file from `from` on, so that the next read returns
+    /// what the *disk* holds: after a failed sync the operating system may serve bytes that were
+    /// never written.
     ///
     /// # Errors
     /// As [`DiskFile::sync_data`].

@@ -15,9 +15,9 @@ pub(crate) const EIO: i32 = 5;
 
 /// Why the log or a snapshot cannot continue.
 ///
-/// [`LogError::NoSpace`], [`LogError::TooLarge`], [`LogError::MissingSnapshot`] from a checkpoint, and any
-/// error of a snapshot that is being written leave the log usable. Every other error ends it: see
-/// [`LogError::is_fatal`].
+/// [`LogError::NoSpace`], [`LogError::TooLarge`], [`LogError::MissingSnapshot`] from a checkpoint,
+/// and any error of a snapshot that is being written leave the log usable. Every other error ends
+/// it: see [`LogError::is_fatal`].
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
     /// The operating system returned an error.
@@ -33,7 +33,9 @@ pub enum LogError {
         source: Arc<io::Error>,
     },
     /// There is no room for a new file. Nothing was changed, and the call may be retried.
-    #[error("{file}: not enough disk space for {bytes} more bytes: free some space; no data is lost")]
+    #[error(
+        "{file}: not enough disk space for {bytes} more bytes: free some space; no data is lost"
+    )]
     NoSpace {
         /// The file that could not be made.
         file: String,
@@ -41,7 +43,9 @@ pub enum LogError {
         bytes: u64,
     },
     /// Another process uses this folder.
-    #[error("{folder} is in use by another process{by}: stop that process, or choose another data directory")]
+    #[error(
+        "{folder} is in use by another process{by}: stop that process, or choose another data directory"
+    )]
     InUse {
         /// The data folder.
         folder: String,
@@ -98,7 +102,9 @@ pub enum LogError {
         found: u64,
     },
     /// A file's name is taken by something that is not a regular file.
-    #[error("{file} is {what}, not a regular file: put the file back, or restore the directory from a copy")]
+    #[error(
+        "{file} is {what}, not a regular file: put the file back, or restore the directory from a copy"
+    )]
     NotAFile {
         /// The name.
         file: String,
@@ -144,7 +150,9 @@ pub enum LogError {
         max: u64,
     },
     /// A received snapshot is not what its sender announced.
-    #[error("snapshot {at:?} was damaged in transit: {what}; it was discarded and can be sent again")]
+    #[error(
+        "snapshot {at:?} was damaged in transit: {what}; it was discarded and can be sent again"
+    )]
     NotAsSent {
         /// The snapshot's index.
         at: Index,
@@ -163,8 +171,8 @@ pub struct Damage {
     pub file: String,
     /// The first byte that cannot be trusted.
     pub offset: u64,
-    /// The sequence of the first record that is lost; every earlier one was recovered. 0 when the whole file is
-    /// concerned: a header, or a snapshot.
+    /// The sequence of the first record that is lost; every earlier one was recovered. 0 when the
+    /// whole file is concerned: a header, or a snapshot.
     pub from_sequence: u64,
     /// The sequence at which readable records go on; `None` when none does.
     pub to_sequence: Option<u64>,
@@ -179,7 +187,9 @@ impl fmt::Display for Damage {
             Some(to) if to > self.from_sequence => {
                 write!(f, " (records {} to {} are lost)", self.from_sequence, to - 1)
             }
-            _ if self.from_sequence > 0 => write!(f, " (records from {} on are lost)", self.from_sequence),
+            _ if self.from_sequence > 0 => {
+                write!(f, " (records from {} on are lost)", self.from_sequence)
+            }
             _ => Ok(()),
         }
     }
@@ -190,7 +200,8 @@ impl LogError {
         LogError::Io { action, file, source: Arc::new(source) }
     }
 
-    /// What is damaged or missing, if that is the error; without the advice for a member that cannot repair it.
+    /// What is damaged or missing, if that is the error; without the advice for a member that
+    /// cannot repair it.
     #[must_use]
     pub fn damage(&self) -> Option<String> {
         match self {
@@ -222,7 +233,8 @@ impl LogError {
     }
 }
 
-/// Whether the device could not read a sector, or the file system has found its own checksums or structures damaged.
+/// Whether the device could not read a sector, or the file system has found its own checksums or
+/// structures damaged.
 #[must_use]
 pub fn is_media_error(error: &io::Error) -> bool {
     match error.raw_os_error() {

@@ -1,14 +1,17 @@
 //! The write-ahead log and the snapshots of one member.
 //!
-//! Records carry checksums; recovery tells a torn tail from corruption; a failed write or sync is final;
-//! folders are synced after a create or a rename; all files are accessed through a [`Disk`], which a simulator
-//! can replace to inject faults. Records are opaque bytes here; `synod-core`'s [`Wire`](synod_core::Wire)
-//! encodes them.
+//! Records carry checksums; recovery tells a torn tail from corruption; a failed write or sync is
+//! final; folders are synced after a create or a rename; all files are accessed through a [`Disk`],
+//! which a simulator can replace to inject faults. Records are opaque bytes here; `synod-core`'s
+//! [`Wire`](synod_core::Wire) encodes them.
 //!
 //! - [`Log`]: append, sync, checkpoint. [`Recovery`]: what a folder held.
-//! - [`Snapshots`]: write one ([`SnapshotWriter`]), receive one ([`Incoming`]), read one ([`SnapshotFile`]).
-//! - [`OutlinedLog`]: a log that can be repaired from peers. [`Scrubber`]: finds damage while it runs.
-//! - [`Disk`]: [`RealDisk`] for the server, [`SimDisk`](sim_disk::SimDisk) for tests and simulations.
+//! - [`Snapshots`]: write one ([`SnapshotWriter`]), receive one ([`Incoming`]), read one
+//!   ([`SnapshotFile`]).
+//! - [`OutlinedLog`]: a log that can be repaired from peers. [`Scrubber`]: finds damage while it
+//!   runs.
+//! - [`Disk`]: [`RealDisk`] for the server, [`SimDisk`](sim_disk::SimDisk) for tests and
+//!   simulations.
 //! - [`recover`]: the rule that tells a torn write from corruption. [`segment`]: the format.
 //!
 //! ```
@@ -45,9 +48,10 @@
 //! # }
 //! ```
 //!
-//! The caller's duties: after any error for which [`LogError::is_fatal`] holds, end the process and open the
-//! folder again; acknowledge nothing that was not synced; complete a snapshot before [`Log::checkpoint`] names
-//! it; and pass a checkpoint records that replace everything appended before it.
+//! The caller's duties: after any error for which [`LogError::is_fatal`] holds, end the process and
+//! open the folder again; acknowledge nothing that was not synced; complete a snapshot before
+//! [`Log::checkpoint`] names it; and pass a checkpoint records that replace everything appended
+//! before it.
 
 mod checkpoint;
 mod disk;

@@ -1,16 +1,19 @@
 //! The write-ahead log: append, group commit, and checkpoints that truncate it.
 //!
-//! The caller appends records in memory, then syncs: everything appended becomes one batch, with one write and
-//! one `fdatasync`. Batches are atomic: after a crash a batch is there as a whole or not at all.
+//! The caller appends records in memory, then syncs: everything appended becomes one batch, with
+//! one write and one `fdatasync`. Batches are atomic: after a crash a batch is there as a whole or
+//! not at all.
 //!
-//! A *checkpoint* is a few records that replace everything before them, above a snapshot. It is written at the
-//! head of a new segment, under a temporary name. The rename atomically replaces the old log by the new one,
-//! and the snapshot that the checkpoint names becomes the one that a restart begins from. Then the older files
-//! are deleted. A crash at any step leaves either the old log or the new one.
+//! A *checkpoint* is a few records that replace everything before them, above a snapshot. It is
+//! written at the head of a new segment, under a temporary name. The rename atomically replaces the
+//! old log by the new one, and the snapshot that the checkpoint names becomes the one that a
+//! restart begins from. Then the older files are deleted. A crash at any step leaves either the old
+//! log or the new one.
 //!
-//! Writing a snapshot takes time, and records appended meanwhile need not be written twice: when the snapshot
-//! is taken the log [turns to a new segment](Log::begin_checkpoint), and the checkpoint is later [put in front
-//! of that one](Log::finish_checkpoint), in the place of the segment before it.
+//! Writing a snapshot takes time, and records appended meanwhile need not be written twice: when
+//! the snapshot is taken the log [turns to a new segment](Log::begin_checkpoint), and the
+//! checkpoint is later [put in front of that one](Log::finish_checkpoint), in the place of the
+//! segment before it.
 //!
 //! Left out on purpose: writing ahead on another thread, recycling of segments, compression (see
 //! `docs/reference/decisions.md`).
@@ -33,8 +36,8 @@ use crate::recover::{Recovery, recover};
 use crate::salvage::recover_or_salvage;
 use crate::scrub::{Extent, Scrubber};
 use crate::segment::{
-    BATCH_HEADER_BYTES, Checkpoint, HEADER_BYTES, Header, Identity, Kind, PAGE_BYTES, Run, TRAILER_BYTES_MAX,
-    seal_batch,
+    BATCH_HEADER_BYTES, Checkpoint, HEADER_BYTES, Header, Identity, Kind, PAGE_BYTES, Run,
+    TRAILER_BYTES_MAX, seal_batch,
 };
 use crate::snapshot::Snapshots;
 use crate::snapshot_file::SnapshotFile;
@@ -44,7 +47,8 @@ const BUFFER_KEPT_BYTES_MAX: usize = 8 << 20;
 /// A batch of this size is not kept in the page cache, and a restart reads it from the disk.
 const STREAMED_BYTES_MIN: usize = 1 << 20;
 
-/// A new segment preallocates at most the free space divided by this: snapshots and reclaiming need the rest.
+/// A new segment preallocates at most the free space divided by this: snapshots and reclaiming need
+/// the rest.
 const FREE_SPACE_SHARES: u64 = 8;
 
 /// The options of the log.
@@ -56,7 +60,8 @@ pub struct LogOptions {
     pub segment_bytes_max: u64,
     /// How to handle corruption.
     pub on_damage: OnDamage,
-    /// All records before this sequence number are known to have been durable, so a log that ends earlier is damaged.
+    /// All records before this sequence number are known to have been durable, so a log that ends
+    /// earlier is damaged.
     pub synced_before: u64,
 }
 
@@ -65,8 +70,9 @@ pub struct LogOptions {
 pub enum OnDamage {
     /// Refuse to open: the member must not continue with a part of its state.
     Refuse,
-    /// Open, return what is left in [`Recovery::condition`], and accept nothing but a checkpoint: for a member that gets
-    /// the rest from its peers. Only for a log that has existed, because a missing one counts as damage.
+    /// Open, return what is left in [`Recovery::condition`], and accept nothing but a checkpoint:
+    /// for a member that gets the rest from its peers. Only for a log that has existed, because a
+    /// missing one counts as damage.
     Salvage,
 }
 
@@ -91,8 +97,8 @@ impl Default for LogOptions {
 
 /// The log of one member. See the crate's documentation for an example.
 ///
-/// Invariants: at most one batch is written and not yet synced; no place in a file is written twice; after a
-/// failed write or sync every call returns that error, for ever.
+/// Invariants: at most one batch is written and not yet synced; no place in a file is written
+/// twice; after a failed write or sync every call returns that error, for ever.
 pub struct Log {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) identity: Identity,
@@ -100,7 +106,8 @@ pub struct Log {
     /// The live segments, ascending.
     segments: Vec<u64>,
     active: Option<Active>,
-    /// Room for a batch header, then the records that are not in a batch yet, each with its length prefix.
+    /// Room for a batch header, then the records that are not in a batch yet, each with its length
+    /// prefix.
     buffer: BytesMut,
     records: u32,
     /// The sequence number of the first record in `buffer`.
@@ -160,7 +167,8 @@ pub struct Statistics {
 impl Log {
     /// Opens the log in `disk`, or creates one.
     ///
-    /// Everything that was found is durable when this returns. Temporary and superseded files are deleted.
+    /// Everything that was found is durable when this returns. Temporary and superseded files are
+    /// deleted.
     ///
     /// # Errors
     /// See [`LogError`]: each names what is wrong with the folder. Nothing was changed then.
@@ -172,8 +180,8 @@ impl Log {
         Log::open_ahead(disk, identity, options, |_| ())
     }
 
-    /// As [`Log::open`], but passes the snapshot that the log stands on to `ahead` before it reads the records,
-    /// so that both can be loaded at the same time.
+    /// As [`Log::open`], but passes the snapshot that the log stands on to `ahead` before it reads
+    /// the records, so that both can be loaded at the same time.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -198,7 +206,9 @@ impl Log {
             match disk.remove(name) {
                 // A repair has replaced a file whose inode is damaged.
                 Err(error) if is_media_error(&error) && !name.ends_with(names::TEMPORARY) => {}
-                removed => removed.map_err(|error| LogError::io("removing", disk.path(name), error))?,
+                removed => {
+                    removed.map_err(|error| LogError::io("removing", disk.path(name), error))?
+                }
             }
         }
         let mut log = Log {
@@ -213,14 +223,18 @@ impl Log {
             records: 0,
             next: found.next,
             applied: found.recovery.applied,
-            segment_bytes: options.segment_bytes_first.min(options.segment_bytes_max).max(PAGE_BYTES as u64),
+            segment_bytes: options
+                .segment_bytes_first
+                .min(options.segment_bytes_max)
+                .max(PAGE_BYTES as u64),
             written: Written::Durable,
             following: None,
             fatal: None,
             damage,
             statistics: Statistics::default(),
         };
-        // The names of files may not be durable if the process was killed before it synced the folder.
+        // The names of files may not be durable if the process was killed before it synced the
+        // folder.
         log.sync_dir()?;
         if let Some(last) = found.last {
             let header = last.header;
@@ -230,7 +244,8 @@ impl Log {
             }
             let untouched = last.data_end <= last.end && last.end == header.batches_at();
             if untouched {
-                // Nothing follows its header: it is as good as new, but has lost its preallocated room.
+                // Nothing follows its header: it is as good as new, but has lost its preallocated
+                // room.
                 if last.length < header.capacity {
                     log.lengthen(last.file.as_ref(), &header)?;
                 }
@@ -248,8 +263,8 @@ impl Log {
         Ok((log, found.recovery))
     }
 
-    /// Reads a log without opening it for writing: the folder is not changed. Also returns the sequence number
-    /// of the next record.
+    /// Reads a log without opening it for writing: the folder is not changed. Also returns the
+    /// sequence number of the next record.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -285,9 +300,9 @@ impl Log {
         Ok(())
     }
 
-    /// Notes that the state machine has applied everything up to `at`, and that all records this depends on are
-    /// durable. [`Recovery::applied`] returns the position after the next batch, mark or checkpoint. Writes
-    /// nothing by itself.
+    /// Notes that the state machine has applied everything up to `at`, and that all records this
+    /// depends on are durable. [`Recovery::applied`] returns the position after the next batch,
+    /// mark or checkpoint. Writes nothing by itself.
     pub fn note_applied(&mut self, at: Index) {
         self.applied = self.applied.max(at);
     }
@@ -314,8 +329,8 @@ impl Log {
         self.sync_written()
     }
 
-    /// Writes the appended records as one batch, without a sync. Does nothing while another batch is in flight,
-    /// because a batch proves that the previous one is durable.
+    /// Writes the appended records as one batch, without a sync. Does nothing while another batch
+    /// is in flight, because a batch proves that the previous one is durable.
     ///
     /// # Errors
     /// As [`Log::sync`].
@@ -360,7 +375,8 @@ impl Log {
         }
         let active = self.active.as_ref().expect("something was written to it");
         let number = active.header.number;
-        let mut result = if Mutant::LogConfirmsUnsynced.is_on() { Ok(()) } else { active.file.sync_data() };
+        let mut result =
+            if Mutant::LogConfirmsUnsynced.is_on() { Ok(()) } else { active.file.sync_data() };
         if result.is_err() && Mutant::LogRetriesSync.is_on() {
             result = active.file.sync_data();
         }
@@ -371,24 +387,34 @@ impl Log {
         Ok(())
     }
 
-    /// Writes a mark, which proves on disk that the last batch was durable. It costs one more sync, so call it
-    /// when idle and before a planned stop. Does nothing if there is a mark already, or if a batch is still to
-    /// be synced.
+    /// Writes a mark, which proves on disk that the last batch was durable. It costs one more sync,
+    /// so call it when idle and before a planned stop. Does nothing if there is a mark already, or
+    /// if a batch is still to be synced.
     ///
-    /// Without a mark, recovery could take sectors of the very last batch that the disk lost *after* it had
-    /// confirmed them for a torn write.
+    /// Without a mark, recovery could take sectors of the very last batch that the disk lost
+    /// *after* it had confirmed them for a torn write.
     ///
     /// # Errors
     /// [`LogError::NoSpace`]: there is no mark yet, and the call may be retried. Any other error ends the log.
     pub fn mark(&mut self) -> Result<(), LogError> {
         self.check()?;
         let Some(active) = self.active.as_mut() else { return Ok(()) };
-        if self.records > 0 || self.written != Written::Durable || active.end == active.header.batches_at() {
+        if self.records > 0
+            || self.written != Written::Durable
+            || active.end == active.header.batches_at()
+        {
             return Ok(());
         }
         let at = active.end.next_multiple_of(PAGE_BYTES as u64);
         let mut mark = BytesMut::zeroed(BATCH_HEADER_BYTES);
-        seal_batch(&mut mark, Kind::Mark, Run { first: self.next, count: 0 }, self.applied, active.salt, at);
+        seal_batch(
+            &mut mark,
+            Kind::Mark,
+            Run { first: self.next, count: 0 },
+            self.applied,
+            active.salt,
+            at,
+        );
         if at + mark.len() as u64 >= active.header.capacity {
             if Mutant::LogSkipsLastMark.is_on() {
                 return Ok(());
@@ -407,16 +433,21 @@ impl Log {
         Ok(())
     }
 
-    /// Starts the log anew: `records`, above the saved snapshot at `snapshot`, replace everything appended so
-    /// far, synced or not ([`Index::ZERO`]: no snapshot). They are durable when this returns.
+    /// Starts the log anew: `records`, above the saved snapshot at `snapshot`, replace everything
+    /// appended so far, synced or not ([`Index::ZERO`]: no snapshot). They are durable when this
+    /// returns.
     ///
-    /// Dropping the returned value deletes the older segments and snapshots. Freeing large files takes a file
-    /// system many milliseconds, so a server drops it on another thread.
+    /// Dropping the returned value deletes the older segments and snapshots. Freeing large files
+    /// takes a file system many milliseconds, so a server drops it on another thread.
     ///
     /// # Errors
-    /// [`LogError::NoSpace`], [`LogError::TooLarge`] and [`LogError::MissingSnapshot`] leave everything
-    /// unchanged. Any other error ends the log.
-    pub fn checkpoint<R: Wire>(&mut self, snapshot: Index, records: &[R]) -> Result<Superseded, LogError> {
+    /// [`LogError::NoSpace`], [`LogError::TooLarge`] and [`LogError::MissingSnapshot`] leave
+    /// everything unchanged. Any other error ends the log.
+    pub fn checkpoint<R: Wire>(
+        &mut self,
+        snapshot: Index,
+        records: &[R],
+    ) -> Result<Superseded, LogError> {
         self.check()?;
         self.find_snapshot(snapshot)?;
         let records_count = records.len() as u64;
@@ -442,9 +473,10 @@ impl Log {
         Ok(self.superseded(number, snapshot))
     }
 
-    /// Begins a checkpoint at the moment a snapshot is taken: makes everything appended so far durable, and
-    /// starts a new segment for what follows. The caller keeps the records that replace the log up to here,
-    /// above that snapshot, for [`Log::finish_checkpoint`]. Only the last call counts.
+    /// Begins a checkpoint at the moment a snapshot is taken: makes everything appended so far
+    /// durable, and starts a new segment for what follows. The caller keeps the records that
+    /// replace the log up to here, above that snapshot, for [`Log::finish_checkpoint`]. Only the
+    /// last call counts.
     ///
     /// # Errors
     /// [`LogError::NoSpace`]: nothing was begun. Any other error ends the log.
@@ -457,9 +489,10 @@ impl Log {
         Ok(())
     }
 
-    /// Finishes a checkpoint, once the snapshot at `snapshot` is saved: `records`, above it, replace everything
-    /// that was appended before the checkpoint began; later records stay. They are durable when this returns.
-    /// Returns `None`, and changes nothing, if no checkpoint was begun or another one has come since.
+    /// Finishes a checkpoint, once the snapshot at `snapshot` is saved: `records`, above it,
+    /// replace everything that was appended before the checkpoint began; later records stay. They
+    /// are durable when this returns. Returns `None`, and changes nothing, if no checkpoint was
+    /// begun or another one has come since.
     ///
     /// # Errors
     /// As [`Log::checkpoint`].
@@ -471,12 +504,14 @@ impl Log {
         self.check()?;
         self.find_snapshot(snapshot)?;
         let records_count = records.len() as u64;
-        // They reuse the sequence numbers of the records that they replace, of which there are at least as
-        // many.
-        let Some(following) = self.following.take_if(|following| following.first > records_count) else {
+        // They reuse the sequence numbers of the records that they replace, of which there are at
+        // least as many.
+        let Some(following) = self.following.take_if(|following| following.first > records_count)
+        else {
             return Ok(None);
         };
-        let number = if Mutant::LogCutsTooFar.is_on() { following.number } else { following.number - 1 };
+        let number =
+            if Mutant::LogCutsTooFar.is_on() { following.number } else { following.number - 1 };
         let mut header = self.header(number, following.first - records_count, 0);
         let checkpoint = Checkpoint { snapshot: snapshot.0, bytes: 0, records: records_count };
         header.checkpoint = Some(checkpoint);
@@ -496,7 +531,8 @@ impl Log {
             self.publish();
         }
         if let Some(fatal) = self.fatal.clone() {
-            // The rename may not be durable, and a second sync proves nothing: the segment must stay whole.
+            // The rename may not be durable, and a second sync proves nothing: the segment must
+            // stay whole.
             std::mem::forget(replaced);
             return Err(fatal);
         }
@@ -527,13 +563,16 @@ impl Log {
         let mut extent = self.scrubber.extent();
         let durable_before =
             if self.written == Written::InFlight { extent.durable_before } else { self.next };
-        *extent = Extent { segments: self.segments.clone(), snapshot: self.snapshot, durable_before };
+        *extent =
+            Extent { segments: self.segments.clone(), snapshot: self.snapshot, durable_before };
     }
 
     /// Where the log ends, if everything that was appended is durable.
     pub(crate) fn durable_end(&self) -> Option<End> {
-        let active =
-            self.active.as_ref().filter(|_| self.records == 0 && self.written != Written::InFlight)?;
+        let active = self
+            .active
+            .as_ref()
+            .filter(|_| self.records == 0 && self.written != Written::InFlight)?;
         Some(End { sequence: self.next, segment: active.header.number, offset: active.end })
     }
 
@@ -607,14 +646,15 @@ impl Log {
         Ok(())
     }
 
-    /// Creates a segment after all others and makes it the active one; returns the previous one. A full disk
-    /// leaves everything unchanged.
+    /// Creates a segment after all others and makes it the active one; returns the previous one. A
+    /// full disk leaves everything unchanged.
     fn make_segment(
         &mut self,
         mut header: Header,
         fill: impl FnOnce(&mut Header, &dyn DiskFile, u64) -> Result<(), MakeError>,
     ) -> Result<Option<Active>, LogError> {
-        // A new log needs its full size, so that a volume that is too small is noticed at the first start.
+        // A new log needs its full size, so that a volume that is too small is noticed at the first
+        // start.
         if let Some(space) =
             self.disk.space(&names::segment(header.number)).filter(|_| !self.segments.is_empty())
         {
@@ -633,8 +673,9 @@ impl Log {
         Ok(self.active.replace(active))
     }
 
-    /// Creates a segment's file under a temporary name, fills it, and renames it once it is durable; a file
-    /// that has the final name is replaced. A full disk leaves everything unchanged.
+    /// Creates a segment's file under a temporary name, fills it, and renames it once it is
+    /// durable; a file that has the final name is replaced. A full disk leaves everything
+    /// unchanged.
     fn place_segment(
         &mut self,
         header: &mut Header,
@@ -667,7 +708,9 @@ impl Log {
         let synced = if Mutant::LogRenamesUnsynced.is_on() { Ok(()) } else { file.sync_all() };
         let placed = synced.and_then(|()| self.disk.rename(&temporary, &name));
         let is_forgetful = Mutant::LogForgetsFolder.is_on();
-        if let Err(error) = placed.and_then(|()| if is_forgetful { Ok(()) } else { self.disk.sync_dir() }) {
+        if let Err(error) =
+            placed.and_then(|()| if is_forgetful { Ok(()) } else { self.disk.sync_dir() })
+        {
             return self.end(LogError::io("syncing and renaming", path, error));
         }
         Ok(file)
@@ -684,8 +727,8 @@ impl Log {
         }
     }
 
-    /// Frees the room after the last batch of a segment that now has a successor. A segment shorter than its
-    /// capacity is known to have a successor, so this is synced, too.
+    /// Frees the room after the last batch of a segment that now has a successor. A segment shorter
+    /// than its capacity is known to have a successor, so this is synced, too.
     fn shrink(&mut self, file: &dyn DiskFile, number: u64, length: u64) -> Result<(), LogError> {
         let result = file.shrink(length).and_then(|()| file.sync_all());
         self.end_if_failed("shrinking", number, result)

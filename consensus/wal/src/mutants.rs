@@ -1,5 +1,5 @@
-//! The log with one rule left out; see [`synod_core::thread_mutants!`]. Some store has shipped each of these
-//! bugs.
+//! The log with one rule left out; see [`synod_core::thread_mutants!`]. Some store has shipped each
+//! of these bugs.
 
 synod_core::thread_mutants! {
     /// The outline of the log leaves out votes, so a repaired member forgets them.
@@ -18,7 +18,8 @@ synod_core::thread_mutants! {
     LogRenamesUnsynced,
     /// Mistakes damage in the middle of the log for a torn end, and drops what follows.
     LogDamageIsTorn,
-    /// Mistakes zeros over the synced end of the log for its end, although the file `applied` proves otherwise.
+    /// Mistakes zeros over the synced end of the log for its end, although the file `applied`
+    /// proves otherwise.
     LogTrustsZeroedEnd,
     /// Mistakes a torn end for damage, and refuses to open.
     LogTornIsDamage,
@@ -30,10 +31,12 @@ synod_core::thread_mutants! {
     LogCutsTooFar,
     /// A checkpoint removes the snapshot that it depends on.
     LogRemovesItsSnapshot,
-    /// Writes no mark at the end of a full segment, so damage to the last batch looks like a torn write.
+    /// Writes no mark at the end of a full segment, so damage to the last batch looks like a torn
+    /// write.
     LogSkipsLastMark,
     /// Mistakes a sector that was written to the wrong place for a torn end.
     LogMisplacedIsTorn,
-    /// Mistakes the zeros before a damaged mark for a torn end, and drops the damaged batch after it.
+    /// Mistakes the zeros before a damaged mark for a torn end, and drops the damaged batch after
+    /// it.
     LogGapIsTorn,
 }

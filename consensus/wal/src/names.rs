@@ -41,14 +41,16 @@ pub(crate) struct Contents {
 fn number(name: &str, prefix: &str) -> Option<u64> {
     let digits = name.strip_prefix(prefix)?;
     // Only exact names count: "log-+1" or "log-00001" would otherwise be taken for another file.
-    let plain = digits.len() == 16 && digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+    let plain = digits.len() == 16
+        && digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
     plain.then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
 
 /// The log's files on a disk.
 pub(crate) fn list(disk: &dyn crate::Disk) -> Result<Contents, LogError> {
-    let entries =
-        disk.list().map_err(|error| LogError::io("listing the data directory", disk.path(""), error))?;
+    let entries = disk
+        .list()
+        .map_err(|error| LogError::io("listing the data directory", disk.path(""), error))?;
     sort_out(&entries, |name| disk.path(name))
 }
 
@@ -93,7 +95,8 @@ pub fn has_log(disk: &dyn crate::Disk) -> std::io::Result<bool> {
 /// # Errors
 /// If the disk cannot be listed.
 pub fn snapshots_on(disk: &dyn crate::Disk) -> std::io::Result<Vec<Index>> {
-    let position = |entry: &Entry| number(entry.name.trim_end_matches(TEMPORARY), "snapshot-").map(Index);
+    let position =
+        |entry: &Entry| number(entry.name.trim_end_matches(TEMPORARY), "snapshot-").map(Index);
     Ok(disk.list()?.iter().filter_map(position).collect())
 }
 
@@ -114,5 +117,10 @@ pub fn snapshot_bytes_on(disk: &dyn crate::Disk) -> std::io::Result<u64> {
 }
 
 fn bytes_on(disk: &dyn crate::Disk, prefix: &str) -> std::io::Result<u64> {
-    Ok(disk.list()?.iter().filter(|entry| number(&entry.name, prefix).is_some()).map(|it| it.length).sum())
+    Ok(disk
+        .list()?
+        .iter()
+        .filter(|entry| number(&entry.name, prefix).is_some())
+        .map(|it| it.length)
+        .sum())
 }

@@ -1,11 +1,13 @@
-//! The file `outline`: the [outline](synod_core::outline) of the log up to a record, kept apart from the log.
+//! The file `outline`: the [outline](synod_core::outline) of the log up to a record, kept apart
+//! from the log.
 //!
 //! ```text
 //! magic and version "SYNODOL1" · CRC-32C of the note u32 · its length u32 · the note, in the wire encoding
 //! ```
 //!
-//! It is overwritten after each sync of the log, and seldom synced itself. So it may be old, torn or missing, but what a
-//! valid one says was durable. Only a damaged log needs it, and releases that do not know it ignore it.
+//! It is overwritten after each sync of the log, and seldom synced itself. So it may be old, torn
+//! or missing, but what a valid one says was durable. Only a damaged log needs it, and releases
+//! that do not know it ignore it.
 
 use std::io;
 
@@ -56,7 +58,8 @@ impl Note {
         let length = u64::from(u32::from_le_bytes(length.try_into().ok()?));
         let mut body = vec![0; length.min(file.length().ok()?) as usize];
         file.read_at(HEADER_BYTES as u64, &mut body).ok()?;
-        let body = Some(Bytes::from(body)).filter(|body| crc32c::crc32c(body) == u32::from_le_bytes(*sum))?;
+        let body = Some(Bytes::from(body))
+            .filter(|body| crc32c::crc32c(body) == u32::from_le_bytes(*sum))?;
         Note::decode_all(body)
             .ok()
             .filter(|note| (note.cluster, note.node) == (identity.cluster, identity.node))

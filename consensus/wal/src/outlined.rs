@@ -37,7 +37,8 @@ impl<R> Deref for OutlinedLog<R> {
 /// A log without an outline.
 impl<R> From<Log> for OutlinedLog<R> {
     fn from(log: Log) -> Self {
-        let note = Note { cluster: log.identity.cluster, node: log.identity.node, ..Note::default() };
+        let note =
+            Note { cluster: log.identity.cluster, node: log.identity.node, ..Note::default() };
         OutlinedLog { log, meaning: None, note, file: None, buffer: BytesMut::new() }
     }
 }
@@ -54,7 +55,8 @@ impl<R: Wire> OutlinedLog<R> {
     /// See [`Log::append`].
     pub fn append(&mut self, record: &R) -> Result<(), LogError> {
         self.log.append(record)?;
-        let is_kept = |fact: &Fact| !(Mutant::OutlineOmitsVotes.is_on() && matches!(fact, Fact::Promises(_)));
+        let is_kept =
+            |fact: &Fact| !(Mutant::OutlineOmitsVotes.is_on() && matches!(fact, Fact::Promises(_)));
         self.take(std::slice::from_ref(record), is_kept);
         Ok(())
     }
@@ -84,7 +86,8 @@ impl<R: Wire> OutlinedLog<R> {
         self.log.mark().and_then(|()| self.store())
     }
 
-    /// Marks the log for a planned stop, and records that it ends here. Nothing may be appended afterwards.
+    /// Marks the log for a planned stop, and records that it ends here. Nothing may be appended
+    /// afterwards.
     pub fn close(&mut self) -> Result<(), LogError> {
         // The file is opened again, so that it is synced, and created if it was deleted.
         (self.note.is_closed, self.file) = (true, None);
@@ -110,7 +113,9 @@ impl<R: Wire> OutlinedLog<R> {
         snapshot: Index,
         records: &[R],
     ) -> Result<Option<Superseded>, LogError> {
-        let Some(superseded) = self.log.finish_checkpoint(snapshot, records)? else { return Ok(None) };
+        let Some(superseded) = self.log.finish_checkpoint(snapshot, records)? else {
+            return Ok(None);
+        };
         // The other records repeat what the outline had when the checkpoint began.
         let before = self.note.outline.base.at;
         self.take(records, |fact| matches!(fact, Fact::Base(base) if base.at > before));
@@ -129,13 +134,16 @@ impl<R: Wire> OutlinedLog<R> {
 
     /// Writes the outline, if all its records are durable.
     fn store(&mut self) -> Result<(), LogError> {
-        let (Some((layout, _)), Some(end)) = (self.meaning, self.log.durable_end()) else { return Ok(()) };
+        let (Some((layout, _)), Some(end)) = (self.meaning, self.log.durable_end()) else {
+            return Ok(());
+        };
         (self.note.end, self.note.snapshot) = (end, self.log.snapshot);
         self.note.outline.apply(layout, &Fact::Decided(self.log.applied));
         let stored = self.write_note().or_else(|error| {
             if is_full(&error) || is_media_error(&error) { self.discard() } else { Err(error) }
         });
-        stored.or_else(|error| self.log.end(LogError::io("writing", self.log.disk.path(NAME), error)))
+        stored
+            .or_else(|error| self.log.end(LogError::io("writing", self.log.disk.path(NAME), error)))
     }
 
     fn write_note(&mut self) -> io::Result<()> {
@@ -156,7 +164,8 @@ impl<R: Wire> OutlinedLog<R> {
         Ok(())
     }
 
-    /// On a full disk or a bad sector the log continues without an outline, until the next sync creates a new file.
+    /// On a full disk or a bad sector the log continues without an outline, until the next sync
+    /// creates a new file.
     fn discard(&mut self) -> io::Result<()> {
         self.file = None;
         match self.log.disk.remove(NAME) {

@@ -1,5 +1,5 @@
-//! Reads files without checking them, and past sectors that cannot be read: for callers that look for intact pieces in
-//! damaged files, and have a checksum for each piece.
+//! Reads files without checking them, and past sectors that cannot be read: for callers that look
+//! for intact pieces in damaged files, and have a checksum for each piece.
 
 use std::io;
 use std::ops::Range;
@@ -31,8 +31,12 @@ impl RawFile {
     /// For a failure that is not damage.
     pub fn open(disk: &dyn Disk, name: &str) -> io::Result<Option<RawFile>> {
         match disk.open(name).and_then(|file| Ok((file.length()?, file))) {
-            Ok((length, file)) => Ok(Some(RawFile { file, length, is_snapshot: false, unreadable_end: 0 })),
-            Err(error) if is_media_error(&error) || error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Ok((length, file)) => {
+                Ok(Some(RawFile { file, length, is_snapshot: false, unreadable_end: 0 }))
+            }
+            Err(error) if is_media_error(&error) || error.kind() == io::ErrorKind::NotFound => {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }
@@ -59,7 +63,8 @@ impl RawFile {
     /// As [`RawFile::open`].
     pub fn log_and_snapshots(disk: &dyn Disk) -> io::Result<Vec<RawFile>> {
         let contents = names::list(disk)?;
-        let segments = contents.segments.iter().map(|number| RawFile::open(disk, &names::segment(*number)));
+        let segments =
+            contents.segments.iter().map(|number| RawFile::open(disk, &names::segment(*number)));
         let snapshots = contents.snapshots.iter().map(|at| RawFile::snapshot(disk, *at));
         segments.chain(snapshots).filter_map(Result::transpose).collect()
     }
@@ -79,8 +84,8 @@ impl RawFile {
     /// # Errors
     /// For a failure that is not damage.
     pub fn read(&mut self, range: Range<u64>) -> io::Result<Vec<u8>> {
-        let length =
-            usize::try_from(range.end.min(self.length).saturating_sub(range.start)).unwrap_or(usize::MAX);
+        let length = usize::try_from(range.end.min(self.length).saturating_sub(range.start))
+            .unwrap_or(usize::MAX);
         let mut bytes = Vec::new();
         bytes.try_reserve_exact(length)?;
         bytes.resize(length, 0);

@@ -17,7 +17,8 @@ const LOCK_NAME: &str = "lock";
 /// The largest size of a page of memory.
 #[cfg(target_os = "linux")]
 const LARGEST_PAGE_BYTES: u64 = 64 << 10;
-/// A streamed write goes to the disk in pieces of this size, so that the disk works while the next is copied.
+/// A streamed write goes to the disk in pieces of this size, so that the disk works while the next
+/// is copied.
 #[cfg(target_os = "linux")]
 const PIECE_BYTES: u64 = 512 << 10;
 
@@ -39,8 +40,8 @@ impl RealDisk {
     /// Opens a data folder. Creates it if there is none, with mode 0700.
     ///
     /// # Errors
-    /// [`LogError::InUse`] if another process has it open; [`LogError::NotAFile`] if the name is not a folder;
-    /// [`LogError::Io`] if it cannot be created or opened.
+    /// [`LogError::InUse`] if another process has it open; [`LogError::NotAFile`] if the name is
+    /// not a folder; [`LogError::Io`] if it cannot be created or opened.
     pub fn open(folder: impl Into<PathBuf>) -> Result<RealDisk, LogError> {
         let folder = folder.into();
         let shown = folder.display().to_string();
@@ -66,12 +67,17 @@ impl RealDisk {
         }
         let handle = File::open(&folder).map_err(failed("opening the data directory"))?;
         let lock = lock(&folder, &shown)?;
-        let mode =
-            handle.metadata().map_err(failed("inspecting the data directory"))?.permissions().mode() & 0o777;
+        let mode = handle
+            .metadata()
+            .map_err(failed("inspecting the data directory"))?
+            .permissions()
+            .mode()
+            & 0o777;
         let mut warnings = Vec::new();
         if mode & 0o077 != 0 {
-            warnings
-                .push(format!("{shown} has mode {mode:04o}: other users can access it; 0700 is recommended"));
+            warnings.push(format!(
+                "{shown} has mode {mode:04o}: other users can access it; 0700 is recommended"
+            ));
         }
         Ok(RealDisk { folder, log: None, handle, _lock: Some(lock), is_read_only: false, warnings })
     }
@@ -85,8 +91,14 @@ impl RealDisk {
         let shown = folder.display().to_string();
         let handle = File::open(&folder)
             .map_err(|error| LogError::io("opening the data directory", shown.clone(), error))?;
-        let mut disk =
-            RealDisk { folder, log: None, handle, _lock: None, is_read_only: true, warnings: Vec::new() };
+        let mut disk = RealDisk {
+            folder,
+            log: None,
+            handle,
+            _lock: None,
+            is_read_only: true,
+            warnings: Vec::new(),
+        };
         // A copy may have no lock file, and its file system no locks.
         disk._lock = disk.open_file(LOCK_NAME).ok();
         match &disk._lock {
@@ -116,7 +128,8 @@ impl RealDisk {
             ));
             return Err(LogError::io("opening", self.path(&segment.name), why));
         }
-        let mut log = if self.is_read_only { RealDisk::read_only(folder)? } else { RealDisk::open(folder)? };
+        let mut log =
+            if self.is_read_only { RealDisk::read_only(folder)? } else { RealDisk::open(folder)? };
         self.warnings.append(&mut log.warnings);
         self.log = Some(Box::new(log));
         Ok(self)
@@ -163,7 +176,8 @@ fn is_segment(name: &str) -> bool {
     name.starts_with("log-")
 }
 
-/// Locks the folder and writes the process ID into the lock file, for the error message of other processes.
+/// Locks the folder and writes the process ID into the lock file, for the error message of other
+/// processes.
 fn lock(folder: &Path, shown: &str) -> Result<File, LogError> {
     let path = folder.join(LOCK_NAME);
     let failed = |error| LogError::io("locking", path.display().to_string(), error);
@@ -231,8 +245,12 @@ impl Disk for RealDisk {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         self.check_writable()?;
-        let file =
-            OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(self.place(name))?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(self.place(name))?;
         Ok(RealFile::shared(file))
     }
 
@@ -259,7 +277,8 @@ impl Disk for RealDisk {
     }
 
     fn retire(&self, name: &str) -> Option<Retired> {
-        // Not a copy of `handle`: a failed sync is reported once for all copies, and the log must see it.
+        // Not a copy of `handle`: a failed sync is reported once for all copies, and the log must
+        // see it.
         let folder = File::open(&self.home(name).folder).ok()?;
         Some(Retired { file: self.open_file(name).ok()?, folder })
     }
@@ -268,7 +287,8 @@ impl Disk for RealDisk {
         let (home, log) = (self.home(name), self.log.as_deref().unwrap_or(self));
         let found = rustix::fs::fstatvfs(&home.handle).ok().filter(|found| found.f_blocks > 0)?;
         // Root may use the blocks that the file system reserves.
-        let blocks = if rustix::process::geteuid().is_root() { found.f_bfree } else { found.f_bavail };
+        let blocks =
+            if rustix::process::geteuid().is_root() { found.f_bfree } else { found.f_bavail };
         Some(Space {
             free: blocks.saturating_mul(found.f_frsize),
             total: found.f_blocks.saturating_mul(found.f_frsize),
@@ -282,7 +302,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// An open file of the operating system (close-on-exec, as all files opened by the standard library).
+/// An open file of the operating system (close-on-exec, as all files opened by the standard
+/// library).
 struct RealFile {
     file: File,
     /// Whether reads bypass the page cache, and so must be aligned.
@@ -332,7 +353,11 @@ impl DiskFile for RealFile {
                 Err(Errno::INTR) => {}
                 // The file system cannot reserve room: only set the length.
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                    return if self.length()? < length { self.file.set_len(length) } else { Ok(()) };
+                    return if self.length()? < length {
+                        self.file.set_len(length)
+                    } else {
+                        Ok(())
+                    };
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -354,7 +379,8 @@ impl DiskFile for RealFile {
     #[cfg(target_os = "linux")]
     fn read_cached_at(&self, offset: u64, buffer: &mut [u8]) -> bool {
         let (length, flags) = (buffer.len(), rustix::io::ReadWriteFlags::NOWAIT);
-        rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, flags) == Ok(length)
+        rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, flags)
+            == Ok(length)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {

@@ -2,32 +2,34 @@
 //!
 //! # The rule
 //!
-//! A batch is written only when the batch before it is durable ([`crate::segment`]). So, where the log cannot
-//! be read on at sequence number `s`:
+//! A batch is written only when the batch before it is durable ([`crate::segment`]). So, where the
+//! log cannot be read on at sequence number `s`:
 //!
-//! 1. **A valid batch or segment header that begins after `s` follows: damage.** The unreadable records had
-//!    been durable. They are never skipped and never forgotten (Alagappan et al., *Protocol-Aware Recovery for
-//!    Consensus-Based Storage*, FAST 2018).
-//! 2. **One that begins with exactly `s` follows: nothing is lost.** The unreadable part held no record: it is
-//!    padding, or a batch that was torn before the log was opened the last time.
+//! 1. **A valid batch or segment header that begins after `s` follows: damage.** The unreadable
+//!    records had been durable. They are never skipped and never forgotten (Alagappan et al.,
+//!    *Protocol-Aware Recovery for Consensus-Based Storage*, FAST 2018).
+//! 2. **One that begins with exactly `s` follows: nothing is lost.** The unreadable part held no
+//!    record: it is padding, or a batch that was torn before the log was opened the last time.
 //! 3. **Nothing valid follows, and something is missing as a cut-off write leaves it** (zeros: see
-//!    `could_be_torn`): **a torn tail.** The batch was never acknowledged and is dropped as a whole.
-//! 4. **Nothing valid follows, and nothing is missing, or there is data that belongs elsewhere: damage.** The
-//!    batch was whole once.
+//!    `could_be_torn`): **a torn tail.** The batch was never acknowledged and is dropped as a
+//!    whole.
+//! 4. **Nothing valid follows, and nothing is missing, or there is data that belongs elsewhere:
+//!    damage.** The batch was whole once.
 //!
-//! Only the very last batch of the log remains undecided: if it was durable, and then whole sectors of it
-//! turned back into zeros (a write that the disk confirmed and never made, a stale read), rule 3 takes it for
-//! torn. [`Log::mark`](crate::Log::mark) closes this gap: a mark, written in a page of its own when the log is
-//! idle, makes rule 1 hold for that batch, too.
+//! Only the very last batch of the log remains undecided: if it was durable, and then whole sectors
+//! of it turned back into zeros (a write that the disk confirmed and never made, a stale read),
+//! rule 3 takes it for torn. [`Log::mark`](crate::Log::mark) closes this gap: a mark, written in a
+//! page of its own when the log is idle, makes rule 1 hold for that batch, too.
 //!
-//! Zeros can also replace the end of the log together with its mark. Nothing in the log shows that, so the caller
-//! passes what it knows from elsewhere ([`LogOptions::synced_before`](crate::LogOptions)).
+//! Zeros can also replace the end of the log together with its mark. Nothing in the log shows that,
+//! so the caller passes what it knows from elsewhere
+//! ([`LogOptions::synced_before`](crate::LogOptions)).
 //!
-//! Two more facts are checked by length: the last segment has its full capacity, and a segment with a successor
-//! ends with its last batch. So a log whose last file was truncated, or whose last files are missing, is
-//! damaged, too. Zeros after the last segment's batches are the end of the log, however many there are: nothing
-//! was ever written there. (A file system may have grown the file before a crash.) In a file shorter than its
-//! capacity, one page of them proves the same.
+//! Two more facts are checked by length: the last segment has its full capacity, and a segment with
+//! a successor ends with its last batch. So a log whose last file was truncated, or whose last
+//! files are missing, is damaged, too. Zeros after the last segment's batches are the end of the
+//! log, however many there are: nothing was ever written there. (A file system may have grown the
+//! file before a crash.) In a file shorter than its capacity, one page of them proves the same.
 //!
 //! (tidy: long because what is torn and what is damage is one judgement, and is read as one.)
 
@@ -43,9 +45,9 @@ use crate::error::{Damage, LogError};
 use crate::mutants::Mutant;
 use crate::names::{self, Contents};
 use crate::segment::{
-    BATCH_HEADER_BYTES, BadHeader, BatchHeader, FORMAT_VERSION, HEADER_BYTES, Header, Identity, Kind,
-    NUMBER_MAX, PAGE_BYTES, body, could_be_torn, data_end, find_batch, find_misplaced, is_whole, is_zero,
-    split_body,
+    BATCH_HEADER_BYTES, BadHeader, BatchHeader, FORMAT_VERSION, HEADER_BYTES, Header, Identity,
+    Kind, NUMBER_MAX, PAGE_BYTES, body, could_be_torn, data_end, find_batch, find_misplaced,
+    is_whole, is_zero, split_body,
 };
 use crate::snapshot_file::SnapshotFile;
 use crate::window::Window;
@@ -53,23 +55,24 @@ use crate::window::Window;
 /// The contents of a data folder.
 #[derive(Debug, Default)]
 pub struct Recovery {
-    /// Every record since the last checkpoint, in order, the checkpoint's own first. For a damaged log, see
-    /// [`Salvage`].
+    /// Every record since the last checkpoint, in order, the checkpoint's own first. For a damaged
+    /// log, see [`Salvage`].
     pub records: Vec<Bytes>,
     /// The snapshot that the last checkpoint names. The records apply on top of it.
     pub snapshot: Option<SnapshotFile>,
     /// The last position that the state machine is known to have applied
     /// ([`Log::note_applied`](crate::Log::note_applied)).
     pub applied: Index,
-    /// Saved snapshots that no checkpoint names yet. They are not used, because the records still hold all
-    /// their changes. The next checkpoint deletes them.
+    /// Saved snapshots that no checkpoint names yet. They are not used, because the records still
+    /// hold all their changes. The next checkpoint deletes them.
     pub unused_snapshots: Vec<Index>,
-    /// The batch that was being written when the power failed, if any. No part of it was ever acknowledged.
+    /// The batch that was being written when the power failed, if any. No part of it was ever
+    /// acknowledged.
     pub torn: Option<TornTail>,
     /// Whether the files are damaged; only with [`OnDamage::Salvage`](crate::OnDamage).
     pub condition: Condition<Bytes>,
-    /// The folder held no log: the member is new, or its disk was wiped. The caller must tell which: a member
-    /// that has voted must not come back without its votes.
+    /// The folder held no log: the member is new, or its disk was wiped. The caller must tell
+    /// which: a member that has voted must not come back without its votes.
     pub fresh: bool,
     /// Warnings for the operator.
     pub warnings: Vec<String>,
@@ -137,7 +140,8 @@ pub(crate) struct LastSegment {
     pub(crate) length: u64,
 }
 
-/// Reads the folder without changing it. Passes the snapshot to `ahead` before it reads the records.
+/// Reads the folder without changing it. Passes the snapshot to `ahead` before it reads the
+/// records.
 pub(crate) fn recover(
     disk: &Arc<dyn Disk>,
     identity: Identity,
@@ -172,14 +176,20 @@ pub(crate) fn recover(
         last = Some(reader.read_segment(segment, following.as_ref())?);
     }
     let next = reader.expected;
-    if let Some(last) = last.as_ref().filter(|_| next < synced_before && !Mutant::LogTrustsZeroedEnd.is_on())
+    if let Some(last) =
+        last.as_ref().filter(|_| next < synced_before && !Mutant::LogTrustsZeroedEnd.is_on())
     {
         let what = format!(
             "the log ends here, but the file `applied` shows that it was synced up to record {}; if this directory is a \
              copy of a running member's, delete that file to start with the rest",
             synced_before - 1
         );
-        reader.damaged(&disk.path(&names::segment(last.header.number)), last.end as usize, None, what)?;
+        reader.damaged(
+            &disk.path(&names::segment(last.header.number)),
+            last.end as usize,
+            None,
+            what,
+        )?;
     }
     if next > NUMBER_MAX / 2 {
         // Far below the largest possible number, so that additions elsewhere cannot overflow.
@@ -189,19 +199,20 @@ pub(crate) fn recover(
         return Err(LogError::Damaged(damage));
     }
     let mut recovery = reader.recovery;
-    recovery.unused_snapshots = contents.snapshots.iter().copied().filter(|other| *other > at).collect();
+    recovery.unused_snapshots =
+        contents.snapshots.iter().copied().filter(|other| *other > at).collect();
     let obsolete = contents.temporaries.into_iter();
-    let obsolete =
-        obsolete.chain(contents.segments.iter().filter(|n| **n < base.number).map(|n| names::segment(*n)));
+    let obsolete = obsolete
+        .chain(contents.segments.iter().filter(|n| **n < base.number).map(|n| names::segment(*n)));
     let obsolete =
         obsolete.chain(contents.snapshots.iter().filter(|i| **i < at).map(|i| names::snapshot(*i)));
     Ok(OpenedLog { recovery, segments, last, next, obsolete: obsolete.collect() })
 }
 
-/// Makes the allocator reuse large blocks. Batches are large and are freed one by one as they are applied; the
-/// store should grow into that memory instead of touching new pages. glibc maps each large block separately,
-/// but only those above the largest such block that was freed before (mallopt(3), `M_MMAP_THRESHOLD`); other
-/// allocators lose nothing.
+/// Makes the allocator reuse large blocks. Batches are large and are freed one by one as they are
+/// applied; the store should grow into that memory instead of touching new pages. glibc maps each
+/// large block separately, but only those above the largest such block that was freed before
+/// (mallopt(3), `M_MMAP_THRESHOLD`); other allocators lose nothing.
 fn use_blocks_again() {
     const BLOCK_BYTES: usize = 16 << 20;
     // Keeps the compiler from removing the unused allocation.
@@ -215,9 +226,13 @@ fn open_snapshot(
     contents: &Contents,
 ) -> Result<SnapshotFile, LogError> {
     if contents.snapshots.binary_search(&at).is_err() {
-        let others: Vec<String> = contents.snapshots.iter().map(|at| names::snapshot(*at)).collect();
-        let others =
-            if others.is_empty() { String::new() } else { format!(" (found {})", others.join(", ")) };
+        let others: Vec<String> =
+            contents.snapshots.iter().map(|at| names::snapshot(*at)).collect();
+        let others = if others.is_empty() {
+            String::new()
+        } else {
+            format!(" (found {})", others.join(", "))
+        };
         return Err(LogError::MissingSnapshot { file: disk.path(&names::snapshot(at)), others });
     }
     SnapshotFile::open(disk, identity.cluster, at)
@@ -245,8 +260,8 @@ impl<'a> Reader<'a> {
         Reader { disk, identity, recovery, expected: 1, buffer: Vec::new() }
     }
 
-    /// Returns the live segments: from the newest one that begins with a checkpoint, or from the first, to the
-    /// last.
+    /// Returns the live segments: from the newest one that begins with a checkpoint, or from the
+    /// first, to the last.
     fn live_segments(&mut self, numbers: &[u64]) -> Result<Vec<Segment>, LogError> {
         let mut live: Vec<Segment> = Vec::new();
         for &number in numbers.iter().rev() {
@@ -290,7 +305,9 @@ impl<'a> Reader<'a> {
             LogError::Damaged(Damage { file, offset: 0, from_sequence, to_sequence: None, what })
         };
         if length < HEADER_BYTES as u64 {
-            return Err(rotten(format!("the file has {length} bytes, its header alone has {HEADER_BYTES}")));
+            return Err(rotten(format!(
+                "the file has {length} bytes, its header alone has {HEADER_BYTES}"
+            )));
         }
         let mut bytes = [0; HEADER_BYTES];
         file.read_at(0, &mut bytes).map_err(failed("reading"))?;
@@ -317,14 +334,19 @@ impl<'a> Reader<'a> {
             return Err(rotten("its number is out of range".to_owned()));
         }
         if length > header.capacity {
-            let (made, whole) =
-                (header.capacity.max(HEADER_BYTES as u64), usize::try_from(length).unwrap_or(usize::MAX));
+            let (made, whole) = (
+                header.capacity.max(HEADER_BYTES as u64),
+                usize::try_from(length).unwrap_or(usize::MAX),
+            );
             let mut window = Window::new(&*file, whole, std::mem::take(&mut self.buffer));
-            let is_end = is_last && window.is_zero_from(made as usize).map_err(failed("reading"))?;
+            let is_end =
+                is_last && window.is_zero_from(made as usize).map_err(failed("reading"))?;
             self.buffer = window.into_buffer();
             if !is_end {
-                let what = format!("it has {length} bytes, but was created with {}", header.capacity);
-                let damage = Damage { file: path, offset: made, from_sequence: 0, to_sequence: None, what };
+                let what =
+                    format!("it has {length} bytes, but was created with {}", header.capacity);
+                let damage =
+                    Damage { file: path, offset: made, from_sequence: 0, to_sequence: None, what };
                 return Err(LogError::Damaged(damage));
             }
         }
@@ -343,8 +365,9 @@ impl<'a> Reader<'a> {
         // The rest is zero.
         let length = usize::try_from(whole.min(header.capacity)).unwrap_or(usize::MAX);
         if following.is_none() {
-            // After a process was killed, its last writes may be readable from the page cache without being durable,
-            // even after a failed sync. Only the last batch can be: none is written before the previous one is synced.
+            // After a process was killed, its last writes may be readable from the page cache
+            // without being durable, even after a failed sync. Only the last batch can be: none is
+            // written before the previous one is synced.
             let last = self.last_batch(&header, &*file, length).map_err(failed)?;
             file.settle(last).map_err(|error| LogError::io("syncing", path.clone(), error))?;
         }
@@ -357,13 +380,19 @@ impl<'a> Reader<'a> {
             end = data_end(&bytes);
             at = self.read_on(&header, &path, &bytes[..], at, end)?;
         }
-        let ending = Ending { path: &path, bytes: &bytes, length, at, data_end: end, header: &header };
+        let ending =
+            Ending { path: &path, bytes: &bytes, length, at, data_end: end, header: &header };
         self.end_segment(&ending, following)?;
         Ok(LastSegment { header, file, end: at as u64, data_end: end as u64, length: whole })
     }
 
     /// The offset of a segment's last batch.
-    fn last_batch(&mut self, header: &Header, file: &dyn DiskFile, length: usize) -> io::Result<u64> {
+    fn last_batch(
+        &mut self,
+        header: &Header,
+        file: &dyn DiskFile,
+        length: usize,
+    ) -> io::Result<u64> {
         let mut window = Window::new(file, length, std::mem::take(&mut self.buffer));
         let (mut last, mut at) = (HEADER_BYTES, HEADER_BYTES);
         while let Some((found, batch)) = window.batch(at, header.salt())? {
@@ -374,8 +403,8 @@ impl<'a> Reader<'a> {
         Ok(last as u64)
     }
 
-    /// Reads batches while each is valid and follows the previous one. Returns where that ends, and whether
-    /// nothing follows.
+    /// Reads batches while each is valid and follows the previous one. Returns where that ends, and
+    /// whether nothing follows.
     fn read_sound(
         &mut self,
         header: &Header,
@@ -386,7 +415,8 @@ impl<'a> Reader<'a> {
         let mut at = HEADER_BYTES;
         while let Some((found, batch)) = window.batch(at, header.salt())?
             && self.is_next(header, found, &batch)
-            && let Some(body) = window.copy(found + BATCH_HEADER_BYTES, batch.body.bytes as usize)?
+            && let Some(body) =
+                window.copy(found + BATCH_HEADER_BYTES, batch.body.bytes as usize)?
             && self.take(&body, &batch).is_some()
         {
             at = found + batch.bytes();
@@ -396,8 +426,8 @@ impl<'a> Reader<'a> {
         Ok((at, is_all))
     }
 
-    /// Continues after an invalid place, and skips what cannot be read. Returns the end of the last valid
-    /// batch.
+    /// Continues after an invalid place, and skips what cannot be read. Returns the end of the last
+    /// valid batch.
     fn read_on(
         &mut self,
         header: &Header,
@@ -409,7 +439,8 @@ impl<'a> Reader<'a> {
         let salt = header.salt();
         // Each iteration reads a batch, or skips unreadable bytes, or finds the end.
         loop {
-            let batch = BatchHeader::decode(bytes, at, salt).filter(|batch| self.is_next(header, at, batch));
+            let batch = BatchHeader::decode(bytes, at, salt)
+                .filter(|batch| self.is_next(header, at, batch));
             if let Some(batch) = batch
                 && let Some(body) = body(bytes, at, &batch)
                 && self.take(&Bytes::copy_from_slice(body), &batch).is_some()
@@ -417,11 +448,12 @@ impl<'a> Reader<'a> {
                 at += batch.bytes();
                 continue;
             }
-            // A valid header alone proves that all earlier records were durable; to continue *without* a loss
-            // the batch must be whole.
+            // A valid header alone proves that all earlier records were durable; to continue
+            // *without* a loss the batch must be whole.
             let expected = self.expected;
             let found = find_batch(&bytes[..data_end], at + 1, salt, |found_at, found| {
-                let is_whole = || body(bytes, found_at, found).is_some_and(|body| is_whole(body, found));
+                let is_whole =
+                    || body(bytes, found_at, found).is_some_and(|body| is_whole(body, found));
                 found.records.first > expected || found.records.first == expected && is_whole()
             });
             let Some((found_at, found)) = found else { return Ok(at) };
@@ -434,7 +466,8 @@ impl<'a> Reader<'a> {
                 self.expected = found.records.first;
             } else if !is_zero(&bytes[at..found_at]) {
                 let bytes = found_at - at;
-                let what = format!("{path}: {bytes} unreadable bytes at offset {at} held no record");
+                let what =
+                    format!("{path}: {bytes} unreadable bytes at offset {at} held no record");
                 self.recovery.warnings.push(what);
             }
             at = found_at;
@@ -447,8 +480,8 @@ impl<'a> Reader<'a> {
         batch.records.first == self.expected && in_checkpoint == (batch.kind == Kind::Checkpoint)
     }
 
-    /// Reads the records of a batch, if it is whole. They get memory of their own, so that a record does not
-    /// keep a whole segment in memory.
+    /// Reads the records of a batch, if it is whole. They get memory of their own, so that a record
+    /// does not keep a whole segment in memory.
     fn take(&mut self, body: &Bytes, batch: &BatchHeader) -> Option<()> {
         if !is_whole(body, batch) {
             return None;
@@ -469,7 +502,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Classifies the data after the last valid batch of a segment.
-    fn end_segment(&mut self, end: &Ending<'_>, following: Option<&Header>) -> Result<(), LogError> {
+    fn end_segment(
+        &mut self,
+        end: &Ending<'_>,
+        following: Option<&Header>,
+    ) -> Result<(), LogError> {
         let Ending { path, bytes, length, at, data_end, header } = *end;
         let nothing_left = at >= data_end;
         if (at as u64) < header.batches_at() {
@@ -540,7 +577,13 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
         let (file, from_sequence) = (path.to_owned(), self.expected);
-        Err(LogError::Damaged(Damage { file, offset: offset as u64, from_sequence, to_sequence, what }))
+        Err(LogError::Damaged(Damage {
+            file,
+            offset: offset as u64,
+            from_sequence,
+            to_sequence,
+            what,
+        }))
     }
 }
 
@@ -578,7 +621,13 @@ mod tests {
 
     fn claim() -> impl Strategy<Value = Claim> {
         let body = prop::collection::vec(prop_oneof![0..6u8, any::<u8>()], 0..40);
-        (1..4u8, number(), prop_oneof![0..4u32, any::<u32>()], body, prop_oneof![Just(0usize), 0..90usize])
+        (
+            1..4u8,
+            number(),
+            prop_oneof![0..4u32, any::<u32>()],
+            body,
+            prop_oneof![Just(0usize), 0..90usize],
+        )
     }
 
     /// A segment whose header and batches have valid checksums, but arbitrary contents.
@@ -608,16 +657,19 @@ mod tests {
         bytes
     }
 
-    /// A batch that is valid in its place but begins at too high a sequence number does not continue the log:
-    /// records are missing before it.
+    /// A batch that is valid in its place but begins at too high a sequence number does not
+    /// continue the log: records are missing before it.
     #[test]
     fn a_gap_between_two_valid_batches_is_damage() {
-        let header = Header { identity: IDENTITY, number: 1, first: 1, capacity: 400, checkpoint: None };
+        let header =
+            Header { identity: IDENTITY, number: 1, first: 1, capacity: 400, checkpoint: None };
         let record = [1, 0, 0, 0, 9].to_vec();
         let batch = |first| (1, first, 1, record.clone(), 0);
         for (second, whole) in [(2, true), (3, false), (1, false)] {
             let disk = SimDisk::new(0);
-            disk.edit(&names::segment(1), |file| *file = made_up(&header, 400, &[batch(1), batch(second)]));
+            disk.edit(&names::segment(1), |file| {
+                *file = made_up(&header, 400, &[batch(1), batch(second)])
+            });
             let opened = Log::open(Arc::new(disk), IDENTITY, LogOptions::default());
             assert_eq!(opened.is_ok(), whole, "sequence {second} behind 1");
         }
@@ -626,8 +678,9 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Files with valid checksums and absurd contents (from an attacker, or a bug) give an error or a log,
-        /// never a panic or an absurd allocation. A log that opens can be checkpointed and opened again.
+        /// Files with valid checksums and absurd contents (from an attacker, or a bug) give an
+        /// error or a log, never a panic or an absurd allocation. A log that opens can be
+        /// checkpointed and opened again.
         #[test]
         fn absurd_claims_are_survived(
             segments in prop::collection::vec(

@@ -1,7 +1,8 @@
 //! Frees the space of a deleted file in small steps.
 //!
-//! A file system that frees a large file at once, and discards its blocks, makes every sync on that disk wait for tens of
-//! milliseconds. So the file is held open while it loses its name, and then shortened step by step.
+//! A file system that frees a large file at once, and discards its blocks, makes every sync on that
+//! disk wait for tens of milliseconds. So the file is held open while it loses its name, and then
+//! shortened step by step.
 
 #![cfg_attr(not(unix), allow(dead_code, reason = "only the real disk retires files"))]
 
@@ -23,7 +24,8 @@ pub struct Retired {
 impl Retired {
     fn free(&self) -> io::Result<()> {
         let found = self.file.metadata()?;
-        // It stays whole for another name, such as a backup's hard link, and for readers, who hold a shared lock.
+        // It stays whole for another name, such as a backup's hard link, and for readers, who hold
+        // a shared lock.
         if found.len() <= STEP_BYTES || found.nlink() > 0 || self.file.try_lock().is_err() {
             return Ok(());
         }

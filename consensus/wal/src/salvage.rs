@@ -1,8 +1,10 @@
-//! Reads what is left of a damaged log, for a repair from peers or a salvage. Nothing on the disk is changed.
+//! Reads what is left of a damaged log, for a repair from peers or a salvage. Nothing on the disk
+//! is changed.
 //!
-//! A batch's checksum covers its member, segment and offset, so every valid batch is taken, whatever surrounds it. The
-//! [outline](crate::note) stands in for the records before it. The result is *complete* if the end of the log is
-//! certain, and every record up to there is either outlined or readable.
+//! A batch's checksum covers its member, segment and offset, so every valid batch is taken,
+//! whatever surrounds it. The [outline](crate::note) stands in for the records before it. The
+//! result is *complete* if the end of the log is certain, and every record up to there is either
+//! outlined or readable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +21,8 @@ use crate::note::Note;
 use crate::raw::RawFile;
 use crate::recover::{OpenedLog, Recovery, recover};
 use crate::segment::{
-    BatchHeader, HEADER_BYTES, Header, Identity, Kind, NUMBER_MAX, PAGE_BYTES, body, could_be_torn, data_end,
-    find_batch, find_misplaced, is_whole, split_body,
+    BatchHeader, HEADER_BYTES, Header, Identity, Kind, NUMBER_MAX, PAGE_BYTES, body, could_be_torn,
+    data_end, find_batch, find_misplaced, is_whole, split_body,
 };
 use crate::snapshot_file::SnapshotFile;
 
@@ -51,7 +53,10 @@ struct SalvagedSegment {
 ///
 /// # Errors
 /// If a file cannot be opened.
-pub fn batches_on(disk: &dyn Disk, identity: Identity) -> Result<Vec<(String, Vec<FoundBatch>)>, LogError> {
+pub fn batches_on(
+    disk: &dyn Disk,
+    identity: Identity,
+) -> Result<Vec<(String, Vec<FoundBatch>)>, LogError> {
     let live = read_live(disk, identity, &names::list(disk)?.segments)?;
     Ok(live.into_iter().map(|segment| (names::segment(segment.number), segment.batches)).collect())
 }
@@ -61,7 +66,8 @@ pub fn batches_on(disk: &dyn Disk, identity: Identity) -> Result<Vec<(String, Ve
 pub struct ReadableLog {
     /// Every readable record, in order.
     pub records: Vec<Bytes>,
-    /// So many of them form a log that the member once had: a whole checkpoint, and what follows it without a gap.
+    /// So many of them form a log that the member once had: a whole checkpoint, and what follows it
+    /// without a gap.
     pub consistent: usize,
     /// The applied position that those records state.
     pub applied: Index,
@@ -78,12 +84,17 @@ impl ReadableLog {
     ///
     /// # Errors
     /// For a failure that is not damage.
-    pub fn read(disk: &dyn Disk, identity: Identity, synced_before: u64) -> Result<ReadableLog, LogError> {
+    pub fn read(
+        disk: &dyn Disk,
+        identity: Identity,
+        synced_before: u64,
+    ) -> Result<ReadableLog, LogError> {
         let (contents, note) = (names::list(disk)?, Note::read(disk, identity));
         let live = read_live(disk, identity, &contents.segments)?;
         let first = live.first().and_then(|first| first.header);
         let base = first.filter(|it| it.checkpoint.is_some() || it.number == 1);
-        let named = base.map(|base| Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot)));
+        let named =
+            base.map(|base| Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot)));
         let snapshot = named.or(contents.snapshots.last().copied()).unwrap_or_default();
         let mut log = ReadableLog { snapshot, ..ReadableLog::default() };
         let mut next = first.map(|header| header.first);
@@ -96,7 +107,10 @@ impl ReadableLog {
             }
             next = Some(batch.header.records.next());
         }
-        if base.and_then(|base| base.checkpoint).is_some_and(|it| it.records > log.consistent as u64) {
+        if base
+            .and_then(|base| base.checkpoint)
+            .is_some_and(|it| it.records > log.consistent as u64)
+        {
             (log.consistent, log.applied) = (0, Index::ZERO);
         }
         let end = synced_before.max(note.as_ref().map_or(0, |note| note.end.sequence));
@@ -112,7 +126,11 @@ impl ReadableLog {
     ///
     /// # Errors
     /// Its first damage.
-    pub fn verify_snapshot(&self, disk: &Arc<dyn Disk>, identity: Identity) -> Result<(), LogError> {
+    pub fn verify_snapshot(
+        &self,
+        disk: &Arc<dyn Disk>,
+        identity: Identity,
+    ) -> Result<(), LogError> {
         match self.snapshot {
             Index::ZERO => Ok(()),
             at => SnapshotFile::open(disk, identity.cluster, at)?.verify(),
@@ -120,7 +138,8 @@ impl ReadableLog {
     }
 }
 
-/// As [`recover`], for a log that has existed: salvages it if it is damaged, or shorter than its outline.
+/// As [`recover`], for a log that has existed: salvages it if it is damaged, or shorter than its
+/// outline.
 pub(crate) fn recover_or_salvage(
     disk: &Arc<dyn Disk>,
     identity: Identity,
@@ -167,15 +186,20 @@ fn salvage(
 
     let last = live.last().filter(|last| last.has_room && last.number >= noted.segment);
     let ends_as_noted = note.as_ref().is_some_and(|note| note.is_closed)
-        || last.is_some_and(|last| (last.number, last.data_end as u64) == (noted.segment, noted.offset));
-    let is_end_certain =
-        ends_as_noted && noted.sequence == end || last.is_some_and(|last| last.ends_cleanly) && seen == end;
+        || last.is_some_and(|last| {
+            (last.number, last.data_end as u64) == (noted.segment, noted.offset)
+        });
+    let is_end_certain = ends_as_noted && noted.sequence == end
+        || last.is_some_and(|last| last.ends_cleanly) && seen == end;
 
     // A checkpoint replaces what an older note describes, and may reuse its sequence numbers.
-    let base =
-        live.first().and_then(|first| first.header).filter(|it| it.checkpoint.is_some() || it.number == 1);
-    let is_replaced = batches()
-        .any(|batch| batch.header.kind == Kind::Checkpoint && batch.header.records.next() > noted.sequence);
+    let base = live
+        .first()
+        .and_then(|first| first.header)
+        .filter(|it| it.checkpoint.is_some() || it.number == 1);
+    let is_replaced = batches().any(|batch| {
+        batch.header.kind == Kind::Checkpoint && batch.header.records.next() > noted.sequence
+    });
     let note = note.filter(|_| !is_replaced);
     let named = base.map(|base| Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot)));
     let snapshot = named.or(note.as_ref().map(|note| note.snapshot)).filter(|at| *at > Index::ZERO);
@@ -183,8 +207,10 @@ fn salvage(
     let from = note.as_ref().map(|_| noted.sequence).or(base.map(|base| base.first));
     // A damaged header may begin at any number, and an open range would overflow at the highest.
     let sequences = from.into_iter().flat_map(|from| from..=u64::MAX);
-    let continuing: Vec<Bytes> = sequences.map_while(|sequence| records.remove(&sequence)).collect();
-    let is_complete = is_end_certain && from.is_some_and(|from| from + continuing.len() as u64 == end)
+    let continuing: Vec<Bytes> =
+        sequences.map_while(|sequence| records.remove(&sequence)).collect();
+    let is_complete = is_end_certain
+        && from.is_some_and(|from| from + continuing.len() as u64 == end)
         || Mutant::SalvageIgnoresLostEnd.is_on();
     let outline = note.map(|note| note.outline).unwrap_or_default();
     let recovery = Recovery {
@@ -209,7 +235,11 @@ fn salvage(
 }
 
 /// The segments from the newest one with a checkpoint on.
-fn read_live(disk: &dyn Disk, identity: Identity, numbers: &[u64]) -> Result<Vec<SalvagedSegment>, LogError> {
+fn read_live(
+    disk: &dyn Disk,
+    identity: Identity,
+    numbers: &[u64],
+) -> Result<Vec<SalvagedSegment>, LogError> {
     let mut live = Vec::new();
     for &number in numbers.iter().rev() {
         let name = names::segment(number);
@@ -226,7 +256,11 @@ fn read_live(disk: &dyn Disk, identity: Identity, numbers: &[u64]) -> Result<Vec
     Ok(live)
 }
 
-fn read_segment(disk: &dyn Disk, identity: Identity, number: u64) -> std::io::Result<SalvagedSegment> {
+fn read_segment(
+    disk: &dyn Disk,
+    identity: Identity,
+    number: u64,
+) -> std::io::Result<SalvagedSegment> {
     let Some(mut file) = RawFile::open(disk, &names::segment(number))? else {
         return Ok(scan(&[], identity, number));
     };
@@ -244,7 +278,8 @@ fn scan(bytes: &[u8], identity: Identity, number: u64) -> SalvagedSegment {
     let header = header.filter(|header| (header.identity, header.number) == (identity, number));
     let salt = Header { identity, number, first: 0, capacity: 0, checkpoint: None }.salt();
     let (mut batches, mut at, data_end) = (Vec::new(), HEADER_BYTES, data_end(bytes));
-    let is_valid = |at, batch: &BatchHeader| body(bytes, at, batch).is_some_and(|body| is_whole(body, batch));
+    let is_valid =
+        |at, batch: &BatchHeader| body(bytes, at, batch).is_some_and(|body| is_whole(body, batch));
     while let Some((found, batch)) = find_batch(&bytes[..data_end], at, salt, is_valid) {
         let body = Bytes::copy_from_slice(body(bytes, found, &batch).unwrap_or_default());
         let mut records = Vec::new();
@@ -263,8 +298,8 @@ fn scan(bytes: &[u8], identity: Identity, number: u64) -> SalvagedSegment {
         Some(header) => at as u64 >= header.batches_at(),
         None => batches.last().is_some_and(|batch| batch.header.kind != Kind::Checkpoint),
     };
-    let has_room =
-        header.is_some_and(|it| bytes.len() as u64 >= it.capacity) || bytes.len() - data_end >= PAGE_BYTES;
+    let has_room = header.is_some_and(|it| bytes.len() as u64 >= it.capacity)
+        || bytes.len() - data_end >= PAGE_BYTES;
     SalvagedSegment {
         number,
         header,

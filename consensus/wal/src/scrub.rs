@@ -1,4 +1,5 @@
-//! The scrub: reads the log and its snapshot while they are in use, and finds the damage that a restart would.
+//! The scrub: reads the log and its snapshot while they are in use, and finds the damage that a
+//! restart would.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,12 +40,12 @@ impl Scrubber {
         self.extent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads every durable record and the snapshot from the disk. `pace` gets the size of each part that was read, may
-    /// wait, and returns whether to continue.
+    /// Reads every durable record and the snapshot from the disk. `pace` gets the size of each part
+    /// that was read, may wait, and returns whether to continue.
     ///
     /// # Errors
-    /// The first [damage](LogError::damage), or why a file could not be checked. Files that the log has replaced
-    /// meanwhile give no error.
+    /// The first [damage](LogError::damage), or why a file could not be checked. Files that the log
+    /// has replaced meanwhile give no error.
     pub fn check(&self, pace: &mut dyn FnMut(usize) -> bool) -> Result<(), LogError> {
         let before = self.extent().clone();
         let checked = self.check_all(&before, pace);
@@ -56,12 +57,20 @@ impl Scrubber {
         }
     }
 
-    fn check_all(&self, extent: &Extent, pace: &mut dyn FnMut(usize) -> bool) -> Result<(), LogError> {
+    fn check_all(
+        &self,
+        extent: &Extent,
+        pace: &mut dyn FnMut(usize) -> bool,
+    ) -> Result<(), LogError> {
         let mut until = extent.durable_before;
         for &number in extent.segments.iter().rev() {
-            let (name, is_last) = (names::segment(number), || self.extent().segments.last() == Some(&number));
+            let (name, is_last) =
+                (names::segment(number), || self.extent().segments.last() == Some(&number));
             let file = self.disk.path(&name);
-            let read = self.disk.open_uncached(&name).and_then(|it| walk(&*it, number, until, is_last, pace));
+            let read = self
+                .disk
+                .open_uncached(&name)
+                .and_then(|it| walk(&*it, number, until, is_last, pace));
             match read {
                 Ok(Walk::Whole { first }) => until = first,
                 Ok(Walk::Ended) => return Ok(()),
@@ -87,7 +96,8 @@ impl Scrubber {
             return Ok(());
         }
         let file = self.disk.open_uncached(&names::snapshot(extent.snapshot));
-        SnapshotFile::of(file, &*self.disk, self.identity.cluster, extent.snapshot)?.verify_paced(pace)
+        SnapshotFile::of(file, &*self.disk, self.identity.cluster, extent.snapshot)?
+            .verify_paced(pace)
     }
 }
 
@@ -112,7 +122,8 @@ fn walk(
 ) -> io::Result<Walk> {
     let length = file.length()?;
     let mut window = Window::new(file, usize::try_from(length).unwrap_or(usize::MAX), Vec::new());
-    let header = window.at(0, HEADER_BYTES)?.and_then(|head| Header::decode(head.first_chunk()?).ok());
+    let header =
+        window.at(0, HEADER_BYTES)?.and_then(|head| Header::decode(head.first_chunk()?).ok());
     let Some(header) = header.filter(|header| header.number == number) else {
         return Ok(Walk::Damaged { offset: 0 });
     };

@@ -1,7 +1,7 @@
 //! The format of a log segment: one header, then batches, then zeros.
 //!
-//! A segment is a file that is preallocated to its full size (`capacity`), filled from the front and never
-//! written twice in the same place. All numbers are little-endian; every sum is CRC-32C.
+//! A segment is a file that is preallocated to its full size (`capacity`), filled from the front
+//! and never written twice in the same place. All numbers are little-endian; every sum is CRC-32C.
 //!
 //! ```text
 //! header, 128 bytes                          batch
@@ -19,16 +19,16 @@
 //! 124  sum of the above        u32
 //! ```
 //!
-//! A *batch* is the unit of one sync, and atomic. It is written only when the batch before it is durable, so
-//! **a valid batch (or segment header) that begins with sequence `f` proves that every record before `f` was on
-//! disk**. Its header's checksum covers the cluster, the node, the segment and the offset in the file, so a
-//! misplaced batch is invalid.
+//! A *batch* is the unit of one sync, and atomic. It is written only when the batch before it is
+//! durable, so **a valid batch (or segment header) that begins with sequence `f` proves that every
+//! record before `f` was on disk**. Its header's checksum covers the cluster, the node, the segment
+//! and the offset in the file, so a misplaced batch is invalid.
 //!
-//! *Applied* is the last position that the state machine had applied when the batch was sealed. Format version
-//! 2 added it; a body without it is version 1's.
+//! *Applied* is the last position that the state machine had applied when the batch was sealed.
+//! Format version 2 added it; a body without it is version 1's.
 //!
-//! The count of sectors (512 bytes, aligned in the file) that were all zero when written, and a last byte that
-//! is never zero, tell a torn write from corruption: see `could_be_torn`.
+//! The count of sectors (512 bytes, aligned in the file) that were all zero when written, and a
+//! last byte that is never zero, tell a torn write from corruption: see `could_be_torn`.
 
 use std::ops::Range;
 
@@ -63,12 +63,12 @@ pub(crate) const BATCH_END: u8 = 0xed;
 /// The unit that a disk writes atomically, except where a write was cut off.
 pub(crate) const SECTOR_BYTES: usize = 512;
 
-/// A mark is written to a page of its own, after zeros: a fault that destroys the last batch should not destroy
-/// its proof.
+/// A mark is written to a page of its own, after zeros: a fault that destroys the last batch should
+/// not destroy its proof.
 pub(crate) const PAGE_BYTES: usize = 4096;
 
-/// The largest number of a segment or a record. No log gets that far, so a larger number is damage, even with a
-/// valid checksum.
+/// The largest number of a segment or a record. No log gets that far, so a larger number is damage,
+/// even with a valid checksum.
 pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 
 const MAGIC: &[u8; 8] = b"SYNODLOG";
@@ -159,7 +159,8 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 impl Header {
     pub(crate) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut out = [0; HEADER_BYTES];
-        let checkpoint = self.checkpoint.unwrap_or(Checkpoint { snapshot: 0, bytes: 0, records: 0 });
+        let checkpoint =
+            self.checkpoint.unwrap_or(Checkpoint { snapshot: 0, bytes: 0, records: 0 });
         let flags = if self.checkpoint.is_some() { FLAG_CHECKPOINT } else { 0 };
         out[..8].copy_from_slice(MAGIC);
         out[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -259,7 +260,11 @@ impl BatchHeader {
         (first <= NUMBER_MAX).then(|| BatchHeader {
             kind,
             records: Run { first, count: u32_at(bytes, 16) },
-            body: Body { bytes: u32_at(bytes, 4), zero_sectors: u32_at(bytes, 20), sum: u32_at(bytes, 24) },
+            body: Body {
+                bytes: u32_at(bytes, 4),
+                zero_sectors: u32_at(bytes, 20),
+                sum: u32_at(bytes, 24),
+            },
         })
     }
 
@@ -277,14 +282,16 @@ pub fn owner(start: &[u8]) -> Option<Identity> {
 
 /// Whether these bytes are a valid header, sealed for `offset`.
 fn is_header_of(bytes: &[u8], salt: u32, offset: usize) -> bool {
-    bytes[36..40] == BATCH_MAGIC && u32_at(bytes, 32) == batch_header_sum(bytes, salt, offset as u64)
+    bytes[36..40] == BATCH_MAGIC
+        && u32_at(bytes, 32) == batch_header_sum(bytes, salt, offset as u64)
 }
 
 fn batch_header_sum(header: &[u8], salt: u32, offset: u64) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(salt, &offset.to_le_bytes()), &header[..32])
 }
 
-/// Turns a buffer (room for the header, then records with length prefixes) into a valid batch at `offset`.
+/// Turns a buffer (room for the header, then records with length prefixes) into a valid batch at
+/// `offset`.
 pub(crate) fn seal_batch(
     buffer: &mut bytes::BytesMut,
     kind: Kind,
@@ -313,7 +320,8 @@ pub(crate) fn seal_batch(
     buffer[..BATCH_HEADER_BYTES].copy_from_slice(&header.encode(salt, offset));
 }
 
-/// The number of sectors touched by `bytes`, at `offset` of the file, in which `bytes` has only zeros.
+/// The number of sectors touched by `bytes`, at `offset` of the file, in which `bytes` has only
+/// zeros.
 pub(crate) fn zero_sectors(bytes: &[u8], offset: u64) -> u32 {
     let mut count = 0;
     let mut rest = bytes;
@@ -339,27 +347,30 @@ pub(crate) fn data_end(bytes: &[u8]) -> usize {
     while end > 0 {
         let from = (end - 1) / 4096 * 4096;
         if !is_zero(&bytes[from..end]) {
-            return from + bytes[from..end].iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
+            return from
+                + bytes[from..end].iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
         }
         end = from;
     }
     0
 }
 
-/// Whether the invalid data at `offset`, with no later batch after it, can come from a write during a power
-/// failure. Then it was never acknowledged. Otherwise it was whole once and is corrupted.
+/// Whether the invalid data at `offset`, with no later batch after it, can come from a write during
+/// a power failure. Then it was never acknowledged. Otherwise it was whole once and is corrupted.
 ///
-/// An unfinished write into zeros leaves zeros: either from some byte on (the write was cut off), or in whole
-/// sectors (they were never written). So:
+/// An unfinished write into zeros leaves zeros: either from some byte on (the write was cut off),
+/// or in whole sectors (they were never written). So:
 ///
-/// - With a valid header, something is missing if the batch's last byte is zero, or more of its sectors are
-///   zero than its header counts; and nothing follows it, because nothing was written there.
-/// - Without one, a part of the header is missing: a sector that the header touches is zero from the header's
-///   first byte (or the sector's) to the sector's end, or everything is zero from within the header on. The zeros
-///   before a mark are no such part.
+/// - With a valid header, something is missing if the batch's last byte is zero, or more of its
+///   sectors are zero than its header counts; and nothing follows it, because nothing was written
+///   there.
+/// - Without one, a part of the header is missing: a sector that the header touches is zero from
+///   the header's first byte (or the sector's) to the sector's end, or everything is zero from
+///   within the header on. The zeros before a mark are no such part.
 pub(crate) fn could_be_torn(segment: &[u8], offset: usize, salt: u32) -> bool {
     if let Some(header) = BatchHeader::decode(segment, offset, salt) {
-        let Some(end) = offset.checked_add(header.bytes()).filter(|end| *end <= segment.len()) else {
+        let Some(end) = offset.checked_add(header.bytes()).filter(|end| *end <= segment.len())
+        else {
             return false; // It was written into preallocated room.
         };
         let missing = segment[end - 1] == 0
@@ -384,11 +395,13 @@ pub(crate) fn could_be_torn(segment: &[u8], offset: usize, salt: u32) -> bool {
     false
 }
 
-/// Whether zeros lead to the next page, where an invalid header is followed by more than a mark. That header lies in one
-/// sector and ends with its magic, so no unfinished write has left it.
+/// Whether zeros lead to the next page, where an invalid header is followed by more than a mark.
+/// That header lies in one sector and ends with its magic, so no unfinished write has left it.
 fn precedes_damaged_mark(segment: &[u8], offset: usize, salt: u32) -> bool {
     let page = offset.next_multiple_of(PAGE_BYTES);
-    let Some(rest) = segment.get(page + BATCH_HEADER_BYTES + TRAILER_BYTES_MAX..) else { return false };
+    let Some(rest) = segment.get(page + BATCH_HEADER_BYTES + TRAILER_BYTES_MAX..) else {
+        return false;
+    };
     let magic = &segment[page + BATCH_HEADER_BYTES - BATCH_MAGIC.len()..];
     let flipped_bits: u32 =
         BATCH_MAGIC.iter().zip(magic).map(|(right, found)| (right ^ found).count_ones()).sum();
@@ -398,7 +411,8 @@ fn precedes_damaged_mark(segment: &[u8], offset: usize, salt: u32) -> bool {
         && BatchHeader::decode(segment, page, salt).is_none()
 }
 
-/// The first valid batch header at or after `from`, at any offset, that `wanted` (offset, header) accepts.
+/// The first valid batch header at or after `from`, at any offset, that `wanted` (offset, header)
+/// accepts.
 pub(crate) fn find_batch(
     segment: &[u8],
     from: usize,
@@ -422,13 +436,20 @@ pub(crate) fn find_batch(
     None
 }
 
-/// Finds the first batch header in `range` that was sealed for another place, a whole number of sectors away.
-/// Returns its place and the intended one. Only a misdirected write leaves such a header.
-pub(crate) fn find_misplaced(segment: &[u8], range: Range<usize>, salt: u32) -> Option<(usize, usize)> {
+/// Finds the first batch header in `range` that was sealed for another place, a whole number of
+/// sectors away. Returns its place and the intended one. Only a misdirected write leaves such a
+/// header.
+pub(crate) fn find_misplaced(
+    segment: &[u8],
+    range: Range<usize>,
+    salt: u32,
+) -> Option<(usize, usize)> {
     let magic_at = BATCH_HEADER_BYTES - BATCH_MAGIC.len();
     let found = segment.get(range.clone())?.windows(BATCH_HEADER_BYTES).enumerate();
     let alike = found.filter(|(_, bytes)| {
-        bytes[magic_at..] == BATCH_MAGIC && matches!(bytes[..4], [1..=3, 0, 0, 0]) && is_zero(&bytes[28..32])
+        bytes[magic_at..] == BATCH_MAGIC
+            && matches!(bytes[..4], [1..=3, 0, 0, 0])
+            && is_zero(&bytes[28..32])
     });
     // Client data may look like one, so the search is bounded.
     alike.take(64).find_map(|(at, bytes)| {
@@ -444,7 +465,8 @@ pub(crate) fn find_misplaced(segment: &[u8], range: Range<usize>, salt: u32) -> 
 /// Whether a batch's body matches its checksum.
 pub(crate) fn is_whole(body: &[u8], header: &BatchHeader) -> bool {
     body.last() == Some(&BATCH_END)
-        && (crc32c::crc32c(body) == header.body.sum || crate::mutants::Mutant::LogChecksNoSums.is_on())
+        && (crc32c::crc32c(body) == header.body.sum
+            || crate::mutants::Mutant::LogChecksNoSums.is_on())
 }
 
 /// The body of the batch at `offset`.
@@ -452,9 +474,13 @@ pub(crate) fn body<'a>(segment: &'a [u8], offset: usize, header: &BatchHeader) -
     segment.get(offset + BATCH_HEADER_BYTES..offset.checked_add(header.bytes())?)
 }
 
-/// Splits a batch's body into its records, as slices, and the applied position (zero if the batch has none).
-/// `None` if the lengths do not add up.
-pub(crate) fn split_body(body: &bytes::Bytes, records: u32, out: &mut Vec<bytes::Bytes>) -> Option<Index> {
+/// Splits a batch's body into its records, as slices, and the applied position (zero if the batch
+/// has none). `None` if the lengths do not add up.
+pub(crate) fn split_body(
+    body: &bytes::Bytes,
+    records: u32,
+    out: &mut Vec<bytes::Bytes>,
+) -> Option<Index> {
     let mut at = 0usize;
     let end = body.len().checked_sub(1)?;
     for _ in 0..records {

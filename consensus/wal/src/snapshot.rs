@@ -34,14 +34,18 @@ impl Snapshots {
         SnapshotWriter::new(&self.disk, self.cluster, at, name)
     }
 
-    /// Starts receiving a peer's snapshot of `total` bytes. An earlier partial snapshot at the same index is
-    /// deleted.
+    /// Starts receiving a peer's snapshot of `total` bytes. An earlier partial snapshot at the same
+    /// index is deleted.
     ///
     /// # Errors
     /// As [`Snapshots::create`]; [`LogError::TooLarge`] for more than [`SNAPSHOT_BYTES_MAX`].
     pub fn receive(&self, at: Index, total: u64) -> Result<Incoming, LogError> {
         if total > SNAPSHOT_BYTES_MAX {
-            return Err(LogError::TooLarge { what: "a snapshot", bytes: total, max: SNAPSHOT_BYTES_MAX });
+            return Err(LogError::TooLarge {
+                what: "a snapshot",
+                bytes: total,
+                max: SNAPSHOT_BYTES_MAX,
+            });
         }
         let writer = SnapshotWriter::new(&self.disk, self.cluster, at, names::incoming(at))?;
         Ok(Incoming::new(writer, total))

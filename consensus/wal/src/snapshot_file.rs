@@ -1,8 +1,8 @@
 //! Snapshot files: the state machine's state after one delivery, readable at any offset.
 //!
-//! A snapshot is written in checksummed chunks under a temporary name, by a background thread and never by the
-//! one that applies commands. Once it is complete and synced, a rename gives it its final name. So a file with
-//! a snapshot's name is always complete.
+//! A snapshot is written in checksummed chunks under a temporary name, by a background thread and
+//! never by the one that applies commands. Once it is complete and synced, a rename gives it its
+//! final name. So a file with a snapshot's name is always complete.
 //!
 //! ```text
 //! header, 64 bytes                         chunk, repeated                 footer, 32 bytes
@@ -14,8 +14,9 @@
 //!  60  sum of the above      u32
 //! ```
 //!
-//! Numbers are little-endian, checksums CRC-32C. Not compressed: clients often store compressed or random data
-//! already, and a restart does not wait for the disk (see `docs/reference/decisions.md`).
+//! Numbers are little-endian, checksums CRC-32C. Not compressed: clients often store compressed or
+//! random data already, and a restart does not wait for the disk (see
+//! `docs/reference/decisions.md`).
 
 use std::fmt;
 use std::io;
@@ -66,7 +67,11 @@ struct Cache {
 }
 
 impl SnapshotFile {
-    pub(crate) fn open(disk: &Arc<dyn Disk>, cluster: u64, at: Index) -> Result<SnapshotFile, LogError> {
+    pub(crate) fn open(
+        disk: &Arc<dyn Disk>,
+        cluster: u64,
+        at: Index,
+    ) -> Result<SnapshotFile, LogError> {
         SnapshotFile::of(disk.open(&names::snapshot(at)), &**disk, cluster, at)
     }
 
@@ -91,7 +96,11 @@ impl SnapshotFile {
         let length = file.length().map_err(failed("reading the length"))?;
         let least = (HEADER_BYTES + FOOTER_BYTES) as u64;
         if length < least {
-            return Err(rotten(&path, 0, format!("it has {length} bytes, a snapshot has at least {least}")));
+            return Err(rotten(
+                &path,
+                0,
+                format!("it has {length} bytes, a snapshot has at least {least}"),
+            ));
         }
         let mut header = [0; HEADER_BYTES];
         file.read_at(0, &mut header).map_err(failed("reading"))?;
@@ -99,12 +108,16 @@ impl SnapshotFile {
         let mut footer = [0; FOOTER_BYTES];
         let footer_at = length - FOOTER_BYTES as u64;
         file.read_at(footer_at, &mut footer).map_err(failed("reading"))?;
-        let (bytes, sum) =
-            check_footer(&footer, salt).map_err(|what| rotten(&path, footer_at, what.to_owned()))?;
+        let (bytes, sum) = check_footer(&footer, salt)
+            .map_err(|what| rotten(&path, footer_at, what.to_owned()))?;
         let chunks = bytes.div_ceil(CHUNK_BYTES as u64);
         let expected = bytes.checked_add(chunks * SUM_BYTES as u64 + least);
         if expected != Some(length) {
-            return Err(rotten(&path, footer_at, format!("{bytes} bytes of state do not fit in {length}")));
+            return Err(rotten(
+                &path,
+                footer_at,
+                format!("{bytes} bytes of state do not fit in {length}"),
+            ));
         }
         let cache = Mutex::default();
         Ok(SnapshotFile { shared: Arc::new(Shared { path, file, at, bytes, sum, salt, cache }) })
@@ -153,7 +166,11 @@ impl SnapshotFile {
             }
         }
         if sum != self.shared.sum {
-            return Err(rotten(&self.shared.path, 0, "the file does not match its checksum".to_owned()));
+            return Err(rotten(
+                &self.shared.path,
+                0,
+                "the file does not match its checksum".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -181,7 +198,11 @@ impl Shared {
             .map_err(|error| LogError::io("reading", self.path.clone(), error))?;
         let found = chunk_sum(self.salt, number, crc32c::crc32c(&cache.chunk[..length]));
         if cache.chunk[length..] != found.to_le_bytes() {
-            return Err(rotten(&self.path, offset, format!("chunk {number} does not match its checksum")));
+            return Err(rotten(
+                &self.path,
+                offset,
+                format!("chunk {number} does not match its checksum"),
+            ));
         }
         cache.chunk.truncate(length);
         cache.number = number + 1;
@@ -226,7 +247,12 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes[at..at + N].try_into().expect("the caller stays inside the array")
 }
 
-fn check_header(header: &[u8; HEADER_BYTES], path: &str, cluster: u64, at: Index) -> Result<u32, LogError> {
+fn check_header(
+    header: &[u8; HEADER_BYTES],
+    path: &str,
+    cluster: u64,
+    at: Index,
+) -> Result<u32, LogError> {
     if header[..8] != *MAGIC {
         return Err(rotten(path, 0, "it does not begin like a snapshot".to_owned()));
     }
@@ -236,7 +262,11 @@ fn check_header(header: &[u8; HEADER_BYTES], path: &str, cluster: u64, at: Index
     }
     let version = u32::from_le_bytes(number(header, 8));
     if version > FORMAT_VERSION {
-        return Err(LogError::NewerFormat { file: path.to_owned(), found: version, known: FORMAT_VERSION });
+        return Err(LogError::NewerFormat {
+            file: path.to_owned(),
+            found: version,
+            known: FORMAT_VERSION,
+        });
     }
     let found = u64::from_le_bytes(number(header, 16));
     if found != cluster {

@@ -1,7 +1,7 @@
 //! Writing a snapshot, this member's own or a peer's, chunk by chunk under a temporary name.
 //!
-//! `snapshot_file.rs` describes the format. Left out: resuming a partly received snapshot after a restart. It is
-//! deleted, and the peer sends it again.
+//! `snapshot_file.rs` describes the format. Left out: resuming a partly received snapshot after a
+//! restart. It is deleted, and the peer sends it again.
 
 use std::io;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use crate::snapshot_file::{
     encode_header,
 };
 
-/// The bytes written between two syncs. The log's own syncs wait for them: for 30 ms with 8 MiB, for 3 ms with this much.
+/// The bytes written between two syncs. The log's own syncs wait for them: for 30 ms with 8 MiB,
+/// for 3 ms with this much.
 const SYNC_EVERY_BYTES: u64 = 256 << 10;
 
 /// The action in the only [`LogError::Io`] of a snapshot that is fatal.
@@ -24,8 +25,8 @@ pub const SYNCING_DIRECTORY: &str = "syncing the directory of";
 
 /// A snapshot that is being written; dropping it unfinished deletes it.
 ///
-/// Pass it to [`Frozen::write_to`](synod_core::Frozen::write_to), then call [`SnapshotWriter::finish`]. It is
-/// buffered already.
+/// Pass it to [`Frozen::write_to`](synod_core::Frozen::write_to), then call
+/// [`SnapshotWriter::finish`]. It is buffered already.
 pub struct SnapshotWriter {
     disk: Arc<dyn Disk>,
     file: Box<dyn DiskFile>,
@@ -90,8 +91,8 @@ impl SnapshotWriter {
     /// Appends bytes of the state.
     ///
     /// # Errors
-    /// [`LogError::NoSpace`], [`LogError::TooLarge`] or [`LogError::Io`]; every later call returns the same
-    /// error.
+    /// [`LogError::NoSpace`], [`LogError::TooLarge`] or [`LogError::Io`]; every later call returns
+    /// the same error.
     pub fn append(&mut self, mut bytes: &[u8]) -> Result<(), LogError> {
         self.check()?;
         let size = self.written() + bytes.len() as u64;
@@ -116,9 +117,9 @@ impl SnapshotWriter {
     /// Completes the file, syncs it and renames it.
     ///
     /// # Errors
-    /// As [`SnapshotWriter::append`]; the snapshot then does not exist, now or after a restart. The exception
-    /// is a failed sync of the folder, the last step: the snapshot may or may not survive, and the error is
-    /// fatal.
+    /// As [`SnapshotWriter::append`]; the snapshot then does not exist, now or after a restart. The
+    /// exception is a failed sync of the folder, the last step: the snapshot may or may not
+    /// survive, and the error is fatal.
     pub fn finish(mut self) -> Result<SnapshotFile, LogError> {
         self.check()?;
         if !self.chunk.is_empty() {
@@ -136,7 +137,9 @@ impl SnapshotWriter {
         let size = self.offset;
         self.file.sync_all().map_err(|error| failure("syncing", &path, size, error))?;
         let name = names::snapshot(self.at);
-        self.disk.rename(&self.name, &name).map_err(|error| failure("renaming", &path, size, error))?;
+        self.disk
+            .rename(&self.name, &name)
+            .map_err(|error| failure("renaming", &path, size, error))?;
         self.name.clear();
         self.disk
             .sync_dir()
@@ -230,7 +233,8 @@ impl Incoming {
         self.writer.written()
     }
 
-    /// Writes the bytes that belong at `offset`. Bytes received already are skipped; a gap is refused.
+    /// Writes the bytes that belong at `offset`. Bytes received already are skipped; a gap is
+    /// refused.
     ///
     /// # Errors
     /// [`LogError::NotAsSent`] for a gap or for more bytes than announced; otherwise as
@@ -238,19 +242,25 @@ impl Incoming {
     pub fn append(&mut self, offset: u64, bytes: &[u8]) -> Result<(), LogError> {
         let (at, received) = (self.at(), self.received());
         if offset > received {
-            let what = format!("bytes from {offset} on were sent, but only those before {received} are here");
+            let what = format!(
+                "bytes from {offset} on were sent, but only those before {received} are here"
+            );
             return Err(LogError::NotAsSent { at, what });
         }
         if offset.checked_add(bytes.len() as u64).is_none_or(|end| end > self.total) {
-            let what =
-                format!("{} bytes at {offset} are more than the {} announced", bytes.len(), self.total);
+            let what = format!(
+                "{} bytes at {offset} are more than the {} announced",
+                bytes.len(),
+                self.total
+            );
             return Err(LogError::NotAsSent { at, what });
         }
         let known = usize::try_from(received - offset).unwrap_or(usize::MAX).min(bytes.len());
         self.writer.append(&bytes[known..])
     }
 
-    /// Completes the snapshot, if everything was received and the CRC-32C of the whole state is `sum`.
+    /// Completes the snapshot, if everything was received and the CRC-32C of the whole state is
+    /// `sum`.
     ///
     /// # Errors
     /// [`LogError::NotAsSent`] if not; otherwise as [`SnapshotWriter::finish`].

@@ -1,8 +1,9 @@
 //! A sliding window over a file, for recovery.
 //!
-//! A log is read once, from front to back, and most records are copied to memory of their own. So there is no
-//! buffer of the file's size: small batches are copied out of one reused buffer, and large ones are read
-//! directly into place. A restart saves the time of every memory page that it does not touch.
+//! A log is read once, from front to back, and most records are copied to memory of their own. So
+//! there is no buffer of the file's size: small batches are copied out of one reused buffer, and
+//! large ones are read directly into place. A restart saves the time of every memory page that it
+//! does not touch.
 
 use std::io;
 
@@ -40,7 +41,9 @@ impl<'a> Window<'a> {
     /// # Errors
     /// If the file cannot be read.
     pub(crate) fn at(&mut self, at: usize, length: usize) -> io::Result<Option<&[u8]>> {
-        let Some(end) = at.checked_add(length).filter(|end| *end <= self.length) else { return Ok(None) };
+        let Some(end) = at.checked_add(length).filter(|end| *end <= self.length) else {
+            return Ok(None);
+        };
         if at < self.from || end > self.from + self.bytes.len() {
             self.from = at;
             self.bytes.resize(length.max(WINDOW_BYTES).min(self.length - at), 0);
@@ -49,12 +52,17 @@ impl<'a> Window<'a> {
         Ok(Some(&self.bytes[at - self.from..end - self.from]))
     }
 
-    /// The header and the offset of the batch that follows the end `at` of another: directly, or at the next
-    /// page after zeros, as a mark does. `None` if there is no valid batch of this segment.
+    /// The header and the offset of the batch that follows the end `at` of another: directly, or at
+    /// the next page after zeros, as a mark does. `None` if there is no valid batch of this
+    /// segment.
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub(crate) fn batch(&mut self, at: usize, salt: u32) -> io::Result<Option<(usize, BatchHeader)>> {
+    pub(crate) fn batch(
+        &mut self,
+        at: usize,
+        salt: u32,
+    ) -> io::Result<Option<(usize, BatchHeader)>> {
         let Some(page) = at.checked_next_multiple_of(PAGE_BYTES) else { return Ok(None) };
         let is_padding = self.at(at, page - at)?.is_some_and(is_zero);
         let at = if is_padding { page } else { at };
@@ -63,8 +71,8 @@ impl<'a> Window<'a> {
         Ok(BatchHeader::decode_at(bytes, at, salt).map(|batch| (at, batch)))
     }
 
-    /// The `length` bytes at `at` in memory of their own, so that they keep nothing else allocated. `None` if
-    /// the file ends before.
+    /// The `length` bytes at `at` in memory of their own, so that they keep nothing else allocated.
+    /// `None` if the file ends before.
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -109,8 +117,8 @@ mod tests {
     use crate::segment::{HEADER_BYTES, Header, Identity};
     use crate::sim_disk::SimDisk;
 
-    /// The zeros in front of a mark do not end the fast path: the segment of a log that was idle at times is
-    /// read only once.
+    /// The zeros in front of a mark do not end the fast path: the segment of a log that was idle at
+    /// times is read only once.
     #[test]
     fn a_mark_follows_behind_zeros() {
         let disk = SimDisk::new(0);

@@ -55,7 +55,8 @@ async fn run() -> Result<(), BoxError> {
     let mut arguments = std::env::args().skip(1);
     let id = arguments.next().and_then(|id| id.parse().ok()).ok_or(USAGE)?;
     let data_dir = arguments.next().ok_or(USAGE)?;
-    let node = Node::start(Config::new(id, data_dir, (1..).zip(arguments)), Counter::default()).await?;
+    let node =
+        Node::start(Config::new(id, data_dir, (1..).zip(arguments)), Counter::default()).await?;
     // The node has threads of its own, so this one may block.
     for line in std::io::stdin().lines() {
         match answer(&node, &line?).await {
@@ -69,7 +70,10 @@ async fn run() -> Result<(), BoxError> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    run().await.inspect_err(|error| eprintln!("{error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    run()
+        .await
+        .inspect_err(|error| eprintln!("{error}"))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
 #[test]

@@ -52,7 +52,10 @@ fn three_processes_survive_being_killed() {
     for (round, victim) in (0..6).zip((0..3).cycle()) {
         assert!(processes.iter_mut().flatten().all(|process| process.get() == round));
         processes[victim] = None;
-        assert_eq!(processes[(victim + 1) % 3].as_mut().unwrap().ask("add 1"), (round + 1).to_string());
+        assert_eq!(
+            processes[(victim + 1) % 3].as_mut().unwrap().ask("add 1"),
+            (round + 1).to_string()
+        );
         processes[victim] = Some(start(victim));
     }
     processes.clear();

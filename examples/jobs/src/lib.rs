@@ -1,7 +1,7 @@
 //! A job queue as a replicated state machine.
 //!
-//! A worker claims the oldest visible job, which hides it for a while. If the worker does not complete it in that
-//! time, another worker may claim it. So every job is done at least once.
+//! A worker claims the oldest visible job, which hides it for a while. If the worker does not
+//! complete it in that time, another worker may claim it. So every job is done at least once.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ pub enum Command {
     Enqueue {
         payload: String,
     },
-    /// The time is part of the command, because every node must apply it with the same result. Both are milliseconds.
+    /// The time is part of the command, because every node must apply it with the same result. Both
+    /// are milliseconds.
     Claim {
         now: u64,
         timeout: u64,

@@ -16,7 +16,9 @@ async fn answer(node: &Node<Queue>, line: &str) -> Result<String, BoxError> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as u64;
     let command = match line.split_once(' ').unwrap_or((line, "")) {
         ("enqueue", text) if !text.is_empty() => Command::Enqueue { payload: text.to_owned() },
-        ("claim", seconds) => Command::Claim { now, timeout: seconds.parse::<u64>()?.saturating_mul(1000) },
+        ("claim", seconds) => {
+            Command::Claim { now, timeout: seconds.parse::<u64>()?.saturating_mul(1000) }
+        }
         ("complete", claim) => {
             let (id, attempt) = claim.split_once(' ').ok_or(REQUESTS)?;
             Command::Complete { id: id.parse()?, attempt: attempt.parse()? }
@@ -35,7 +37,11 @@ async fn answer(node: &Node<Queue>, line: &str) -> Result<String, BoxError> {
 
 fn stats(queue: &Queue, now: u64) -> String {
     let waiting = queue.visible(now).count();
-    format!("waiting {waiting} claimed {} completed {}", queue.jobs.len() - waiting, queue.completed)
+    format!(
+        "waiting {waiting} claimed {} completed {}",
+        queue.jobs.len() - waiting,
+        queue.completed
+    )
 }
 
 async fn serve(node: Node<Queue>, stream: TcpStream) -> std::io::Result<()> {
@@ -46,7 +52,8 @@ async fn serve(node: Node<Queue>, stream: TcpStream) -> std::io::Result<()> {
         if !line.ends_with('\n') {
             return Ok(()); // The client has gone, or its line is too long.
         }
-        let reply = answer(&node, line.trim_end()).await.unwrap_or_else(|error| format!("error: {error}"));
+        let reply =
+            answer(&node, line.trim_end()).await.unwrap_or_else(|error| format!("error: {error}"));
         stream.write_all(format!("{reply}\n").as_bytes()).await?;
     }
 }
@@ -68,7 +75,8 @@ async fn run() -> Result<(), BoxError> {
     let id = arguments.next().and_then(|id| id.parse().ok()).ok_or(USAGE)?;
     let data_dir = arguments.next().ok_or(USAGE)?;
     let listener = TcpListener::bind(arguments.next().ok_or(USAGE)?).await?;
-    let node = Node::start(Config::new(id, data_dir, (1..).zip(arguments)), Queue::default()).await?;
+    let node =
+        Node::start(Config::new(id, data_dir, (1..).zip(arguments)), Queue::default()).await?;
     println!("serving clients on {}", listener.local_addr()?);
     tokio::spawn(accept(node.clone(), listener));
     Ok(node.stopped().await?)
@@ -76,5 +84,8 @@ async fn run() -> Result<(), BoxError> {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    run().await.inspect_err(|error| eprintln!("{error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    run()
+        .await
+        .inspect_err(|error| eprintln!("{error}"))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }

@@ -50,7 +50,9 @@ impl StateMachine for BuggyQueue {
                 let latest = queue.jobs.get(&id).map_or(attempt, |job| job.attempt);
                 queue.apply(Command::Complete { id, attempt: attempt.max(latest) })
             }
-            (Bug::Panic, Command::Complete { id, attempt }) if (1..=queue.enqueued).contains(&id) => {
+            (Bug::Panic, Command::Complete { id, attempt })
+                if (1..=queue.enqueued).contains(&id) =>
+            {
                 let job = queue.jobs.get(&id).expect("an enqueued job exists");
                 if job.attempt == attempt {
                     queue.apply(Command::Complete { id, attempt })
@@ -106,13 +108,17 @@ fn a_field_missing_from_the_snapshot() {
 /// All replicas agree on the wrong answer, so only a model shows it.
 #[test]
 fn a_wrong_answer() {
-    let failure =
-        find(simulation(Bug::WrongAnswer).model(Vec::new(), common::model), FailureKind::NotLinearizable);
+    let failure = find(
+        simulation(Bug::WrongAnswer).model(Vec::new(), common::model),
+        FailureKind::NotLinearizable,
+    );
     assert!(failure.message.contains("model: NotClaimed") && failure.is_reproducible);
 }
 
 #[test]
 fn a_panic() {
     let failure = find(simulation(Bug::Panic), FailureKind::Panic);
-    assert!(failure.message.contains("an enqueued job exists") && failure.message.contains(file!()));
+    assert!(
+        failure.message.contains("an enqueued job exists") && failure.message.contains(file!())
+    );
 }

@@ -17,13 +17,19 @@ impl Drop for Server {
 impl Server {
     fn start(id: u64, directory: &Path, peers: &[String]) -> Server {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jobs"));
-        command.arg(id.to_string()).arg(directory.join(id.to_string())).arg("127.0.0.1:0").args(peers);
+        command
+            .arg(id.to_string())
+            .arg(directory.join(id.to_string()))
+            .arg("127.0.0.1:0")
+            .args(peers);
         Server(command.stdout(Stdio::piped()).spawn().expect("the program starts"))
     }
 
     fn connect(&mut self) -> Client {
         let mut line = String::new();
-        BufReader::new(self.0.stdout.as_mut().expect("a pipe")).read_line(&mut line).expect("a line");
+        BufReader::new(self.0.stdout.as_mut().expect("a pipe"))
+            .read_line(&mut line)
+            .expect("a line");
         let address = line.split_whitespace().last().expect("the client address");
         Client(BufReader::new(TcpStream::connect(address).expect("it listens")))
     }
@@ -41,7 +47,10 @@ impl Client {
 
     /// The statistics, once there is a leader.
     fn stats(&mut self) -> String {
-        (0..10).map(|_| self.ask("stats")).find(|reply| !reply.starts_with("error")).expect("a leader")
+        (0..10)
+            .map(|_| self.ask("stats"))
+            .find(|reply| !reply.starts_with("error"))
+            .expect("a leader")
     }
 }
 

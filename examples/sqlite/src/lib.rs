@@ -1,4 +1,5 @@
-//! SQLite as a state machine with files. A command is SQL text, and its reply the number of changed rows.
+//! SQLite as a state machine with files. A command is SQL text, and its reply the number of changed
+//! rows.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -34,7 +35,8 @@ impl Database {
 
     /// Moves everything from SQLite's own log into the database file.
     fn checkpoint(&self) -> Result<(), BoxError> {
-        let counts = |row: &rusqlite::Row| Ok((row.get(0)?, row.get::<_, i64>(1)? - row.get::<_, i64>(2)?));
+        let counts =
+            |row: &rusqlite::Row| Ok((row.get(0)?, row.get::<_, i64>(1)? - row.get::<_, i64>(2)?));
         match self.connection.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], counts)? {
             (false, 0) => Ok(()),
             _ => Err("another copy of the database is in progress".into()),
@@ -47,11 +49,16 @@ impl DiskStateMachine for Database {
     type Reply = Result<u64, String>;
 
     fn applied_position(&self) -> Result<Position, BoxError> {
-        let stored = self.connection.query_row("SELECT position FROM synod_position", [], |row| row.get(0));
+        let stored =
+            self.connection.query_row("SELECT position FROM synod_position", [], |row| row.get(0));
         Ok(stored.optional()?.map(Position::from_bytes).unwrap_or_default())
     }
 
-    fn apply_batch(&mut self, _index: u64, commands: Vec<String>) -> Result<Vec<Self::Reply>, BoxError> {
+    fn apply_batch(
+        &mut self,
+        _index: u64,
+        commands: Vec<String>,
+    ) -> Result<Vec<Self::Reply>, BoxError> {
         self.connection.execute_batch("BEGIN")?;
         let mut replies: Vec<Self::Reply> = Vec::new();
         for command in &commands {
@@ -59,7 +66,8 @@ impl DiskStateMachine for Database {
             // `OR ROLLBACK` has undone the whole batch, and not only its own command.
             if self.connection.is_autocommit() {
                 self.connection.execute_batch("BEGIN")?;
-                for (earlier, _) in commands.iter().zip(&replies).filter(|(_, reply)| reply.is_ok()) {
+                for (earlier, _) in commands.iter().zip(&replies).filter(|(_, reply)| reply.is_ok())
+                {
                     sql::execute(&self.connection, earlier)??;
                 }
             }
@@ -82,7 +90,8 @@ impl DiskStateMachine for Database {
     }
 
     fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
-        let mut query = self.connection.prepare_cached("SELECT reply FROM synod_replies WHERE client = ?")?;
+        let mut query =
+            self.connection.prepare_cached("SELECT reply FROM synod_replies WHERE client = ?")?;
         Ok(query.query_row([client as i64], |row| row.get(0)).optional()?)
     }
 
@@ -124,7 +133,8 @@ struct View {
 
 impl StateView for View {
     fn write_to(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
-        let (database, log) = (File::open(&*self.path)?, File::open(self.path.with_extension("db-wal"))?);
+        let (database, log) =
+            (File::open(&*self.path)?, File::open(self.path.with_extension("db-wal"))?);
         while io::copy(&mut (&database).take(8 << 20), out)? > 0 {
             // Otherwise the checkpoint below would sync all of it at once, and stall the disk.
             log.sync_data()?;

@@ -1,11 +1,13 @@
-//! A shell for the replicated database: it answers each line of its input with one line. See the README.
+//! A shell for the replicated database: it answers each line of its input with one line. See the
+//! README.
 
 use std::{path::PathBuf, process::ExitCode};
 
 use replicated_sqlite::{Database, sql};
 use synod::{BoxError, Config, Node, RequestId};
 
-const USAGE: &str = "usage: replicated-sqlite ID[=ADDRESS OF A NEW NODE] DIRECTORY FOUNDER'S-ADDRESS...";
+const USAGE: &str =
+    "usage: replicated-sqlite ID[=ADDRESS OF A NEW NODE] DIRECTORY FOUNDER'S-ADDRESS...";
 
 async fn answer(node: &Node<Database>, line: &str) -> Result<String, BoxError> {
     let done = |()| "ok".to_owned();
@@ -31,18 +33,26 @@ async fn answer(node: &Node<Database>, line: &str) -> Result<String, BoxError> {
 
 async fn run() -> Result<(), BoxError> {
     let mut arguments = std::env::args().skip(1);
-    let (name, directory) = arguments.next().zip(arguments.next().map(PathBuf::from)).ok_or(USAGE)?;
+    let (name, directory) =
+        arguments.next().zip(arguments.next().map(PathBuf::from)).ok_or(USAGE)?;
     let (id, address) = name.split_once('=').unwrap_or((&name, ""));
-    let config = Config::new(id.parse().or(Err(USAGE))?, directory.join("log"), (1..).zip(arguments));
+    let config =
+        Config::new(id.parse().or(Err(USAGE))?, directory.join("log"), (1..).zip(arguments));
     let config = if address.is_empty() { config } else { config.join_as(address) };
     let node = Node::start(config, Database::open(&directory)?).await?;
     for line in std::io::stdin().lines() {
-        println!("{}", answer(&node, line?.trim()).await.unwrap_or_else(|error| format!("error: {error}")));
+        println!(
+            "{}",
+            answer(&node, line?.trim()).await.unwrap_or_else(|error| format!("error: {error}"))
+        );
     }
     Ok(node.stopped().await?)
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    run().await.inspect_err(|error| eprintln!("{error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    run()
+        .await
+        .inspect_err(|error| eprintln!("{error}"))
+        .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }

@@ -15,13 +15,16 @@ thread_local!(static IS_USER: Cell<bool> = const { Cell::new(false) });
 pub fn restrict(db: &mut Connection) -> Result<(), Error> {
     db.authorizer(Some(|context: AuthContext| match context.action {
         _ if !IS_USER.get() => Allow,
-        Transaction { .. } | Savepoint { .. } | Attach { .. } | Pragma { .. } | Analyze { .. } => Deny,
+        Transaction { .. } | Savepoint { .. } | Attach { .. } | Pragma { .. } | Analyze { .. } => {
+            Deny
+        }
         Insert { .. } if context.database_name == Some("temp") => Deny,
         action if format!("{action:?}").contains("table_name: \"synod_") => Deny,
         _ => Allow,
     }))?;
     UNSTABLE.split(' ').try_for_each(|name| {
-        let refusal = move || Error::UserFunctionError(format!("{name} may differ between nodes").into());
+        let refusal =
+            move || Error::UserFunctionError(format!("{name} may differ between nodes").into());
         db.create_scalar_function(name, -1, Default::default(), move |_| Err::<i64, _>(refusal()))
     })
 }
@@ -33,14 +36,17 @@ fn as_user<R>(work: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Runs all statements, or none. The outer error is a failure of this node; the inner one is the same on all nodes.
+/// Runs all statements, or none. The outer error is a failure of this node; the inner one is the
+/// same on all nodes.
 pub fn execute(db: &Connection, sql: &str) -> Result<Result<u64, String>, BoxError> {
     let before = db.total_changes();
     db.execute_batch("SAVEPOINT command")?;
     let outcome = as_user(|| db.execute_batch(sql));
     match outcome.as_ref().err().and_then(Error::sqlite_error_code) {
         None
-        | Some(Unknown | ConstraintViolation | TypeMismatch | TooBig | AuthorizationForStatementDenied) => {}
+        | Some(
+            Unknown | ConstraintViolation | TypeMismatch | TooBig | AuthorizationForStatementDenied,
+        ) => {}
         Some(_) => return Err(outcome.unwrap_err().into()),
     }
     if !db.is_autocommit() {
@@ -55,7 +61,8 @@ pub fn execute(db: &Connection, sql: &str) -> Result<Result<u64, String>, BoxErr
 
 /// Writes the rows of a query, each in brackets.
 pub fn query(db: &Connection, sql: &str, out: &mut dyn Write) -> Result<(), BoxError> {
-    let mut statement = Some(as_user(|| db.prepare(sql))?).filter(|it| it.readonly()).ok_or("not a query")?;
+    let mut statement =
+        Some(as_user(|| db.prepare(sql))?).filter(|it| it.readonly()).ok_or("not a query")?;
     let (columns, mut rows) = (statement.column_count(), statement.query([])?);
     while let Some(row) = rows.next()? {
         for column in 0..columns {
@@ -64,7 +71,9 @@ pub fn query(db: &Connection, sql: &str, out: &mut dyn Write) -> Result<(), BoxE
                 ValueRef::Null => write!(out, "NULL"),
                 ValueRef::Integer(number) => write!(out, "{number}"),
                 ValueRef::Real(number) => write!(out, "{number:?}"),
-                ValueRef::Text(bytes) | ValueRef::Blob(bytes) => out.write_all(&[b"'", bytes, b"'"].concat()),
+                ValueRef::Text(bytes) | ValueRef::Blob(bytes) => {
+                    out.write_all(&[b"'", bytes, b"'"].concat())
+                }
             }?;
         }
         out.write_all(b"]")?;

@@ -39,7 +39,10 @@ fn sql_cannot_leave_its_transaction_or_differ_between_nodes() {
         database.commit_batch(&Default::default()).unwrap();
         reply
     };
-    assert_eq!(apply("CREATE TABLE t (a, at DEFAULT CURRENT_TIMESTAMP); INSERT INTO t VALUES (1, 2)"), Ok(1));
+    assert_eq!(
+        apply("CREATE TABLE t (a, at DEFAULT CURRENT_TIMESTAMP); INSERT INTO t VALUES (1, 2)"),
+        Ok(1)
+    );
     for sql in [
         "COMMIT",
         "PRAGMA user_version = 1",

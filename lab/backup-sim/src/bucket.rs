@@ -90,7 +90,12 @@ impl Link {
         quality: Quality,
     ) -> Arc<Link> {
         let (scheduler, bucket) = (scheduler.clone(), bucket.clone());
-        Arc::new(Link { scheduler, bucket, quality: Mutex::new(quality), requests: Mutex::default() })
+        Arc::new(Link {
+            scheduler,
+            bucket,
+            quality: Mutex::new(quality),
+            requests: Mutex::default(),
+        })
     }
 
     pub(crate) fn client(self: &Arc<Self>) -> Client {
@@ -109,7 +114,10 @@ impl Link {
         }
     }
 
-    async fn reply<T>(&self, serve: impl FnOnce(&mut Bucket) -> Result<T, Error>) -> Result<T, Error> {
+    async fn reply<T>(
+        &self,
+        serve: impl FnOnce(&mut Bucket) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         self.bucket.lock().receive();
         let outcome = serve(&mut self.bucket.lock());
         self.scheduler.sleep_ms(self.transit().await?).await;
@@ -167,9 +175,9 @@ impl Storage for Link {
             let rest = bytes.slice(bytes.len().min(offset as usize)..);
             let stalls = *self.quality.lock() == Quality::Flaky && self.scheduler.chance(0.1);
             Ok(match stalls {
-                true => {
-                    stream::iter([Ok(rest.slice(..rest.len() / 2))]).chain(stream::pending()).boxed_local()
-                }
+                true => stream::iter([Ok(rest.slice(..rest.len() / 2))])
+                    .chain(stream::pending())
+                    .boxed_local(),
                 false => stream::iter([Ok(rest)]).boxed_local(),
             })
         })
@@ -183,11 +191,16 @@ impl Storage for Link {
         self.requests.lock().lists += 1;
         self.request(move |bucket| {
             let prefix = format!("{directory}/");
-            let later =
-                bucket.objects.range::<str, _>((Bound::Excluded(after.max(&prefix)), Bound::Unbounded));
+            let later = bucket
+                .objects
+                .range::<str, _>((Bound::Excluded(after.max(&prefix)), Bound::Unbounded));
             let page = later.take_while(|(name, _)| name.starts_with(&prefix)).take(PAGE_ENTRIES);
             Ok(page
-                .map(|(name, it)| Entry { name: name.clone(), bytes: it.0.len() as u64, modified: it.1 })
+                .map(|(name, it)| Entry {
+                    name: name.clone(),
+                    bytes: it.0.len() as u64,
+                    modified: it.1,
+                })
                 .collect())
         })
     }
@@ -195,9 +208,11 @@ impl Storage for Link {
     fn directories(&self) -> Response<'_, Vec<String>> {
         self.requests.lock().lists += 1;
         self.request(|bucket| {
-            let first =
-                |from: String| Some(bucket.objects.range(from..).next()?.0.split_once('/')?.0.to_owned());
-            Ok(std::iter::successors(first(String::new()), |last| first(format!("{last}~"))).collect())
+            let first = |from: String| {
+                Some(bucket.objects.range(from..).next()?.0.split_once('/')?.0.to_owned())
+            };
+            Ok(std::iter::successors(first(String::new()), |last| first(format!("{last}~")))
+                .collect())
         })
     }
 
@@ -207,7 +222,9 @@ impl Storage for Link {
             if bucket.is_write_once {
                 return Err(refused());
             }
-            bucket.deleted.extend(names.iter().filter_map(|name| bucket.objects.remove_entry(name)));
+            bucket
+                .deleted
+                .extend(names.iter().filter_map(|name| bucket.objects.remove_entry(name)));
             Ok(())
         })
     }

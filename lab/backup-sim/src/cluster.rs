@@ -1,6 +1,7 @@
 //! A model of a cluster: one committed log, which connected members apply at once.
 //!
-//! A member that is cut off applies nothing, but still reaches the bucket, and may believe that it is the leader.
+//! A member that is cut off applies nothing, but still reaches the bucket, and may believe that it
+//! is the leader.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -96,14 +97,21 @@ impl Cluster {
             loop {
                 let (_stop, stopping) = watch::channel(false);
                 let uploading = async {
-                    let Some(process) = &member.process() else { return std::future::pending().await };
-                    synod_backup::upload(&process.backup, &Seat { cluster: self, member, process }, stopping)
-                        .await;
+                    let Some(process) = &member.process() else {
+                        return std::future::pending().await;
+                    };
+                    synod_backup::upload(
+                        &process.backup,
+                        &Seat { cluster: self, member, process },
+                        stopping,
+                    )
+                    .await;
                 };
                 tokio::select! { biased; () = member.changed.notified() => {}, () = uploading => {} }
             }
         };
-        let tasks: futures_util::stream::FuturesUnordered<_> = self.members.iter().map(supervise).collect();
+        let tasks: futures_util::stream::FuturesUnordered<_> =
+            self.members.iter().map(supervise).collect();
         futures_util::StreamExt::collect::<()>(tasks).await;
     }
 
@@ -111,13 +119,22 @@ impl Cluster {
     pub(crate) fn start(&self, number: usize, snapshot: usize) {
         let (member, mut store) = (&self.members[number], Store::new());
         for (index, commit) in (1..).zip(&self.log.borrow()[..snapshot]) {
-            commit.commands.iter().for_each(|it| drop(store.apply(Index(index), it, Audience::None)));
+            commit
+                .commands
+                .iter()
+                .for_each(|it| drop(store.apply(Index(index), it, Audience::None)));
         }
         let options = member.options.borrow().clone();
-        let backup =
-            Backup::new(options, Ok(member.link.clone()), member.machine.clone(), &store, self.journal_bytes);
+        let backup = Backup::new(
+            options,
+            Ok(member.link.clone()),
+            member.machine.clone(),
+            &store,
+            self.journal_bytes,
+        );
         member.kill();
-        let process = Process { store: RefCell::new(store), backup, is_leader: watch::Sender::new(false) };
+        let process =
+            Process { store: RefCell::new(store), backup, is_leader: watch::Sender::new(false) };
         member.process.replace(Some(Rc::new(process)));
         member.is_connected.set(true);
         self.replicate();
@@ -161,14 +178,21 @@ impl Cluster {
 
     /// Connected members learn who the leader is, and catch up.
     pub(crate) fn replicate(&self) {
-        for (number, member) in self.members.iter().enumerate().filter(|(_, it)| it.is_connected.get()) {
+        for (number, member) in
+            self.members.iter().enumerate().filter(|(_, it)| it.is_connected.get())
+        {
             let Some(process) = member.process() else { continue };
             let is_leader = number == self.leader.get();
-            process.is_leader.send_if_modified(|was| std::mem::replace(was, is_leader) != is_leader);
+            process
+                .is_leader
+                .send_if_modified(|was| std::mem::replace(was, is_leader) != is_leader);
             let (mut store, journal) = (process.store.borrow_mut(), &process.backup.journal);
             while let Some(commit) = self.log.borrow().get(store.applied().0 as usize) {
                 let at = store.applied().next();
-                commit.commands.iter().for_each(|it| drop(journal.apply(&mut store, at, it, Audience::None)));
+                commit
+                    .commands
+                    .iter()
+                    .for_each(|it| drop(journal.apply(&mut store, at, it, Audience::None)));
                 while store.scrub(1 << 16) {}
                 journal.end_batch(&store);
             }
@@ -197,8 +221,15 @@ impl Source for Seat<'_> {
     }
 
     async fn barrier(&self) -> Result<(), Error> {
-        self.cluster.scheduler.sleep_ms(if self.member.is_connected.get() { 2 } else { 3000 }).await;
-        self.member.is_connected.get().then_some(()).ok_or_else(|| Error::Other("no quorum".to_owned()))
+        self.cluster
+            .scheduler
+            .sleep_ms(if self.member.is_connected.get() { 2 } else { 3000 })
+            .await;
+        self.member
+            .is_connected
+            .get()
+            .then_some(())
+            .ok_or_else(|| Error::Other("no quorum".to_owned()))
     }
 
     async fn commit(&self, op: Op) -> Result<(), Error> {

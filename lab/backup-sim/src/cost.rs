@@ -48,7 +48,8 @@ impl Requests {
     }
 }
 
-/// Runs a load with the default retention, and restores its backup with temporary files in `scratch`.
+/// Runs a load with the default retention, and restores its backup with temporary files in
+/// `scratch`.
 ///
 /// # Panics
 /// If that does not give the last write.
@@ -56,10 +57,15 @@ impl Requests {
 pub fn measure(Load { rate, seconds, interval }: Load, scratch: &Path) -> Cost {
     let scheduler = Scheduler::new(0);
     let bucket = Bucket::new(&scheduler);
-    let options = Options { interval, retention: Duration::from_secs(7 * 86_400), ..Options::default() };
+    let options =
+        Options { interval, retention: Duration::from_secs(7 * 86_400), ..Options::default() };
     let cluster = Cluster::new(&bucket, 1, &options, JOURNAL_BYTES_MAX);
     let put = |key: u64| {
-        Op::Put(Put { key: key.to_string().into(), value: vec![7; VALUE_BYTES].into(), ..Put::default() })
+        Op::Put(Put {
+            key: key.to_string().into(),
+            value: vec![7; VALUE_BYTES].into(),
+            ..Put::default()
+        })
     };
     let puts: Vec<_> = (0..KEYS).map(|key| put(key).payload()).collect();
     let (mut puts, requests) = (puts.iter().cycle().cloned(), &cluster.members[0].link.requests);
@@ -87,9 +93,17 @@ pub fn measure(Load { rate, seconds, interval }: Load, scratch: &Path) -> Cost {
         tokio::select! { biased; () = cluster.run() => unreachable!("members run until they are dropped"), it = writing => it }
     });
     let reader = Reader::new(&bucket, "", None, Quality::Good);
-    let store = reader.restore(Target::Newest, None, scratch).expect("a healthy backup is restored");
+    let store =
+        reader.restore(Target::Newest, None, scratch).expect("a healthy backup is restored");
     assert_eq!(store.revision().unsigned_abs(), 1 + rate * seconds);
-    let objects =
-        std::mem::take(&mut bucket.lock().objects).into_iter().map(|(name, it)| (name, it.0)).collect();
-    Cost { upload, restore: *reader.link.requests.lock(), restore_time: reader.scheduler.elapsed(), objects }
+    let objects = std::mem::take(&mut bucket.lock().objects)
+        .into_iter()
+        .map(|(name, it)| (name, it.0))
+        .collect();
+    Cost {
+        upload,
+        restore: *reader.link.requests.lock(),
+        restore_time: reader.scheduler.elapsed(),
+        objects,
+    }
 }

@@ -1,6 +1,8 @@
-//! The shipped uploader, retention and restore of the continuous backup, against a simulated bucket.
+//! The shipped uploader, retention and restore of the continuous backup, against a simulated
+//! bucket.
 //!
-//! Members have real stores and journals. Consensus is a model, one list of committed batches, which makes a seed cheap.
+//! Members have real stores and journals. Consensus is a model, one list of committed batches,
+//! which makes a seed cheap.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,7 +1,8 @@
 //! What must hold. Each check runs the shipped restore, while the simulated world stands still.
 //!
-//! Nobody can know of a lost object at once. So after a loss a restore may fail until the audit has had its time; it must
-//! still not return an older state, unless nothing later is left in the bucket.
+//! Nobody can know of a lost object at once. So after a loss a restore may fail until the audit has
+//! had its time; it must still not return an older state, unless nothing later is left in the
+//! bucket.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -65,9 +66,14 @@ impl Reader {
 
     /// The state on each branch.
     fn states(&self, target: Target) -> Vec<Store> {
-        let branches =
-            self.catalog().and_then(|it| self.scheduler.block_on(it.branches())).unwrap_or_default();
-        branches.iter().filter_map(|it| self.restore(target, Some(&it.id()), Path::new("")).ok()).collect()
+        let branches = self
+            .catalog()
+            .and_then(|it| self.scheduler.block_on(it.branches()))
+            .unwrap_or_default();
+        branches
+            .iter()
+            .filter_map(|it| self.restore(target, Some(&it.id()), Path::new("")).ok())
+            .collect()
     }
 }
 
@@ -101,7 +107,8 @@ fn covers(ranges: &[Range], revision: u64) -> bool {
 /// Whether the cluster has been in this state.
 fn is_state_of(cluster: &Cluster, store: &Store) -> bool {
     let place = (store.applied().0 as usize).checked_sub(1);
-    place.is_none_or(|at| cluster.log.borrow().get(at).is_some_and(|it| it.digest == store.digest()))
+    place
+        .is_none_or(|at| cluster.log.borrow().get(at).is_some_and(|it| it.digest == store.digest()))
 }
 
 /// Whether the store has the cluster's keys and values at this revision.
@@ -133,10 +140,12 @@ impl Oracle {
         reports
     }
 
-    /// Every reported revision can be restored, and a restore without options gives the newest of them or fails.
+    /// Every reported revision can be restored, and a restore without options gives the newest of
+    /// them or fails.
     pub(crate) fn check_reports(&mut self, cluster: &Cluster) -> Verdict {
         for (directory, wanted) in self.observe(cluster) {
-            let (reader, highest) = (self.reader(&directory, Quality::Good), self.reported[&directory]);
+            let (reader, highest) =
+                (self.reader(&directory, Quality::Good), self.reported[&directory]);
             if let Ok(newest) = reader.state(Target::Newest) {
                 let is_hidden = self.has_recent_loss && (self.has_lost_tail || self.has_copy);
                 require(is_hidden || has_revision(cluster, &newest, highest), || {
@@ -156,19 +165,23 @@ impl Oracle {
                 continue;
             }
             let target = Target::Revision(wanted);
-            let is_right = |store: &Store| revision(store) == wanted && has_revision(cluster, store, wanted);
+            let is_right =
+                |store: &Store| revision(store) == wanted && has_revision(cluster, store, wanted);
             match reader.state(target) {
                 Ok(store) => require(is_right(&store), || {
                     format!("revision {wanted} is restored with other contents")
                 })?,
                 Err(_) if self.has_copy && reader.states(target).iter().any(is_right) => {}
-                Err(error) => return Err(format!("a member reports revision {wanted}, but: {error}")),
+                Err(error) => {
+                    return Err(format!("a member reports revision {wanted}, but: {error}"));
+                }
             }
         }
         Ok(())
     }
 
-    /// The leader's lag covers the oldest write that is in no object, once a leader has had the time to notice it.
+    /// The leader's lag covers the oldest write that is in no object, once a leader has had the
+    /// time to notice it.
     pub(crate) fn check_lag(&self, cluster: &Cluster, missing_since: Timestamp) -> Verdict {
         let (health, age) = (cluster.leader().backup.health(), self.now().since(missing_since));
         require(self.first_jump.is_some() || health.lag() + TOLERANCE >= age, || {
@@ -180,17 +193,21 @@ impl Oracle {
     pub(crate) fn check_time(&self, cluster: &Cluster, at: Timestamp) -> Result<bool, String> {
         let reader = self.reader(&cluster.leader().backup.health().cluster, Quality::Good);
         let Ok(store) = reader.state(Target::Time(at)) else { return Ok(false) };
-        let revision_at =
-            |time| cluster.log.borrow().iter().rfind(|it| it.time <= time).map_or(1, |it| it.revision);
+        let revision_at = |time| {
+            cluster.log.borrow().iter().rfind(|it| it.time <= time).map_or(1, |it| it.revision)
+        };
         let (found, expected) = (revision(&store), revision_at(at));
-        // If only the objects of a slow clock are left, the time seems to be after their end; the restore warns of that.
+        // If only the objects of a slow clock are left, the time seems to be after their end; the
+        // restore warns of that.
         if self.first_jump.is_some() && found == cluster.revision() {
             return Ok(false);
         }
-        let is_right =
-            (revision_at(at.minus(TOLERANCE))..=expected).contains(&found) && is_state_of(cluster, &store);
+        let is_right = (revision_at(at.minus(TOLERANCE))..=expected).contains(&found)
+            && is_state_of(cluster, &store);
         require(
-            is_right || self.first_jump.is_some_and(|it| it.minus(CLOCK_MARGIN) < at) || self.has_copy,
+            is_right
+                || self.first_jump.is_some_and(|it| it.minus(CLOCK_MARGIN) < at)
+                || self.has_copy,
             || format!("at {at} the revision was {expected}, but {found} is restored"),
         )?;
         Ok(true)
@@ -201,7 +218,8 @@ impl Oracle {
         let reader = self.reader(&cluster.leader().backup.health().cluster, Quality::Good);
         match reader.state(Target::Revision(wanted)) {
             Ok(store) => require(
-                self.has_copy || revision(&store) == wanted && has_revision(cluster, &store, wanted),
+                self.has_copy
+                    || revision(&store) == wanted && has_revision(cluster, &store, wanted),
                 || format!("revision {wanted} is restored with other contents"),
             ),
             Err(error) => {
@@ -229,7 +247,9 @@ impl Oracle {
                 .unwrap_or_default()
         });
         let start = self.now().minus(self.options.retention.saturating_sub(TOLERANCE));
-        for wanted in cluster.log.borrow().iter().filter(|it| it.time >= start).map(|it| it.revision) {
+        for wanted in
+            cluster.log.borrow().iter().filter(|it| it.time >= start).map(|it| it.revision)
+        {
             require(self.has_copy || !covers(&before, wanted) || covers(&after, wanted), || {
                 format!("the retention has deleted revision {wanted}, which is within its period")
             })?;
@@ -240,16 +260,21 @@ impl Oracle {
     /// Nothing can be restored from an encrypted backup without its key.
     pub(crate) fn check_encryption(&self, cluster: &Cluster) -> Verdict {
         let directory = cluster.leader().backup.health().cluster;
-        let is_readable =
-            || Reader::new(&self.bucket, &directory, None, Quality::Good).state(Target::Newest).is_ok();
-        require(self.options.key.is_none() || !is_readable(), || "the backup has plain text".to_owned())
+        let is_readable = || {
+            Reader::new(&self.bucket, &directory, None, Quality::Good).state(Target::Newest).is_ok()
+        };
+        require(self.options.key.is_none() || !is_readable(), || {
+            "the backup has plain text".to_owned()
+        })
     }
 
     /// After a time without faults, the backup is complete and says so.
     pub(crate) fn check_recovery(&self, cluster: &Cluster) -> Verdict {
         let (health, wanted) = (cluster.leader().backup.health(), cluster.revision());
         let is_ok = health.revision == wanted && health.error().is_none();
-        require(is_ok, || format!("without faults, at revision {wanted}, the status stays: {health}"))?;
+        require(is_ok, || {
+            format!("without faults, at revision {wanted}, the status stays: {health}")
+        })?;
         let reader = self.reader(&health.cluster, Quality::Flaky);
         let newest = reader
             .state(Target::Newest)

@@ -1,4 +1,5 @@
-//! One seed: random settings, then writes and a random subset of the faults, and at last a quiet time.
+//! One seed: random settings, then writes and a random subset of the faults, and at last a quiet
+//! time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +91,8 @@ pub fn run(seed: u64) -> Outcome {
     };
     let journal_bytes = scheduler.pick(&[4 << 10, 1 << 20]);
     let [cluster, copy] = &[3, 1].map(|size| Cluster::new(&bucket, size, &options, journal_bytes));
-    let trace = vec![format!("{options:?}, write-once: {is_write_once}, journal: {journal_bytes} bytes")];
+    let trace =
+        vec![format!("{options:?}, write-once: {is_write_once}, journal: {journal_bytes} bytes")];
     let oracle = Oracle {
         bucket: bucket.clone(),
         options,
@@ -117,9 +119,9 @@ pub fn run(seed: u64) -> Outcome {
         }
     });
     run.note("end");
-    run.outcome
-        .trace
-        .extend(bucket.lock().objects.iter().map(|(name, it)| format!("{name}: {} bytes", it.0.len())));
+    run.outcome.trace.extend(
+        bucket.lock().objects.iter().map(|(name, it)| format!("{name}: {} bytes", it.0.len())),
+    );
     Outcome { violation: verdict.err(), ..run.outcome }
 }
 
@@ -134,9 +136,10 @@ impl Run<'_> {
             members.filter_map(|it| Some(it.process()?.backup.health().to_string())).collect();
         let (time, index, revision) =
             (self.scheduler.elapsed(), self.cluster.log.borrow().len(), self.cluster.revision());
-        self.outcome
-            .trace
-            .push(format!("{time:.3?} index {index} revision {revision}: {event} [{}]", status.join(" | ")));
+        self.outcome.trace.push(format!(
+            "{time:.3?} index {index} revision {revision}: {event} [{}]",
+            status.join(" | ")
+        ));
     }
 
     async fn drive(&mut self) -> Verdict {
@@ -209,7 +212,11 @@ impl Run<'_> {
         let scheduler = self.scheduler;
         let key = || format!("k{}", scheduler.below(8)).into();
         let put = || {
-            Op::Put(Put { key: key(), value: scheduler.below(u64::MAX).to_string().into(), ..Put::default() })
+            Op::Put(Put {
+                key: key(),
+                value: scheduler.below(u64::MAX).to_string().into(),
+                ..Put::default()
+            })
         };
         let any = |_| match scheduler.below(6) {
             0 => Op::DeleteRange(DeleteRange { key: key(), ..DeleteRange::default() }),
@@ -268,19 +275,28 @@ impl Run<'_> {
                 cluster.elect(any);
             }
             Fault::BadLink => {
-                let quality =
-                    scheduler.pick(&[Quality::Slow, Quality::Flaky, Quality::Down, Quality::RefusesParts]);
+                let quality = scheduler.pick(&[
+                    Quality::Slow,
+                    Quality::Flaky,
+                    Quality::Down,
+                    Quality::RefusesParts,
+                ]);
                 *cluster.members[scheduler.pick(&[leader, any])].link.quality.lock() = quality;
             }
             Fault::Outage => self.outage(follower).await?,
             Fault::LostObject | Fault::DamagedObject => self.spoil_object(fault),
             Fault::ClockJump => {
                 self.oracle.first_jump.get_or_insert(scheduler.true_time());
-                let error =
-                    scheduler.pick(&[0, 20_000, 3_600_000, 40_000_000_000]) * scheduler.pick(&[1, -1]);
+                let error = scheduler.pick(&[0, 20_000, 3_600_000, 40_000_000_000])
+                    * scheduler.pick(&[1, -1]);
                 cluster.members[leader].machine.clock_error_ms.store(error, Relaxed);
                 // A directory on the member's own machine has the same clock.
-                self.oracle.bucket.lock().machine.clock_error_ms.store(scheduler.pick(&[0, error]), Relaxed);
+                self.oracle
+                    .bucket
+                    .lock()
+                    .machine
+                    .clock_error_ms
+                    .store(scheduler.pick(&[0, error]), Relaxed);
             }
             Fault::Copy if copy.members[0].process().is_some() => copy.members[0].kill(),
             Fault::Copy => {
@@ -321,9 +337,11 @@ impl Run<'_> {
     fn spoil_object(&mut self, fault: Fault) {
         let mut bucket = self.oracle.bucket.lock();
         let kind = self.scheduler.pick(&["/changes/", "/changes/", "/parts/", "/bases/"]);
-        let names: Vec<_> = bucket.objects.keys().rev().filter(|it| it.contains(kind)).cloned().collect();
+        let names: Vec<_> =
+            bucket.objects.keys().rev().filter(|it| it.contains(kind)).cloned().collect();
         let place = self.scheduler.below(names.len().clamp(1, 10) as u64) as usize;
-        let Some((name, (bytes, time))) = names.get(place).and_then(|it| bucket.objects.remove_entry(it))
+        let Some((name, (bytes, time))) =
+            names.get(place).and_then(|it| bucket.objects.remove_entry(it))
         else {
             return;
         };
@@ -338,7 +356,9 @@ impl Run<'_> {
         match self.scheduler.below(3) {
             0 => bytes.clear(),
             1 => bytes.truncate(middle),
-            _ => bytes.iter_mut().skip(middle).take(1).for_each(|byte| *byte = byte.wrapping_add(1)),
+            _ => {
+                bytes.iter_mut().skip(middle).take(1).for_each(|byte| *byte = byte.wrapping_add(1))
+            }
         }
         // A later leader does not know the size of changes either.
         self.has_flipped_bit |= !bytes.is_empty();

@@ -68,7 +68,10 @@ impl Scheduler {
         choices[self.below(choices.len() as u64) as usize].clone()
     }
 
-    pub(crate) fn sleep_ms(self: &Arc<Self>, milliseconds: u64) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn sleep_ms(
+        self: &Arc<Self>,
+        milliseconds: u64,
+    ) -> impl Future<Output = ()> + use<> {
         let timer = Timer(
             self.clone(),
             (self.now_ms.load(Relaxed) + milliseconds, self.next_timer.fetch_add(1, Relaxed)),
@@ -92,7 +95,8 @@ impl Scheduler {
                 return outcome;
             }
             while !woken.0.swap(false, Relaxed) {
-                let ((at, _), waker) = self.timers.lock().pop_first().expect("a task waits for a timer");
+                let ((at, _), waker) =
+                    self.timers.lock().pop_first().expect("a task waits for a timer");
                 self.now_ms.fetch_max(at, Relaxed);
                 waker.wake();
             }
@@ -114,7 +118,9 @@ impl Machine {
 
 impl Host for Machine {
     fn now(&self) -> Timestamp {
-        Timestamp(self.scheduler.true_time().0.saturating_add_signed(self.clock_error_ms.load(Relaxed)))
+        Timestamp(
+            self.scheduler.true_time().0.saturating_add_signed(self.clock_error_ms.load(Relaxed)),
+        )
     }
 
     fn uptime(&self) -> Duration {

@@ -30,24 +30,31 @@ impl Axis {
     /// A vertical axis of named rows, the first at the top. Row `n` covers `n..n + 1`.
     #[must_use]
     pub fn rows(names: impl IntoIterator<Item = impl Into<String>>) -> Axis {
-        let ticks: Vec<_> = (0..).zip(names).map(|(row, name)| (f64::from(row) + 0.5, name)).collect();
+        let ticks: Vec<_> =
+            (0..).zip(names).map(|(row, name)| (f64::from(row) + 0.5, name)).collect();
         Axis { has_grid: false, ..Axis::linear(ticks.len() as f64..0.0).ticks(ticks) }
     }
 
     /// Sets the ticks: values with their labels.
     #[must_use]
     pub fn ticks(self, ticks: impl IntoIterator<Item = (f64, impl Into<String>)>) -> Axis {
-        Axis { ticks: ticks.into_iter().map(|(value, label)| (value, label.into())).collect(), ..self }
+        Axis {
+            ticks: ticks.into_iter().map(|(value, label)| (value, label.into())).collect(),
+            ..self
+        }
     }
 
-    /// Sets ticks at round numbers, with at most `steps` intervals between them. For ascending linear axes.
+    /// Sets ticks at round numbers, with at most `steps` intervals between them. For ascending
+    /// linear axes.
     #[must_use]
     pub fn round_ticks(self, steps: u32) -> Axis {
         let step = round_step(self.range.end - self.range.start, steps);
         let first = (self.range.start / step).ceil() as i64;
         let last = (self.range.end / step + 1e-9).floor() as i64;
         let values = (first..=last).take(steps as usize + 1).map(|count| count as f64 * step);
-        self.ticks(values.map(|value| (value, group_digits(&((value * 1e6).round() / 1e6).to_string()))))
+        self.ticks(
+            values.map(|value| (value, group_digits(&((value * 1e6).round() / 1e6).to_string()))),
+        )
     }
 
     /// Sets the title, which a horizontal axis shows below its labels.
@@ -58,7 +65,8 @@ impl Axis {
 
     /// The position of a value, from 0 to 1. Values outside the range are clamped.
     pub(crate) fn fraction(&self, value: f64) -> f64 {
-        let scale = |value: f64| if self.is_log { value.max(f64::MIN_POSITIVE).ln() } else { value };
+        let scale =
+            |value: f64| if self.is_log { value.max(f64::MIN_POSITIVE).ln() } else { value };
         let (start, end) = (scale(self.range.start), scale(self.range.end));
         let fraction = (scale(value) - start) / (end - start);
         if fraction.is_nan() { 0.0 } else { fraction.clamp(0.0, 1.0) }
@@ -93,7 +101,10 @@ mod tests {
     fn values_map_into_the_axis() {
         let percent = |axis: &Axis, value| (axis.fraction(value) * 100.0).round() as u32;
         let log = Axis::log(1.0..100.0);
-        assert_eq!([-1.0, 0.0, 10.0, 1e9, f64::NAN].map(|value| percent(&log, value)), [0, 0, 50, 100, 0]);
+        assert_eq!(
+            [-1.0, 0.0, 10.0, 1e9, f64::NAN].map(|value| percent(&log, value)),
+            [0, 0, 50, 100, 0]
+        );
         assert_eq!(percent(&Axis::rows(["a", "b"]), 0.5), 75, "the first row is at the top");
         assert_eq!(percent(&Axis::linear(1.0..1.0), 1.0), 0, "an empty range");
     }

@@ -1,4 +1,5 @@
-//! The drawing surface of diagrams. It has the width of a phone's screen, so that text keeps its size there.
+//! The drawing surface of diagrams. It has the width of a phone's screen, so that text keeps its
+//! size there.
 
 use std::fmt::Write as _;
 
@@ -32,12 +33,21 @@ impl Canvas {
     /// A line of text whose middle is at `x`.
     pub(crate) fn text(&mut self, class: &str, x: f64, y: f64, text: &str) {
         let text = escape(text);
-        let _ =
-            writeln!(self.elements, "<text class=\"middle {class}\" x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>");
+        let _ = writeln!(
+            self.elements,
+            "<text class=\"middle {class}\" x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"
+        );
     }
 
     /// A tinted box with lines of text, whose middle is at `x`. Returns its height.
-    pub(crate) fn text_box(&mut self, class: &str, x: f64, top: f64, width: f64, lines: &[String]) -> f64 {
+    pub(crate) fn text_box(
+        &mut self,
+        class: &str,
+        x: f64,
+        top: f64,
+        width: f64,
+        lines: &[String],
+    ) -> f64 {
         let height = lines.len() as f64 * LINE_HEIGHT + 6.0;
         let left = x - width / 2.0;
         let _ = writeln!(

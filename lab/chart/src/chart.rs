@@ -45,7 +45,8 @@ impl Color {
     }
 }
 
-/// A chart. Positions are in the units of its axes; later marks cover earlier ones. All text is escaped.
+/// A chart. Positions are in the units of its axes; later marks cover earlier ones. All text is
+/// escaped.
 #[derive(Clone, Debug)]
 pub struct Chart {
     description: String,
@@ -68,7 +69,8 @@ impl Chart {
         let title = if x_axis.title.is_empty() { 0.0 } else { 18.0 };
         let (columns, rows) = (left..size.0 - 2.0, 8.0..size.1 - labels - title);
         let description = escape(description);
-        let mut chart = Chart { description, size, x_axis, y_axis, columns, rows, marks: String::new() };
+        let mut chart =
+            Chart { description, size, x_axis, y_axis, columns, rows, marks: String::new() };
         chart.draw_axes();
         chart
     }
@@ -109,7 +111,10 @@ impl Chart {
     fn text(&mut self, class: &str, x: f64, y: f64, text: &str) {
         if !text.is_empty() {
             let text = escape(text);
-            let _ = writeln!(self.marks, "<text class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>");
+            let _ = writeln!(
+                self.marks,
+                "<text class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"
+            );
         }
     }
 
@@ -140,8 +145,9 @@ impl Chart {
         self.path(&format!("line {}", color.class()), &path);
     }
 
-    /// Rectangles of one color and opacity, each given as its x and y ranges. An empty one is skipped; any other is
-    /// at least a pixel wide and high, so that a single failure among many successes is visible.
+    /// Rectangles of one color and opacity, each given as its x and y ranges. An empty one is
+    /// skipped; any other is at least a pixel wide and high, so that a single failure among many
+    /// successes is visible.
     pub fn bars(
         &mut self,
         color: Color,
@@ -157,8 +163,10 @@ impl Chart {
         }
         if !path.is_empty() {
             let class = color.class();
-            let _ =
-                writeln!(self.marks, "<path class=\"bar {class}\" opacity=\"{opacity:.2}\" d=\"{path}\"/>");
+            let _ = writeln!(
+                self.marks,
+                "<path class=\"bar {class}\" opacity=\"{opacity:.2}\" d=\"{path}\"/>"
+            );
         }
     }
 
@@ -175,7 +183,10 @@ impl Chart {
     /// A point, with a label that may be empty.
     pub fn point(&mut self, color: Color, (x, y): (f64, f64), label: &str) {
         let (x, y, class) = (self.x(x), self.y(y), color.class());
-        let _ = writeln!(self.marks, "<circle class=\"bar {class}\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3.5\"/>");
+        let _ = writeln!(
+            self.marks,
+            "<circle class=\"bar {class}\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3.5\"/>"
+        );
         self.label_at(x, if y + 20.0 > self.rows.end { y - 9.0 } else { y + 17.0 }, label);
     }
 
@@ -205,7 +216,8 @@ impl Chart {
     #[must_use]
     pub fn document(&self, legend: &[(Color, &str)]) -> String {
         let Chart { description, size, marks, .. } = self;
-        let legend_width = legend.iter().map(|(_, name)| text_width(name) + 40.0).fold(0.0, f64::max);
+        let legend_width =
+            legend.iter().map(|(_, name)| text_width(name) + 40.0).fold(0.0, f64::max);
         let (width, height) = ((size.0 + legend_width + 32.0).ceil(), size.1 + 48.0);
         let mut out = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\">\n\
@@ -217,7 +229,8 @@ impl Chart {
         for (row, (color, name)) in legend.iter().enumerate() {
             let (x, y) = (size.0 + 16.0, 16 + 20 * row);
             let _ = write!(out, "<path class=\"line {}\" d=\"M{x} {y}h16\"/>", color.class());
-            let _ = writeln!(out, "<text x=\"{}\" y=\"{}\">{}</text>", x + 22.0, y + 4, escape(name));
+            let _ =
+                writeln!(out, "<text x=\"{}\" y=\"{}\">{}</text>", x + 22.0, y + 4, escape(name));
         }
         out + "</g>\n</svg>\n"
     }

@@ -1,5 +1,5 @@
-//! Output that the laboratory's commands share: SVG charts and diagrams, a self-contained HTML [`page`],
-//! [`text`] that fits a terminal, and a [`progress`] bar.
+//! Output that the laboratory's commands share: SVG charts and diagrams, a self-contained HTML
+//! [`page`], [`text`] that fits a terminal, and a [`progress`] bar.
 //!
 //! ```
 //! use synod_chart::{Axis, Chart, Color, page};

@@ -1,5 +1,5 @@
-//! A self-contained HTML page, light and dark. It has no scripts and no external resources, so that it can be mailed
-//! and archived.
+//! A self-contained HTML page, light and dark. It has no scripts and no external resources, so that
+//! it can be mailed and archived.
 //!
 //! Parameters named `body` or `items` are HTML. All other text is escaped.
 
@@ -31,7 +31,11 @@ pub fn card(heading: &str, subtitle: &str, chart: &Chart) -> String {
 /// Any picture in the frame of a [`card`].
 #[must_use]
 pub fn frame(heading: &str, subtitle: &str, body: &str) -> String {
-    format!("<div class=\"card\"><h2>{}</h2><p>{}</p>{body}</div>", escape(heading), escape(subtitle))
+    format!(
+        "<div class=\"card\"><h2>{}</h2><p>{}</p>{body}</div>",
+        escape(heading),
+        escape(subtitle)
+    )
 }
 
 /// Cards or figures in as many columns of at least `width` pixels as fit.
@@ -48,8 +52,12 @@ pub fn grid(width: u32, items: impl IntoIterator<Item = String>) -> String {
 pub fn figure(body: &str, caption: &str, legend: &[(Color, &str)]) -> String {
     let mut out = format!("<figure>{body}<figcaption>");
     for (color, name) in legend {
-        let _ =
-            write!(out, "<span class=\"key\"><i class=\"{}\"></i>{}</span> ", color.class(), escape(name));
+        let _ = write!(
+            out,
+            "<span class=\"key\"><i class=\"{}\"></i>{}</span> ",
+            color.class(),
+            escape(name)
+        );
     }
     if !legend.is_empty() && !caption.is_empty() {
         out += "<br>";

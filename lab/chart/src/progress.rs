@@ -1,6 +1,7 @@
 //! Progress on standard error: a bar on a terminal, and otherwise a line now and then.
 //!
-//! A thread prints it, so the elapsed time advances during a long step, and a short command prints nothing.
+//! A thread prints it, so the elapsed time advances during a long step, and a short command prints
+//! nothing.
 
 use std::io::{IsTerminal, Write as _};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};

@@ -1,4 +1,5 @@
-//! A sequence diagram: a vertical line for each participant, and an arrow for each message. Time runs downward.
+//! A sequence diagram: a vertical line for each participant, and an arrow for each message. Time
+//! runs downward.
 //!
 //! The same diagram is rendered as SVG for a page, and as text for a terminal.
 
@@ -52,8 +53,16 @@ impl Sequence {
         Sequence { participants: participants.into_iter().collect(), rows: Vec::new() }
     }
 
-    /// Adds a message. If the sender has just sent the same message to another receiver, both share one row.
-    pub fn message(&mut self, from: usize, to: usize, delivery: Delivery, color: Color, label: &str) {
+    /// Adds a message. If the sender has just sent the same message to another receiver, both share
+    /// one row.
+    pub fn message(
+        &mut self,
+        from: usize,
+        to: usize,
+        delivery: Delivery,
+        color: Color,
+        label: &str,
+    ) {
         assert!(from.max(to) < self.participants.len(), "a message is between participants");
         if let Some(row) = self.rows.last_mut()
             && (row.participant, row.color, row.label.as_str()) == (from, color, label)
@@ -73,10 +82,12 @@ impl Sequence {
         self.rows.push(Row { participant, mark: Mark::Note, color, label: label.to_owned() });
     }
 
-    /// The diagram for a terminal: `o` sends, an arrowhead receives, `x` is a lost message, and `*` an event.
+    /// The diagram for a terminal: `o` sends, an arrowhead receives, `x` is a lost message, and `*`
+    /// an event.
     #[must_use]
     pub fn text(&self) -> String {
-        let names: String = self.participants.iter().map(|name| format!("{name:TEXT_SPACING$}")).collect();
+        let names: String =
+            self.participants.iter().map(|name| format!("{name:TEXT_SPACING$}")).collect();
         let mut out = format!("{}\n", names.trim_end());
         for row in &self.rows {
             out += &format!("{}  {}\n", self.row_as_text(row), row.label);
@@ -178,7 +189,12 @@ impl Sequence {
             Delivery::Lost => format!("{} (lost)", self.participants[*receiver]),
         };
         let receivers: Vec<String> = receivers.iter().map(name).collect();
-        format!("{} to {}: {}", self.participants[row.participant], receivers.join(" and "), row.label)
+        format!(
+            "{} to {}: {}",
+            self.participants[row.participant],
+            receivers.join(" and "),
+            row.label
+        )
     }
 }
 
@@ -197,14 +213,18 @@ mod tests {
 
     #[test]
     fn a_broadcast_takes_one_row_and_a_repetition_takes_another() {
-        let expected = "a    b    c\n<----o----x  <ask>\n|    o---->  <ask>\n|    |    *  c decides\n";
+        let expected =
+            "a    b    c\n<----o----x  <ask>\n|    o---->  <ask>\n|    |    *  c decides\n";
         assert_eq!(diagram().text(), expected);
     }
 
     #[test]
     fn the_picture_is_escaped_and_described_in_words() {
         let svg = diagram().svg();
-        assert!(svg.contains("b to a and c (lost): &lt;ask&gt;. b to c: &lt;ask&gt;. c decides"), "{svg}");
+        assert!(
+            svg.contains("b to a and c (lost): &lt;ask&gt;. b to c: &lt;ask&gt;. c decides"),
+            "{svg}"
+        );
         assert!(!svg.contains("<ask>"));
     }
 }

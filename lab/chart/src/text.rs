@@ -54,7 +54,8 @@ pub fn paragraph(text: &str) -> String {
 
 /// A table of at most [`COLUMNS`]. Headings and sentences take several lines where necessary.
 ///
-/// If that is not enough, the table is split into several tables, and each repeats the first `keys` columns.
+/// If that is not enough, the table is split into several tables, and each repeats the first `keys`
+/// columns.
 #[must_use]
 pub fn table(head: &[String], rows: &[Vec<String>], keys: usize) -> String {
     let table = Table { head, rows };
@@ -77,7 +78,8 @@ impl Table<'_> {
             return format!("{}\n{}", self.render(keys, left), self.render(keys, right));
         }
         let rule: Vec<String> = widths.iter().map(|width| "-".repeat(*width)).collect();
-        let pick = |row: &[String]| columns.iter().map(|column| row[*column].clone()).collect::<Vec<_>>();
+        let pick =
+            |row: &[String]| columns.iter().map(|column| row[*column].clone()).collect::<Vec<_>>();
         let mut out = render_row(&pick(self.head), &widths);
         out += &render_row(&rule, &widths);
         for row in self.rows {
@@ -86,7 +88,8 @@ impl Table<'_> {
         out
     }
 
-    /// The widths of these columns. They are narrowed only as far as necessary: headings first, then sentences.
+    /// The widths of these columns. They are narrowed only as far as necessary: headings first,
+    /// then sentences.
     fn fit(&self, columns: &[usize]) -> Vec<usize> {
         let mut widths = Vec::new();
         let mut with_broken_heading = Vec::new();
@@ -107,7 +110,8 @@ fn total(widths: &[usize]) -> usize {
     widths.iter().map(|width| GAP + width).sum()
 }
 
-/// Narrows the columns with the most room to spare, until the table fits or each column has its least width.
+/// Narrows the columns with the most room to spare, until the table fits or each column has its
+/// least width.
 fn narrow(widths: &mut [usize], least: &[usize]) {
     while total(widths) > COLUMNS {
         let spare = |column: &usize| widths[*column].saturating_sub(least[*column]);
@@ -119,7 +123,8 @@ fn narrow(widths: &mut [usize], least: &[usize]) {
 }
 
 fn render_row(cells: &[String], widths: &[usize]) -> String {
-    let cells: Vec<Vec<String>> = cells.iter().zip(widths).map(|(cell, width)| lines(cell, *width)).collect();
+    let cells: Vec<Vec<String>> =
+        cells.iter().zip(widths).map(|(cell, width)| lines(cell, *width)).collect();
     let height = cells.iter().map(Vec::len).max().unwrap_or(0);
     let mut out = String::new();
     for number in 0..height {
@@ -146,13 +151,17 @@ mod tests {
 
     #[test]
     fn a_paragraph_keeps_units_with_their_numbers() {
-        assert_eq!(hanging("A: ", "it took 12 ms, or 5 %.", 14), "A: it took\n   12 ms, or\n   5 %.\n");
+        assert_eq!(
+            hanging("A: ", "it took 12 ms, or 5 %.", 14),
+            "A: it took\n   12 ms, or\n   5 %.\n"
+        );
         assert_eq!(width("CAP 定理"), 8);
     }
 
     #[test]
     fn a_long_sentence_takes_several_lines_of_its_column() {
-        let text = table(&strings(&["name", "reason"]), &[strings(&["raft", &"word ".repeat(30)])], 1);
+        let text =
+            table(&strings(&["name", "reason"]), &[strings(&["raft", &"word ".repeat(30)])], 1);
         assert!(text.lines().all(|line| width(line) <= COLUMNS), "{text}");
         assert_eq!((text.matches("word").count(), text.matches("raft").count()), (30, 1));
     }

@@ -1,4 +1,5 @@
-//! A tree of boxes that grows downward, with a column for each branch: the blocks of a chain and its forks.
+//! A tree of boxes that grows downward, with a column for each branch: the blocks of a chain and
+//! its forks.
 //!
 //! The same tree is rendered as SVG for a page, and as text for a terminal.
 
@@ -18,7 +19,8 @@ struct Node {
     lines: Vec<String>,
 }
 
-/// A tree. A node is identified by the number that [`Tree::add`] returned, and the root by 0. All text is escaped.
+/// A tree. A node is identified by the number that [`Tree::add`] returned, and the root by 0. All
+/// text is escaped.
 #[derive(Clone, Debug)]
 pub struct Tree {
     nodes: Vec<Node>,
@@ -29,12 +31,18 @@ impl Tree {
     /// A tree that has only its root.
     #[must_use]
     pub fn new(root: &str) -> Tree {
-        let root =
-            Node { parent: None, depth: 0, column: 0, color: Color::Gray, lines: vec![root.to_owned()] };
+        let root = Node {
+            parent: None,
+            depth: 0,
+            column: 0,
+            color: Color::Gray,
+            lines: vec![root.to_owned()],
+        };
         Tree { nodes: vec![root], columns: 1 }
     }
 
-    /// Adds a node with some short lines of text. A first child continues its parent's column; others start a new one.
+    /// Adds a node with some short lines of text. A first child continues its parent's column;
+    /// others start a new one.
     pub fn add(&mut self, parent: usize, color: Color, lines: Vec<String>) -> usize {
         let mut column = self.nodes[parent].column;
         if self.nodes.iter().any(|node| node.parent == Some(parent)) {
@@ -56,7 +64,8 @@ impl Tree {
         levels
     }
 
-    /// The tree for a terminal, with a line for each depth. `+-` begins a branch, and `|` continues one.
+    /// The tree for a terminal, with a line for each depth. `+-` begins a branch, and `|` continues
+    /// one.
     #[must_use]
     pub fn text(&self) -> String {
         let label = |node: &Node| {
@@ -97,17 +106,23 @@ impl Tree {
             let mut height = LINE_HEIGHT;
             for node in level {
                 if let Some(parent) = node.parent {
-                    let link =
-                        format!("M{:.1} {top}L{:.1} {}", x(node), x(&self.nodes[parent]), top - LINK_HEIGHT);
+                    let link = format!(
+                        "M{:.1} {top}L{:.1} {}",
+                        x(node),
+                        x(&self.nodes[parent]),
+                        top - LINK_HEIGHT
+                    );
                     canvas.path(&format!("line {}", node.color.class()), &link);
                 }
                 let mut lines = node.lines.clone();
                 lines.resize(line_count, String::new());
-                height = canvas.text_box(node.color.class(), x(node), top, column_width - 10.0, &lines);
+                height =
+                    canvas.text_box(node.color.class(), x(node), top, column_width - 10.0, &lines);
             }
             top += height + LINK_HEIGHT;
         }
-        let description: Vec<String> = self.nodes.iter().map(|node| node.lines.join(", ")).collect();
+        let description: Vec<String> =
+            self.nodes.iter().map(|node| node.lines.join(", ")).collect();
         canvas.svg(&description.join(". "), top - LINK_HEIGHT + 2.0)
     }
 }

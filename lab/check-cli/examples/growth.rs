@@ -1,10 +1,10 @@
-//! Measures how each checker scales from a thousand operations to a million: a table for the terminal and a
-//! plot for the docs.
+//! Measures how each checker scales from a thousand operations to a million: a table for the
+//! terminal and a plot for the docs.
 //!
-//! `cargo run --release -p synod-check-cli --example growth -- docs/evidence/checker-growth.svg` measures each algorithm on
-//! histories of the store that just satisfies its level, so that none stops early at a violation: ten
-//! processes, a hundred keys, half of the operations writes. Each point is CPU time, averaged over as
-//! many runs as fill a quarter of a second.
+//! `cargo run --release -p synod-check-cli --example growth -- docs/evidence/checker-growth.svg`
+//! measures each algorithm on histories of the store that just satisfies its level, so that none
+//! stops early at a violation: ten processes, a hundred keys, half of the operations writes. Each
+//! point is CPU time, averaged over as many runs as fill a quarter of a second.
 
 use std::time::{Duration, Instant};
 
@@ -47,15 +47,26 @@ impl Curve {
 }
 
 const LINES: [Curve; 6] = [
-    Curve::new("linearizable, unique values", Color::Amber, Store::Linearizable, Level::Linearizable),
+    Curve::new(
+        "linearizable, unique values",
+        Color::Amber,
+        Store::Linearizable,
+        Level::Linearizable,
+    ),
     Curve::new("sequential", Color::Red, Store::Sequential, Level::Sequential),
     Curve::new("causal memory (CM)", Color::Purple, Store::CausalMemory, Level::CausalMemory),
-    Curve::new("causal convergence (CCv)", Color::Blue, Store::Convergent, Level::CausalConvergence),
+    Curve::new(
+        "causal convergence (CCv)",
+        Color::Blue,
+        Store::Convergent,
+        Level::CausalConvergence,
+    ),
     Curve::new("pipelined (PRAM)", Color::Teal, Store::CausalMemory, Level::Pram),
     Curve::new("session guarantees", Color::Gray, Store::Convergent, Level::WritesFollowReads),
 ];
 
-/// CPU time where the system reports it, so that a busy machine does not matter; otherwise wall-clock time.
+/// CPU time where the system reports it, so that a busy machine does not matter; otherwise
+/// wall-clock time.
 struct Stopwatch {
     busy: Option<Duration>,
     begin: Instant,
@@ -104,7 +115,8 @@ fn main() -> std::io::Result<()> {
     LINES.iter().for_each(|line| print!(" {} |", line.name));
     println!("\n|---|{}", "---:|".repeat(LINES.len()));
     for operations in SIZES {
-        let row: Vec<f64> = LINES.iter().map(|line| measure(line, operations).as_secs_f64()).collect();
+        let row: Vec<f64> =
+            LINES.iter().map(|line| measure(line, operations).as_secs_f64()).collect();
         let cells: Vec<String> = row.iter().map(|&seconds| format_seconds(seconds)).collect();
         println!("| {operations} | {} |", cells.join(" | "));
         times.push(row);
@@ -120,17 +132,32 @@ fn format_seconds(seconds: f64) -> String {
 }
 
 fn plot(times: &[Vec<f64>]) -> String {
-    let x =
-        Axis::log(1e3..1e6).ticks([(1e3, "1,000"), (1e4, "10,000"), (1e5, "100,000"), (1e6, "1,000,000")]);
-    let ticks =
-        [(1e-4, "0.1 ms"), (1e-3, "1 ms"), (1e-2, "10 ms"), (0.1, "0.1 s"), (1.0, "1 s"), (10.0, "10 s")];
+    let x = Axis::log(1e3..1e6).ticks([
+        (1e3, "1,000"),
+        (1e4, "10,000"),
+        (1e5, "100,000"),
+        (1e6, "1,000,000"),
+    ]);
+    let ticks = [
+        (1e-4, "0.1 ms"),
+        (1e-3, "1 ms"),
+        (1e-2, "10 ms"),
+        (0.1, "0.1 s"),
+        (1.0, "1 s"),
+        (10.0, "10 s"),
+    ];
     let y = Axis::log(1e-4..10.0).ticks(ticks);
-    let mut chart =
-        Chart::new("CPU time to check a history, by its length", (560.0, 410.0), x.title("operations"), y);
+    let mut chart = Chart::new(
+        "CPU time to check a history, by its length",
+        (560.0, 410.0),
+        x.title("operations"),
+        y,
+    );
     chart.dashed([(1e3, 1e-4), (1e6, 0.1)]);
     chart.label((1e6, 0.04), "linear");
     for (column, line) in LINES.iter().enumerate() {
-        let points = SIZES.iter().zip(times).map(|(operations, row)| (*operations as f64, row[column]));
+        let points =
+            SIZES.iter().zip(times).map(|(operations, row)| (*operations as f64, row[column]));
         chart.line(line.color, points.clone());
         points.for_each(|point| chart.point(line.color, point, ""));
     }

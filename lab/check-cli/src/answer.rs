@@ -1,4 +1,5 @@
-//! The report of `synod check` for another command that has recorded a history, such as `synod demo check`.
+//! The report of `synod check` for another command that has recorded a history, such as
+//! `synod demo check`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,22 +12,28 @@ use synod_check::verdict::{Exhausted, Level, Limit, Verdict};
 
 use crate::report::{Report, Style};
 
-/// The search steps for each level and key. The caller waits for the answer, so a hard history gets "unknown".
+/// The search steps for each level and key. The caller waits for the answer, so a hard history gets
+/// "unknown".
 const STEPS: u64 = 5_000_000;
 
-/// Checks a history of a live store, and returns the answer in one line, the four levels, and the reason.
+/// Checks a history of a live store, and returns the answer in one line, the four levels, and the
+/// reason.
 ///
-/// The caller has compared the store's replicas, and says whether they `have_converged`. In JSON lines, an operation may have
-/// a field `note`, which the text shows in brackets after that operation.
+/// The caller has compared the store's replicas, and says whether they `have_converged`. In JSON
+/// lines, an operation may have a field `note`, which the text shows in brackets after that
+/// operation.
 ///
 /// # Errors
 /// If the text is not exactly one history.
 pub fn answer(history: &str, have_converged: bool) -> anyhow::Result<String> {
     let recordings = Reader::default().read_all(history.as_bytes(), "history")?;
-    let [recording] = &recordings[..] else { bail!("expected one history, but found {}", recordings.len()) };
-    let mut assessment = Assessment::of(recording, &Budget { steps_max: STEPS, ..Budget::default() });
-    // The checker judges this level by the last reads, which a user may have made long before the replicas converged. Only
-    // a value that nobody wrote stays a violation.
+    let [recording] = &recordings[..] else {
+        bail!("expected one history, but found {}", recordings.len())
+    };
+    let mut assessment =
+        Assessment::of(recording, &Budget { steps_max: STEPS, ..Budget::default() });
+    // The checker judges this level by the last reads, which a user may have made long before the
+    // replicas converged. Only a value that nobody wrote stays a violation.
     if !has_invented_value(&recording.history) {
         for finding in &mut assessment.report.findings {
             if finding.level == Level::Eventual {

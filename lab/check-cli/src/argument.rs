@@ -6,7 +6,8 @@ use synod_check::formats;
 
 /// The history that the argument holds, as in `synod check 'P1: w(x,1); P2: r(x,0)'`.
 ///
-/// A file of that name takes precedence. A mistyped file name is no history, so it gets the error for a missing file.
+/// A file of that name takes precedence. A mistyped file name is no history, so it gets the error
+/// for a missing file.
 pub(super) fn history(argument: &Path) -> Option<&str> {
     let text = argument.to_str()?;
     if argument.exists() || has_extension(text) || text.starts_with(['/', '.', '~']) {

@@ -1,8 +1,9 @@
-//! Finds the histories in a directory: a store of Jepsen or Maelstrom, one of its runs, or a directory of files.
+//! Finds the histories in a directory: a store of Jepsen or Maelstrom, one of its runs, or a
+//! directory of files.
 //!
-//! Both tools write `store/TEST/TIME/` with the history as `history.edn`, as `history.txt`, and within `jepsen.log`;
-//! the first of these that exists is read, compressed (`.gz`) or not. The links `latest` and `current` are skipped, because they point to other
-//! runs.
+//! Both tools write `store/TEST/TIME/` with the history as `history.edn`, as `history.txt`, and
+//! within `jepsen.log`; the first of these that exists is read, compressed (`.gz`) or not. The
+//! links `latest` and `current` are skipped, because they point to other runs.
 
 use std::path::{Path, PathBuf};
 
@@ -24,13 +25,16 @@ pub(super) fn histories(directory: &Path) -> anyhow::Result<Vec<(PathBuf, String
     if found.is_empty() {
         found = entries(directory)?;
         found.retain(|path| {
-            let ending = uncompressed(path).extension().map(|ending| ending.to_string_lossy().to_lowercase());
+            let ending = uncompressed(path)
+                .extension()
+                .map(|ending| ending.to_string_lossy().to_lowercase());
             path.is_file() && ending.is_some_and(|ending| ENDINGS.contains(&&*ending))
         });
     }
     let named = found.into_iter().map(|file| {
-        let of_run =
-            uncompressed(&file).file_name().is_some_and(|name| HISTORIES.iter().any(|known| *known == name));
+        let of_run = uncompressed(&file)
+            .file_name()
+            .is_some_and(|name| HISTORIES.iter().any(|known| *known == name));
         let shown = if of_run { file.parent().unwrap_or(&file) } else { &file };
         let inside = shown.strip_prefix(directory).unwrap_or(shown);
         let name = if inside.as_os_str().is_empty() {
@@ -61,8 +65,9 @@ fn entries(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 fn runs(directory: &Path, depth: usize, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
-    let mut candidates =
-        HISTORIES.iter().flat_map(|name| [directory.join(name), directory.join(format!("{name}.gz"))]);
+    let mut candidates = HISTORIES
+        .iter()
+        .flat_map(|name| [directory.join(name), directory.join(format!("{name}.gz"))]);
     if let Some(history) = candidates.find(|path| path.is_file()) {
         found.push(history);
         return Ok(());
@@ -98,8 +103,11 @@ mod tests {
         run("broadcast/20210226T3/node-logs", &["n1.log"]);
         run("broadcast/20210226T3", &["jepsen.log"]);
         #[cfg(unix)]
-        std::os::unix::fs::symlink(store.path().join("lin-kv/20210226T2"), store.path().join("latest"))
-            .expect("a link");
+        std::os::unix::fs::symlink(
+            store.path().join("lin-kv/20210226T2"),
+            store.path().join("latest"),
+        )
+        .expect("a link");
         let found = histories(store.path()).expect("readable");
         let found: Vec<(&str, &str)> = found
             .iter()

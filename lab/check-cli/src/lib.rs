@@ -1,8 +1,10 @@
-//! `synod check`: the strongest consistency level of a history, and why it does not have the next one.
+//! `synod check`: the strongest consistency level of a history, and why it does not have the next
+//! one.
 //!
-//! Reads histories in any supported format and prints a report, or with `--json` one object per history.
-//! With `--require`, the exit status is for CI: 0 the level holds, 1 it does not, 2 the input is invalid, 3 unknown
-//! within the limits. The checker itself is a library without clock or terminal; this crate adds both.
+//! Reads histories in any supported format and prints a report, or with `--json` one object per
+//! history. With `--require`, the exit status is for CI: 0 the level holds, 1 it does not, 2 the
+//! input is invalid, 3 unknown within the limits. The checker itself is a library without clock or
+//! terminal; this crate adds both.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -36,8 +38,8 @@ const ARGUMENT: &str = "the argument";
 /// Find the strongest consistency level of a history
 #[derive(clap::Args)]
 pub struct Args {
-    /// Histories: files in any supported format (gzip too), a directory of etcd robustness reports, - for
-    /// standard input, or a short history itself, such as 'P1: w(x,1); P2: r(x,0)'
+    /// Histories: files in any supported format (gzip too), a directory of etcd robustness
+    /// reports, - for standard input, or a short history itself, such as 'P1: w(x,1); P2: r(x,0)'
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Print one JSON object for each history
@@ -55,23 +57,27 @@ pub struct Args {
     /// Write a self-contained page with the history and the violation
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// The format, instead of detecting it: edn, events, jepsen-log, synod, cases, robustness, dbcop, plume or textbook
+    /// The format, instead of detecting it: edn, events, jepsen-log, synod, cases, robustness,
+    /// dbcop, plume or textbook
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<Format>,
-    /// The model, instead of detecting it: register, versioned-register, kv, etcd, set, counter, queue,
-    /// unordered-queue, stack, priority-queue, mutex, list-append, txn-register or bank
+    /// The model, instead of detecting it: register, versioned-register, kv, etcd, set, counter,
+    /// queue, unordered-queue, stack, priority-queue, mutex, list-append, txn-register or bank
     #[arg(long, value_name = "MODEL", value_parser = model)]
     model: Option<ModelKind>,
-    /// The meaning of a pair [a b], if the history is ambiguous: the value b of key a (each), or a single value (one)
+    /// The meaning of a pair [a b], if the history is ambiguous: the value b of key a (each), or a
+    /// single value (one)
     #[arg(long, value_name = "each|one", value_parser = keys)]
     keys: Option<Keys>,
     /// Initial value of every register: a number, a text, or nil
     #[arg(long, value_name = "VALUE", value_parser = datum, allow_hyphen_values = true)]
     initial: Option<Datum>,
-    /// The sum of a bank's balances [default: that of the reads before the first transfer, or else of most reads]
+    /// The sum of a bank's balances [default: that of the reads before the first transfer, or else
+    /// of most reads]
     #[arg(long, alias = "total-amount", value_name = "AMOUNT", allow_negative_numbers = true)]
     total: Option<i64>,
-    /// Your own names for operations, for example fetch=read,store=write; NAME=ignore skips an operation
+    /// Your own names for operations, for example fetch=read,store=write; NAME=ignore skips an
+    /// operation
     #[arg(long, value_name = "NAME=OPERATION", value_parser = renaming, value_delimiter = ',')]
     map: Vec<(String, String)>,
     /// Limit of search steps for each level and key
@@ -89,7 +95,8 @@ pub struct Args {
 }
 
 fn requirement(name: &str) -> Result<Bracket, String> {
-    let of_transactions = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
+    let of_transactions =
+        Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
     let levels = Level::ALL.into_iter().chain(of_transactions).map(Level::name);
     let known: Vec<&str> = levels
         .chain(Guarantee::ALL.iter().map(|guarantee| guarantee.name()))
@@ -110,7 +117,8 @@ fn format(name: &str) -> Result<Format, String> {
 }
 
 fn renaming(pair: &str) -> Result<(String, String), String> {
-    let (name, operation) = pair.split_once('=').ok_or("expected NAME=OPERATION, for example fetch=read")?;
+    let (name, operation) =
+        pair.split_once('=').ok_or("expected NAME=OPERATION, for example fetch=read")?;
     Mapping::default().insert(name, operation).map_err(|error| error.to_string())?;
     Ok((name.to_string(), operation.to_string()))
 }
@@ -124,7 +132,10 @@ fn keys(name: &str) -> Result<Keys, String> {
     match name {
         "each" => Ok(Keys::Each),
         "one" => Ok(Keys::One),
-        _ => Err("expected each (a pair is a key and its value) or one (a pair is a value)".to_string()),
+        _ => {
+            Err("expected each (a pair is a key and its value) or one (a pair is a value)"
+                .to_string())
+        }
     }
 }
 
@@ -165,10 +176,12 @@ pub fn run(args: &Args) -> ExitCode {
     })
 }
 
-/// Fails if a page cannot be written or standard output is closed. An invalid input only sets the exit status.
+/// Fails if a page cannot be written or standard output is closed. An invalid input only sets the
+/// exit status.
 fn check(args: &Args) -> anyhow::Result<ExitCode> {
     let mut reader = Reader::default();
-    reader.options = Options { format: args.format, model: args.model, initial: args.initial.clone() };
+    reader.options =
+        Options { format: args.format, model: args.model, initial: args.initial.clone() };
     reader.keys = args.keys;
     for (name, operation) in &args.map {
         reader.mapping.insert(name, operation)?;
@@ -180,14 +193,16 @@ fn check(args: &Args) -> anyhow::Result<ExitCode> {
         run.robustness("robustness", &files);
     } else {
         // Each argument may hold one process. Checked one by one, they would hide a violation.
-        let lines: Vec<&str> = args.files.iter().filter_map(|file| argument::history(file)).collect();
+        let lines: Vec<&str> =
+            args.files.iter().filter_map(|file| argument::history(file)).collect();
         if !lines.is_empty() {
             run.input(Path::new(ARGUMENT), lines.join("\n").as_bytes(), ARGUMENT, &reader);
         }
         for file in args.files.iter().filter(|file| argument::history(file).is_none()) {
             if file.is_dir() {
                 let files = reports(file)?;
-                let histories = if files.is_empty() { directories::histories(file)? } else { Vec::new() };
+                let histories =
+                    if files.is_empty() { directories::histories(file)? } else { Vec::new() };
                 if histories.is_empty() {
                     run.robustness(&file.display().to_string(), &files);
                 }
@@ -204,7 +219,8 @@ fn check(args: &Args) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Whether these files are the reports of one run of etcd's robustness suite, which form one history.
+/// Whether these files are the reports of one run of etcd's robustness suite, which form one
+/// history.
 fn is_robustness_run(files: &[PathBuf]) -> bool {
     let named = |file: &PathBuf| {
         file.file_name().is_some_and(|name| name == "operations.json" || name == "watch.json")
@@ -214,15 +230,16 @@ fn is_robustness_run(files: &[PathBuf]) -> bool {
 
 /// The client's number in `.../client-7/operations.json`.
 fn client_of(file: &Path) -> i64 {
-    let directory = file.parent().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
+    let directory =
+        file.parent().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
     directory.and_then(|name| name.strip_prefix("client-")?.parse().ok()).unwrap_or(0)
 }
 
 /// The reports in a directory and in its `client-N` directories.
 fn reports(directory: &Path) -> anyhow::Result<Vec<(PathBuf, i64)>> {
     let mut directories = vec![directory.to_path_buf()];
-    let entries =
-        std::fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?;
+    let entries = std::fs::read_dir(directory)
+        .with_context(|| format!("cannot read {}", directory.display()))?;
     for entry in entries {
         let path = entry.with_context(|| format!("cannot read {}", directory.display()))?.path();
         if path.is_dir() {
@@ -230,7 +247,8 @@ fn reports(directory: &Path) -> anyhow::Result<Vec<(PathBuf, i64)>> {
         }
     }
     directories.sort_by_key(|directory| (client_of(&directory.join("x")), directory.clone()));
-    let named = |directory: &PathBuf| ["operations.json", "watch.json"].map(|name| directory.join(name));
+    let named =
+        |directory: &PathBuf| ["operations.json", "watch.json"].map(|name| directory.join(name));
     let files = directories.iter().flat_map(named).filter(|file| file.is_file());
     Ok(files.map(|file| (file.clone(), client_of(&file))).collect())
 }
@@ -276,7 +294,9 @@ impl Run<'_> {
     /// An error about text that a person typed quotes that text, on a line of its own.
     fn unreadable(&mut self, file: &Path, error: &ImportError) {
         let message = format!("{}: {error}", file.display());
-        let Some((expected, found)) = message.rsplit_once('\n') else { return self.unusable(file, error) };
+        let Some((expected, found)) = message.rsplit_once('\n') else {
+            return self.unusable(file, error);
+        };
         progress::clear();
         eprintln!("{}{found}", text::paragraph(expected));
         self.status = self.status.max(Status::Unusable);
@@ -311,7 +331,10 @@ impl Run<'_> {
         self.checked += 1;
         if let Some(total) = self.args.total {
             if recording.history.model != ModelKind::Bank {
-                let why = format!("--total applies to a bank, but this was read as {}", recording.read_as());
+                let why = format!(
+                    "--total applies to a bank, but this was read as {}",
+                    recording.read_as()
+                );
                 return self.unusable(Path::new(&recording.history.name), &why);
             }
             recording.set_total(total);
@@ -349,7 +372,12 @@ impl Run<'_> {
         let terminal = Terminal::new(&history.name);
         let budget = Budget {
             steps_max: self.args.steps_max,
-            memory_max: self.args.memory_max.saturating_mul(1 << 20).saturating_sub(OWN_BYTES).max(1 << 20),
+            memory_max: self
+                .args
+                .memory_max
+                .saturating_mul(1 << 20)
+                .saturating_sub(OWN_BYTES)
+                .max(1 << 20),
             deadline: self.args.time_max.map(Duration::from_secs),
             threads: self.args.threads.unwrap_or_else(cpu_cores).max(1),
             watcher: &terminal,
@@ -362,7 +390,8 @@ impl Run<'_> {
             writeln!(out, "{}", json::assessment_line(&assessment))?;
             // With --json, standard output has JSON only.
             if self.args.explain
-                && let Some(words) = assessment.explanation(required.map(|required| required.decided_by))
+                && let Some(words) =
+                    assessment.explanation(required.map(|required| required.decided_by))
             {
                 eprintln!("{words}");
             }
@@ -392,8 +421,10 @@ fn numbered(page: &Path, number: usize) -> PathBuf {
         return page.to_path_buf();
     }
     let stem = page.file_stem().unwrap_or_default().to_string_lossy();
-    let extension =
-        page.extension().map(|extension| format!(".{}", extension.to_string_lossy())).unwrap_or_default();
+    let extension = page
+        .extension()
+        .map(|extension| format!(".{}", extension.to_string_lossy()))
+        .unwrap_or_default();
     page.with_file_name(format!("{stem}-{number}{extension}"))
 }
 

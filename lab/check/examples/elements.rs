@@ -1,9 +1,11 @@
-//! Writes a long linearizable history of a queue, stack, priority queue or set, the same one every time, to measure the checker with.
+//! Writes a long linearizable history of a queue, stack, priority queue or set, the same one every
+//! time, to measure the checker with.
 //!
-//! `cargo run --release -p synod-check --example elements -- queue 1000000 > queue.jsonl`; or `stack`, `priority-queue`, `set` (adds and
-//! removes, and a read of all members every 10,000 operations), `growing-set` (adds, and one read at the end). A third word `lost` makes the
-//! store lose an element in the middle. Twenty processes are at work at once; each operation takes effect at a random moment between its
-//! two times.
+//! `cargo run --release -p synod-check --example elements -- queue 1000000 > queue.jsonl`; or
+//! `stack`, `priority-queue`, `set` (adds and removes, and a read of all members every 10,000
+//! operations), `growing-set` (adds, and one read at the end). A third word `lost` makes the store
+//! lose an element in the middle. Twenty processes are at work at once; each operation takes effect
+//! at a random moment between its two times.
 
 mod schedule;
 
@@ -39,8 +41,11 @@ fn main() -> std::io::Result<()> {
         let set = model == "set";
         let inside = line.len().max(sorted.len());
         let take = kind != "growing-set" && dice.below(2 * INSIDE as u64) < inside as u64;
-        let read =
-            if kind == "growing-set" { i + 1 == count } else { set && i % READ_EVERY == READ_EVERY - 1 };
+        let read = if kind == "growing-set" {
+            i + 1 == count
+        } else {
+            set && i % READ_EVERY == READ_EVERY - 1
+        };
         let element = if kind == "priority-queue" { dice.below(1 << 20) << 20 | i } else { i };
         let (f, value) = if read {
             let members: Vec<String> = sorted.iter().map(u64::to_string).collect();
@@ -65,7 +70,10 @@ fn main() -> std::io::Result<()> {
             }
             (if set { "add" } else { "enqueue" }, element.to_string())
         };
-        writeln!(out, r#"{{"process":{process},"f":"{f}","value":{value},"start":{start},"end":{end}}}"#)?;
+        writeln!(
+            out,
+            r#"{{"process":{process},"f":"{f}","value":{value},"start":{start},"end":{end}}}"#
+        )?;
     }
     out.flush()
 }

@@ -1,8 +1,10 @@
-//! Writes a long linearizable history as JSON lines, the same one every time, to measure the checker with.
+//! Writes a long linearizable history as JSON lines, the same one every time, to measure the
+//! checker with.
 //!
-//! `cargo run --release -p synod-check --example million -- register 1000000 > register.jsonl`, or `etcd` for etcd's store
-//! with revisions. A third word `stale` plants one stale read in the middle: the history is then not linearizable.
-//! Twenty processes are at work at once; each operation takes effect at a random moment between its two times.
+//! `cargo run --release -p synod-check --example million -- register 1000000 > register.jsonl`, or
+//! `etcd` for etcd's store with revisions. A third word `stale` plants one stale read in the
+//! middle: the history is then not linearizable. Twenty processes are at work at once; each
+//! operation takes effect at a random moment between its two times.
 
 mod schedule;
 
@@ -50,8 +52,11 @@ fn register(out: &mut impl Write, count: u64, stale: Option<u64>) -> std::io::Re
                 r#"{{"process":{process},"f":"write","key":"x","value":{value},"start":{start},"end":{end}}}"#
             )?;
         } else {
-            let read =
-                if stale.is_some_and(|at| i >= at && i < at + 20 && old != value) { old } else { value };
+            let read = if stale.is_some_and(|at| i >= at && i < at + 20 && old != value) {
+                old
+            } else {
+                value
+            };
             let read = if read == 0 { "null".to_string() } else { read.to_string() };
             writeln!(
                 out,
@@ -78,7 +83,8 @@ fn etcd(out: &mut impl Write, count: u64, stale: Option<u64>) -> std::io::Result
             None => r#""pairs":[],"count":0"#.to_string(),
         };
         let put = |slots: &mut Vec<Option<Slot>>, revision: u64| {
-            let (create, version) = slots[key].map_or((revision, 0), |slot| (slot.create, slot.version));
+            let (create, version) =
+                slots[key].map_or((revision, 0), |slot| (slot.create, slot.version));
             slots[key] = Some(Slot { value: i, create, modified: revision, version: version + 1 });
         };
         match dice.below(10) {
@@ -91,9 +97,13 @@ fn etcd(out: &mut impl Write, count: u64, stale: Option<u64>) -> std::io::Result
                 )?;
             }
             4..8 => {
-                // A stale read says an old revision: the store as it was before most of what is complete.
-                let said =
-                    if stale.is_some_and(|at| i >= at && i < at + 5) { revision - 100 } else { revision };
+                // A stale read says an old revision: the store as it was before most of what is
+                // complete.
+                let said = if stale.is_some_and(|at| i >= at && i < at + 5) {
+                    revision - 100
+                } else {
+                    revision
+                };
                 let pairs = pairs(slots[key]);
                 writeln!(
                     out,

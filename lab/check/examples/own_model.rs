@@ -1,7 +1,9 @@
-//! Checks a cache against a model of its own, and writes the page: `cargo run --example own_model -- [PAGE.html]`
+//! Checks a cache against a model of its own, and writes the page:
+//! `cargo run --example own_model -- [PAGE.html]`
 //!
-//! The model is nondeterministic, because a cache may evict a value at any time, and it is partitioned by key.
-//! The cache has a bug: a `put` that replaces a value does not update the copy that `get` keeps.
+//! The model is nondeterministic, because a cache may evict a value at any time, and it is
+//! partitioned by key. The cache has a bug: a `put` that replaces a value does not update the copy
+//! that `get` keeps.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -28,7 +30,12 @@ impl NondeterministicModel for Entry {
         vec![None]
     }
 
-    fn step(&self, state: &Option<u32>, call: &Call, reply: Option<&Option<u32>>) -> Vec<Option<u32>> {
+    fn step(
+        &self,
+        state: &Option<u32>,
+        call: &Call,
+        reply: Option<&Option<u32>>,
+    ) -> Vec<Option<u32>> {
         match call {
             Call::Put(_, value) => vec![Some(*value), None],
             Call::Get(_) if reply.is_none_or(|reply| reply == state) => vec![*state, None],
@@ -66,7 +73,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Three clients have a call in flight at the same time.
         let calls = [0, 1, 2].map(|client| {
             let key = ['a', 'b', 'c', 'd'][random.below(4)];
-            let call = if random.percent(50) { Call::Put(key, 3 * round + client) } else { Call::Get(key) };
+            let call = if random.percent(50) {
+                Call::Put(key, 3 * round + client)
+            } else {
+                Call::Get(key)
+            };
             (recorder.invoke(client.into(), call), call)
         });
         for (pending, call) in calls {
@@ -75,7 +86,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let operations = recorder.finish();
 
-    let value = |value: &Option<u32>| value.map_or("nothing".to_string(), |value| value.to_string());
+    let value =
+        |value: &Option<u32>| value.map_or("nothing".to_string(), |value| value.to_string());
     let checker = Checker::new(&PowerSet(Entry))
         .partition_by(|(Call::Put(key, _) | Call::Get(key))| key.to_string())
         .describe_operation(|call, reply| match call {

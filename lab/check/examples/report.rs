@@ -1,5 +1,5 @@
-//! Reports the consistency levels of each history in the given files, and why the others fail: `cargo run
-//! --example report -- [--json] FILE..`
+//! Reports the consistency levels of each history in the given files, and why the others fail:
+//! `cargo run --example report -- [--json] FILE..`
 
 use std::error::Error;
 use std::fs::File;
@@ -26,7 +26,12 @@ fn main() -> Result<(), Box<dyn Error>> {
                 println!("{}", synod_check::json::assessment_line(&assessment));
                 continue;
             }
-            println!("{}: {} ({})", assessment.report.name, assessment.summary(), assessment.report.model);
+            println!(
+                "{}: {} ({})",
+                assessment.report.name,
+                assessment.summary(),
+                assessment.report.model
+            );
             if let Some(explanation) = assessment.explanation(None) {
                 println!("{explanation}");
             }

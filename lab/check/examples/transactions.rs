@@ -1,10 +1,13 @@
-//! Writes a long history of transactions as JSON lines, the same one every time, to measure the checker with.
+//! Writes a long history of transactions as JSON lines, the same one every time, to measure the
+//! checker with.
 //!
-//! `cargo run --release -p synod-check --example transactions -- append 1000000 > append.jsonl`: so many transactions of one to four accesses, half
-//! of them writes, by twenty processes at once, on ten keys at a time that each take 32 writes. `register` has registers in the place of
-//! lists. A third word names the store: `serial` (the default) carries each transaction out at one moment; `snapshot` reads at its beginning
-//! and refuses only a write over a newer one, so that write skew remains; `stale` is serial, but each thousandth transaction only reads, from a
-//! replica that lags.
+//! `cargo run --release -p synod-check --example transactions -- append 1000000 > append.jsonl`: so
+//! many transactions of one to four accesses, half of them writes, by twenty processes at once, on
+//! ten keys at a time that each take 32 writes. `register` has registers in the place of lists. A
+//! third word names the store: `serial` (the default) carries each transaction out at one moment;
+//! `snapshot` reads at its beginning and refuses only a write over a newer one, so that write skew
+//! remains; `stale` is serial, but each thousandth transaction only reads, from a replica that
+//! lags.
 
 use std::io::Write;
 
@@ -110,7 +113,10 @@ fn write(out: &mut impl Write, kind: Kind, count: u64, store: Store) -> std::io:
             format!(r#""end":{end}"#)
         };
         let accesses = accesses.join(",");
-        writeln!(out, r#"{{"process":{process},"f":"txn","value":[{accesses}],"start":{start},{end}}}"#)?;
+        writeln!(
+            out,
+            r#"{{"process":{process},"f":"txn","value":[{accesses}],"start":{start},{end}}}"#
+        )?;
     }
     Ok(())
 }

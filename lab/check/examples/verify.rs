@@ -1,5 +1,5 @@
-//! Verifies the explanation of every violated level of the histories in some files, with the independent verifier
-//! of the tests: `cargo run --example verify -- FILE..`
+//! Verifies the explanation of every violated level of the histories in some files, with the
+//! independent verifier of the tests: `cargo run --example verify -- FILE..`
 
 #[path = "../tests/check/planted/verifier/mod.rs"]
 mod verifier;
@@ -21,7 +21,8 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         let histories = formats::read_all(BufReader::new(file), &path, &Options::default());
         for history in histories.map_err(|error| format!("{path}: {error}"))? {
             let report = ladder::check(&history, &Budget::default());
-            for explanation in report.findings.iter().filter_map(|finding| Explanation::of(&history, finding))
+            for explanation in
+                report.findings.iter().filter_map(|finding| Explanation::of(&history, finding))
             {
                 let result = match verifier::verify(&history, &explanation) {
                     Ok(accepted) => format!("verified ({})", accepted.anomaly),
@@ -31,7 +32,11 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
                         format!("REJECTED ({why:?})")
                     }
                 };
-                println!("{path}: {}: {result}: {}", explanation.level.name(), explanation.sentence);
+                println!(
+                    "{path}: {}: {result}: {}",
+                    explanation.level.name(),
+                    explanation.sentence
+                );
             }
         }
     }

@@ -1,8 +1,9 @@
-//! The complete verdict on a recorded workload: its consistency levels, and the [`Guarantee`]s that apply to it.
+//! The complete verdict on a recorded workload: its consistency levels, and the [`Guarantee`]s that
+//! apply to it.
 //!
-//! [`ladder::check`] judges a [`History`] by its model. An input can say more than that: which reads are final, that
-//! its single operations were transactions, or that it is a workload without a model, such as a Kafka-style log. A
-//! [`Recording`] keeps this, and an [`Assessment`] uses it.
+//! [`ladder::check`] judges a [`History`] by its model. An input can say more than that: which
+//! reads are final, that its single operations were transactions, or that it is a workload without
+//! a model, such as a Kafka-style log. A [`Recording`] keeps this, and an [`Assessment`] uses it.
 //!
 //! ```
 //! use synod_check::assessment::{Assessment, Requirement};
@@ -68,7 +69,8 @@ pub struct Assessment<'a> {
     pub recording: &'a Recording,
     /// The consistency levels.
     pub report: Report,
-    /// For transactions of one access: the isolation levels, which `report` lacks because it judges them as registers.
+    /// For transactions of one access: the isolation levels, which `report` lacks because it judges
+    /// them as registers.
     pub isolation: Vec<Finding>,
     /// The guarantees that apply to this workload.
     pub guarantees: Vec<GuaranteeFinding>,
@@ -78,8 +80,12 @@ pub struct Assessment<'a> {
 fn amend(finding: &mut Finding, recording: &Recording, guarantees: &[GuaranteeFinding]) {
     match finding.verdict.decided() {
         // A stronger level says nothing about updates that no read came after.
-        Some(true) if finding.level == Level::Eventual && matches!(recording.workload, Workload::Model) => {
-            if let Some(unknown) = convergence::without_final_read(&recording.history, &recording.final_reads)
+        Some(true)
+            if finding.level == Level::Eventual
+                && matches!(recording.workload, Workload::Model) =>
+        {
+            if let Some(unknown) =
+                convergence::without_final_read(&recording.history, &recording.final_reads)
             {
                 finding.verdict = unknown;
                 finding.algorithm = convergence::ALGORITHM.into();
@@ -90,7 +96,9 @@ fn amend(finding: &mut Finding, recording: &Recording, guarantees: &[GuaranteeFi
             if recording.total.is_some()
                 && guarantees::balances::wrong_total(&recording.history).is_some() =>
         {
-            if let Some(total) = guarantees.iter().find(|it| it.guarantee == Guarantee::ConstantTotal) {
+            if let Some(total) =
+                guarantees.iter().find(|it| it.guarantee == Guarantee::ConstantTotal)
+            {
                 finding.verdict = total.verdict.clone();
             }
         }
@@ -108,11 +116,17 @@ impl<'a> Assessment<'a> {
             (Workload::Log(log), Some(kafka)) => {
                 ladder::of_one_verdict(history, "kafka-log", log.linearizable(history, kafka))
             }
-            (Workload::Echo, Some(_)) => {
-                ladder::of_one_verdict(history, "echo", guarantees::replies::echo_linearizable(history))
-            }
+            (Workload::Echo, Some(_)) => ladder::of_one_verdict(
+                history,
+                "echo",
+                guarantees::replies::echo_linearizable(history),
+            ),
             (Workload::UniqueIds, Some(ids)) if ids.verdict.decided() == Some(false) => {
-                ladder::of_one_verdict(history, history.model.name(), ids.as_finding(Level::Linearizable))
+                ladder::of_one_verdict(
+                    history,
+                    history.model.name(),
+                    ids.as_finding(Level::Linearizable),
+                )
             }
             _ => ladder::check_with_final_reads(history, &recording.final_reads, budget),
         };
@@ -126,7 +140,13 @@ impl<'a> Assessment<'a> {
             guarantees.insert(0, transactions::uncommitted::judge(history, &report, budget));
         } else if history.model == ModelKind::Set && guarantees.is_empty() {
             let check = |history: &History| convergence::no_lost_adds(history, &report);
-            guarantees.push(GuaranteeFinding::of(Guarantee::NoLostAdds, "last read", history, budget, check));
+            guarantees.push(GuaranteeFinding::of(
+                Guarantee::NoLostAdds,
+                "last read",
+                history,
+                budget,
+                check,
+            ));
         }
         report.elapsed = budget.watcher.now().saturating_sub(begin);
         Assessment { recording, report, isolation, guarantees }
@@ -142,8 +162,9 @@ impl<'a> Assessment<'a> {
         self.guarantees.iter().find(|finding| finding.guarantee == guarantee)
     }
 
-    /// Whether a requirement holds; `None` if that is unknown, if it does not apply to this workload, or if the
-    /// history shows too little: no read or no write succeeded, or a reply does not match its call.
+    /// Whether a requirement holds; `None` if that is unknown, if it does not apply to this
+    /// workload, or if the history shows too little: no read or no write succeeded, or a reply does
+    /// not match its call.
     pub fn decided(&self, requirement: Requirement) -> Option<bool> {
         if without_success(&self.recording.history).is_some() {
             return None;
@@ -170,11 +191,15 @@ impl<'a> Assessment<'a> {
             return match &finding.verdict {
                 Verdict::Holds(_) => format!("linearizable{}", self.exception()),
                 Verdict::Violated(evidence) => format!("not linearizable: {}", evidence.reason),
-                Verdict::Unknown(why) => format!("whether it is linearizable is unknown: {}", why.progress),
+                Verdict::Unknown(why) => {
+                    format!("whether it is linearizable is unknown: {}", why.progress)
+                }
             };
         }
         match self.convergence().map(|finding| &finding.verdict) {
-            Some(Verdict::Violated(evidence)) if self.report.decided(Level::Linearizable) == Some(false) => {
+            Some(Verdict::Violated(evidence))
+                if self.report.decided(Level::Linearizable) == Some(false) =>
+            {
                 format!("not linearizable, and not even eventually consistent: {}", evidence.reason)
             }
             Some(Verdict::Holds(_)) if self.report.decided(Level::Linearizable) == Some(false) => {
@@ -187,7 +212,8 @@ impl<'a> Assessment<'a> {
         }
     }
 
-    /// Why the history shows too little for any requirement to count as met, such as "none of the 5 reads succeeded".
+    /// Why the history shows too little for any requirement to count as met, such as "none of the 5
+    /// reads succeeded".
     pub fn caveat(&self) -> Option<String> {
         match without_success(&self.recording.history) {
             Some(Verdict::Unknown(why)) => Some(why.progress),
@@ -225,8 +251,8 @@ impl<'a> Assessment<'a> {
         self.finding(Level::Eventual).filter(|_| applies)
     }
 
-    /// Explains a violation with its operations: that of `required` if it is violated, otherwise that of the next
-    /// level above the strongest one that holds.
+    /// Explains a violation with its operations: that of `required` if it is violated, otherwise
+    /// that of the next level above the strongest one that holds.
     pub fn explanation(&self, required: Option<Requirement>) -> Option<String> {
         let history = &self.recording.history;
         let is_violated = |finding: &&Finding| finding.verdict.decided() == Some(false);
@@ -234,9 +260,10 @@ impl<'a> Assessment<'a> {
             Some(Requirement::Guarantee(guarantee)) => {
                 self.guarantee(guarantee).and_then(|one| one.explain(history))
             }
-            Some(Requirement::Level(level)) => {
-                self.finding(level).filter(is_violated).and_then(|finding| self.explain_level(finding))
-            }
+            Some(Requirement::Level(level)) => self
+                .finding(level)
+                .filter(is_violated)
+                .and_then(|finding| self.explain_level(finding)),
             None => None,
         };
         let next = || {
@@ -245,8 +272,12 @@ impl<'a> Assessment<'a> {
             }
             let strongest = self.report.strongest().unwrap_or(Level::Eventual);
             let findings = || self.report.findings.iter();
-            let above = findings().rev().filter(|finding| finding.level < strongest).find(is_violated);
-            self.convergence().filter(is_violated).or(above).or_else(|| findings().find(is_violated))
+            let above =
+                findings().rev().filter(|finding| finding.level < strongest).find(is_violated);
+            self.convergence()
+                .filter(is_violated)
+                .or(above)
+                .or_else(|| findings().find(is_violated))
         };
         of_required
             .or_else(|| self.explain_level(next()?))
@@ -259,9 +290,11 @@ impl<'a> Assessment<'a> {
         let is_isolation = self.isolation.iter().any(|other| other.level == finding.level);
         Some(match self.recording.has_model() && !is_isolation {
             true => explain::explain(history, finding),
-            false => {
-                guarantees::finding::describe(history, &format!("Not {}", finding.level.title()), evidence)
-            }
+            false => guarantees::finding::describe(
+                history,
+                &format!("Not {}", finding.level.title()),
+                evidence,
+            ),
         })
     }
 }

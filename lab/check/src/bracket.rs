@@ -1,7 +1,7 @@
 //! Elle's names of consistency models, which `synod check --require` and `synod test` both take.
 //!
-//! Elle has more levels than this checker. Each of them lies between levels that the checker has: it holds if the
-//! stronger one holds, is violated if a weaker one is, and is unknown otherwise.
+//! Elle has more levels than this checker. Each of them lies between levels that the checker has:
+//! it holds if the stronger one holds, is violated if a weaker one is, and is unknown otherwise.
 
 use crate::assessment::{Assessment, Requirement};
 
@@ -28,7 +28,8 @@ const BRACKETS: [(&str, &str, &[&str]); 19] = [
     ("strong-read-uncommitted", "linearizable", &["read-uncommitted"]),
 ];
 
-/// A named model, between the requirements that decide it. For one of the checker's own, they are the same.
+/// A named model, between the requirements that decide it. For one of the checker's own, they are
+/// the same.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Bracket {
@@ -41,11 +42,14 @@ pub struct Bracket {
 }
 
 impl Bracket {
-    /// The model of that name. Case and a leading colon do not matter; dashes and underscores are alike.
+    /// The model of that name. Case and a leading colon do not matter; dashes and underscores are
+    /// alike.
     pub fn by_name(name: &str) -> Option<Bracket> {
-        let name = name.trim().trim_start_matches(':').replace(['_', ' '], "-").to_ascii_lowercase();
+        let name =
+            name.trim().trim_start_matches(':').replace(['_', ' '], "-").to_ascii_lowercase();
         let own = (&*name, &*name, &[&*name][..]);
-        let (_, stronger, weaker) = BRACKETS.into_iter().find(|(known, ..)| *known == name).unwrap_or(own);
+        let (_, stronger, weaker) =
+            BRACKETS.into_iter().find(|(known, ..)| *known == name).unwrap_or(own);
         let stronger = Requirement::by_name(stronger)?;
         let weaker = weaker.iter().map(|name| Requirement::by_name(name)).collect::<Option<_>>()?;
         Some(Bracket { name, stronger, weaker })

@@ -1,14 +1,17 @@
-//! Brute force: checks every level by its definition, to verify the real algorithms on tiny histories.
+//! Brute force: checks every level by its definition, to verify the real algorithms on tiny
+//! histories.
 //!
-//! It shares no code with the real algorithms: no clocks, no patterns, no reads-from relation, only enumerated
-//! orders and replayed values. Registers with reads, writes and compare-and-sets whose outcome is known to be
-//! done, failed or unknown; at most [`OPERATIONS_MAX`] operations.
+//! It shares no code with the real algorithms: no clocks, no patterns, no reads-from relation, only
+//! enumerated orders and replayed values. Registers with reads, writes and compare-and-sets whose
+//! outcome is known to be done, failed or unknown; at most [`OPERATIONS_MAX`] operations.
 //!
-//! - *linearizable*, *sequential*: some order of all operations that agrees with real time (with each session's
-//!   order) and replays. An operation of unknown outcome may be anywhere after its invocation or be absent.
-//! - CC, CM, CCv (POPL'17, section 3): with the smallest causal order, `(po ∪ rf)+` (a larger one only demands
-//!   more); CC: for each read an order of its past that explains it; CM: one that explains its session's
-//!   earlier reads too; CCv: one order of all writes that explains every read by its past.
+//! - *linearizable*, *sequential*: some order of all operations that agrees with real time (with
+//!   each session's order) and replays. An operation of unknown outcome may be anywhere after its
+//!   invocation or be absent.
+//! - CC, CM, CCv (POPL'17, section 3): with the smallest causal order, `(po ∪ rf)+` (a larger one
+//!   only demands more); CC: for each read an order of its past that explains it; CM: one that
+//!   explains its session's earlier reads too; CCv: one order of all writes that explains every
+//!   read by its past.
 //! - PRAM: for each process an order of all writes and its own reads that explains these.
 //! - session guarantees: the definitions of `causal::session`, as relations.
 //! - eventual and "last reads agree": the definitions of `eventual`.
@@ -45,7 +48,8 @@ struct RegisterOperation {
 /// ```
 pub fn holds(history: &History, level: Level) -> Option<bool> {
     let all = tiny(history)?;
-    // The possible effects of unread reads and writes of unknown outcome, for the levels without real time.
+    // The possible effects of unread reads and writes of unknown outcome, for the levels without
+    // real time.
     let sure = || settled(&all);
     match level {
         Level::Linearizable => match history.clock {
@@ -56,19 +60,22 @@ pub fn holds(history: &History, level: Level) -> Option<bool> {
         Level::CausalConvergence => {
             Some(CausalPast::of(history, &sure()).is_some_and(|past| past.convergent()))
         }
-        Level::CausalMemory => {
-            Some(CausalPast::of(history, &sure()).is_some_and(|past| past.each_explained(Visible::Session)))
-        }
-        Level::Causal => {
-            Some(CausalPast::of(history, &sure()).is_some_and(|past| past.each_explained(Visible::Itself)))
-        }
+        Level::CausalMemory => Some(
+            CausalPast::of(history, &sure())
+                .is_some_and(|past| past.each_explained(Visible::Session)),
+        ),
+        Level::Causal => Some(
+            CausalPast::of(history, &sure())
+                .is_some_and(|past| past.each_explained(Visible::Itself)),
+        ),
         Level::Pram => Some(pipelined(history, &sure())),
         Level::Eventual => Some(eventual(history, &all)),
         _ => Some(guarantee(history, &sure(), level)),
     }
 }
 
-/// Whether the last reads of each key by each process agree, whenever they were: the published class of that name.
+/// Whether the last reads of each key by each process agree, whenever they were: the published
+/// class of that name.
 pub fn last_reads_agree(history: &History) -> Option<bool> {
     let all = tiny(history)?;
     let last = |op: &RegisterOperation| {
@@ -77,7 +84,8 @@ pub fn last_reads_agree(history: &History) -> Option<bool> {
             .and_then(|o| o.read)
     };
     Some(all.iter().all(|a| {
-        all.iter().all(|b| a.key != b.key || a.read.is_none() || b.read.is_none() || last(a) == last(b))
+        all.iter()
+            .all(|b| a.key != b.key || a.read.is_none() || b.read.is_none() || last(a) == last(b))
     }))
 }
 
@@ -108,15 +116,17 @@ fn tiny(history: &History) -> Option<Vec<RegisterOperation>> {
     (out.len() <= OPERATIONS_MAX).then_some(out)
 }
 
-/// Decides operations of unknown outcome for the levels without real time: a write whose value was read
-/// happened, in a session of its own unless it was its process's last operation; the others did not.
+/// Decides operations of unknown outcome for the levels without real time: a write whose value was
+/// read happened, in a session of its own unless it was its process's last operation; the others
+/// did not.
 fn settled(all: &[RegisterOperation]) -> Vec<RegisterOperation> {
     let mut happened: Vec<bool> = all.iter().map(|op| !op.optional).collect();
     loop {
         let mut changed = false;
         for i in 0..all.len() {
-            let read = (0..all.len())
-                .any(|j| happened[j] && j != i && all[j].key == all[i].key && all[j].read == all[i].write);
+            let read = (0..all.len()).any(|j| {
+                happened[j] && j != i && all[j].key == all[i].key && all[j].read == all[i].write
+            });
             if !happened[i] && read {
                 happened[i] = true;
                 changed = true;
@@ -138,7 +148,8 @@ fn settled(all: &[RegisterOperation]) -> Vec<RegisterOperation> {
     out
 }
 
-/// Whether some order of the operations in `set` replays. `before(a, b)`: a must not come after b. `visible`: whose reads count.
+/// Whether some order of the operations in `set` replays. `before(a, b)`: a must not come after b.
+/// `visible`: whose reads count.
 fn replays(
     history: &History,
     all: &[RegisterOperation],
@@ -254,13 +265,16 @@ impl<'a> CausalPast<'a> {
         (0..self.all.len()).all(|o| {
             let visible = match visible {
                 Visible::Itself => 1 << o,
-                Visible::Session => self.past[o] & mask(self.all, |op| op.process == self.all[o].process),
+                Visible::Session => {
+                    self.past[o] & mask(self.all, |op| op.process == self.all[o].process)
+                }
             };
             replays(self.history, self.all, self.past[o], &|a, b| self.before(a, b), visible)
         })
     }
 
-    /// Some order of all writes that contains causality and makes each read return the last write of its past.
+    /// Some order of all writes that contains causality and makes each read return the last write
+    /// of its past.
     fn convergent(&self) -> bool {
         let writes = mask(self.all, |op| op.write.is_some());
         let mut order = Vec::new();
@@ -275,7 +289,10 @@ impl<'a> CausalPast<'a> {
                     .rev()
                     .find(|&&w| self.all[w].key == self.all[read].key && self.before(w, read));
                 self.all[read].read.is_none_or(|value| {
-                    value == last.map_or(self.history.initial, |&w| self.all[w].write.unwrap_or(Value::NIL))
+                    value
+                        == last.map_or(self.history.initial, |&w| {
+                            self.all[w].write.unwrap_or(Value::NIL)
+                        })
                 })
             });
         }
@@ -293,15 +310,17 @@ impl<'a> CausalPast<'a> {
     }
 }
 
-/// The transitive closure of program order and the reads-from edges into some operations; `None` where it is cyclic or a read has no source.
+/// The transitive closure of program order and the reads-from edges into some operations; `None`
+/// where it is cyclic or a read has no source.
 fn closure(
     history: &History,
     all: &[RegisterOperation],
     program: &dyn Fn(usize, usize) -> bool,
     counts: &dyn Fn(usize) -> bool,
 ) -> Option<Vec<u32>> {
-    let mut past: Vec<u32> =
-        (0..all.len()).map(|b| (0..all.len()).filter(|&a| program(a, b)).map(|a| 1 << a).sum()).collect();
+    let mut past: Vec<u32> = (0..all.len())
+        .map(|b| (0..all.len()).filter(|&a| program(a, b)).map(|a| 1 << a).sum())
+        .collect();
     for read in (0..all.len()).filter(|&read| all[read].read.is_some()) {
         let source = source(history, all, read).ok()?;
         if let Some(write) = source.filter(|_| counts(read)) {
@@ -338,9 +357,12 @@ fn guarantee(history: &History, all: &[RegisterOperation], level: Level) -> bool
     (0..n).filter(|&r| all[r].read.is_some()).all(|r| {
         let me = all[r].process;
         let key = |w: usize| all[w].key == all[r].key && all[w].write.is_some();
-        // What the process knows before r: its own operations so far, what these and r saw, and what came before that in its session.
-        let shown: Vec<usize> =
-            (0..=r).filter(|&o| all[o].process == me && all[o].read.is_some()).filter_map(saw).collect();
+        // What the process knows before r: its own operations so far, what these and r saw, and
+        // what came before that in its session.
+        let shown: Vec<usize> = (0..=r)
+            .filter(|&o| all[o].process == me && all[o].read.is_some())
+            .filter_map(saw)
+            .collect();
         let known = |w: usize| {
             if all[w].process == me { w < r } else { shown.iter().any(|&s| s == w || order(w, s)) }
         };
@@ -360,21 +382,24 @@ fn guarantee(history: &History, all: &[RegisterOperation], level: Level) -> bool
         let last_of = |process: u32, wanted: &dyn Fn(usize) -> bool| {
             (0..n).rfind(|&w| key(w) && all[w].process == process && wanted(w))
         };
-        let read_before =
-            |w: usize| (0..r).any(|o| all[o].process == me && all[o].read.is_some() && saw(o) == Some(w));
+        let read_before = |w: usize| {
+            (0..r).any(|o| all[o].process == me && all[o].read.is_some() && saw(o) == Some(w))
+        };
         let processes: Vec<u32> = all.iter().map(|op| op.process).collect();
         match level {
             Level::ReadYourWrites => !last_of(me, &|w| w < r).is_some_and(newer),
             Level::MonotonicWrites => processes.iter().filter(|&&p| p != me).all(|&p| {
-                !last_of(p, &known).is_some_and(|w| newer(w) && !read_before(w) && saw(r) != Some(w))
+                !last_of(p, &known)
+                    .is_some_and(|w| newer(w) && !read_before(w) && saw(r) != Some(w))
             }),
             Level::MonotonicReads => {
-                let forward = processes
-                    .iter()
-                    .all(|&p| !last_of(p, &read_before).is_some_and(|w| saw(r) != Some(w) && newer(w)));
+                let forward = processes.iter().all(|&p| {
+                    !last_of(p, &read_before).is_some_and(|w| saw(r) != Some(w) && newer(w))
+                });
                 let again = saw(r).is_some_and(|s| {
-                    let first =
-                        (0..r).find(|&o| all[o].process == me && all[o].read.is_some() && saw(o) == Some(s));
+                    let first = (0..r).find(|&o| {
+                        all[o].process == me && all[o].read.is_some() && saw(o) == Some(s)
+                    });
                     let between = |o: usize| {
                         all[o].process == me
                             && all[o].read.is_some()
@@ -390,30 +415,38 @@ fn guarantee(history: &History, all: &[RegisterOperation], level: Level) -> bool
                 let before = |a: usize, b: usize| a != b && past[b] & (1 << a) != 0;
                 processes.iter().all(|&p| {
                     let newest = last_of(p, &|w| before(w, r));
-                    !newest.is_some_and(|w| saw(r).is_none_or(|s| before(s, w)) && !(known(w) && newer(w)))
+                    !newest.is_some_and(|w| {
+                        saw(r).is_none_or(|s| before(s, w)) && !(known(w) && newer(w))
+                    })
                 })
             }
         }
     })
 }
 
-/// After the last write of a key had completed, the processes' last reads agree, and on something that was written.
+/// After the last write of a key had completed, the processes' last reads agree, and on something
+/// that was written.
 fn eventual(history: &History, all: &[RegisterOperation]) -> bool {
     let sure = settled(all);
-    if (0..sure.len()).any(|read| sure[read].read.is_some() && source(history, &sure, read).is_err()) {
+    if (0..sure.len())
+        .any(|read| sure[read].read.is_some() && source(history, &sure, read).is_err())
+    {
         return false;
     }
     let quiet = |r: &RegisterOperation| {
         r.read.is_some()
             && match history.clock {
-                Clock::Shared => {
-                    all.iter().all(|w| w.write.is_none() || w.key != r.key || w.completed < r.invoked)
-                }
+                Clock::Shared => all
+                    .iter()
+                    .all(|w| w.write.is_none() || w.key != r.key || w.completed < r.invoked),
                 Clock::PerProcess => true,
             }
     };
     let last = |op: &RegisterOperation| {
-        all.iter().rfind(|o| o.process == op.process && o.key == op.key && quiet(o)).and_then(|o| o.read)
+        all.iter()
+            .rfind(|o| o.process == op.process && o.key == op.key && quiet(o))
+            .and_then(|o| o.read)
     };
-    all.iter().all(|a| all.iter().all(|b| a.key != b.key || !quiet(a) || !quiet(b) || last(a) == last(b)))
+    all.iter()
+        .all(|a| all.iter().all(|b| a.key != b.key || !quiet(a) || !quiet(b) || last(a) == last(b)))
 }

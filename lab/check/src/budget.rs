@@ -1,8 +1,8 @@
 //! The limits of a check, and its interface for time, progress and cancellation.
 //!
-//! The checker has no clock: [`Watcher`] provides the time, which the command line implements with a real clock
-//! and tests with none. A check asks [`Budget::over`] every few thousand steps. At a limit the verdict is
-//! unknown and names the limit; nothing is ever guessed.
+//! The checker has no clock: [`Watcher`] provides the time, which the command line implements with
+//! a real clock and tests with none. A check asks [`Budget::over`] every few thousand steps. At a
+//! limit the verdict is unknown and names the limit; nothing is ever guessed.
 
 use std::time::Duration;
 
@@ -42,7 +42,8 @@ pub enum Limit {
     Cancelled,
     /// The history has no shared clock, so real time is not known.
     NoSharedClock,
-    /// The level's checker needs reads to say which write they saw (unique values), and this history's do not.
+    /// The level's checker needs reads to say which write they saw (unique values), and this
+    /// history's do not.
     AmbiguousReads,
     /// The model has no checker for this level.
     Unsupported,
@@ -83,7 +84,13 @@ pub const STEPS_BETWEEN_LOOKS: u64 = 4096;
 
 impl Default for Budget<'static> {
     fn default() -> Budget<'static> {
-        Budget { steps_max: 200_000_000, memory_max: 1 << 30, deadline: None, threads: 1, watcher: &Nobody }
+        Budget {
+            steps_max: 200_000_000,
+            memory_max: 1 << 30,
+            deadline: None,
+            threads: 1,
+            watcher: &Nobody,
+        }
     }
 }
 

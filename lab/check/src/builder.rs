@@ -1,8 +1,9 @@
 //! Builds a [`History`] with valid invariants from the events or intervals of an input.
 //!
-//! Every importer, generator and user of the library uses it, so that anomalies of an input are found in one
-//! place and reported in the same way: a completion before its invocation, a process with two open calls, a
-//! duplicate ID, one value written twice to one key. Repairs are never silent: the warning names them.
+//! Every importer, generator and user of the library uses it, so that anomalies of an input are
+//! found in one place and reported in the same way: a completion before its invocation, a process
+//! with two open calls, a duplicate ID, one value written twice to one key. Repairs are never
+//! silent: the warning names them.
 
 use std::hash::BuildHasher;
 
@@ -79,7 +80,8 @@ impl Builder {
         Process(self.history.processes.intern(name))
     }
 
-    /// The history so far, to set its model, clock, initial value or watches. Its operations are not sorted yet.
+    /// The history so far, to set its model, clock, initial value or watches. Its operations are
+    /// not sorted yet.
     pub fn history_mut(&mut self) -> &mut History {
         &mut self.history
     }
@@ -115,8 +117,8 @@ impl Builder {
         }
     }
 
-    /// Starts a call. If the process has an open one, that one's outcome is unknown from now on, and a warning
-    /// says so.
+    /// Starts a call. If the process has an open one, that one's outcome is unknown from now on,
+    /// and a warning says so.
     pub fn invoke(&mut self, invocation: Invocation) {
         let Invocation { process, key, call, time, id, line } = invocation;
         let time = self.event_time(time, line);
@@ -139,7 +141,8 @@ impl Builder {
         self.open.get(&process.0).map(|open| (open.key, &open.call))
     }
 
-    /// Completes the open call of a process; `call` replaces the request if the completion is more precise.
+    /// Completes the open call of a process; `call` replaces the request if the completion is more
+    /// precise.
     pub fn complete(
         &mut self,
         process: Process,
@@ -163,9 +166,15 @@ impl Builder {
         self.close(process, open, outcome, completed);
     }
 
-    /// Completes a drain: it took one element after another until it found none. Each take becomes an operation
-    /// of its own, with the same times.
-    pub(crate) fn complete_each(&mut self, process: Process, taken: &[Value], time: Time, line: u32) {
+    /// Completes a drain: it took one element after another until it found none. Each take becomes
+    /// an operation of its own, with the same times.
+    pub(crate) fn complete_each(
+        &mut self,
+        process: Process,
+        taken: &[Value],
+        time: Time,
+        line: u32,
+    ) {
         let time = self.event_time(time, line);
         let Some(open) = self.open.remove(&process.0) else { return };
         for &value in taken.iter().chain([&Value::NIL]) {
@@ -184,13 +193,15 @@ impl Builder {
         self.last_event.saturating_add(1).max(0)
     }
 
-    /// Event times may not run backwards: the order of the events in the input is the truth, so each time is moved up
-    /// to just after the last one where it is not after it already.
+    /// Event times may not run backwards: the order of the events in the input is the truth, so
+    /// each time is moved up to just after the last one where it is not after it already.
     fn event_time(&mut self, time: Time, line: u32) -> Time {
         let last = self.last_event;
         if time < last {
             self.warn(WarningKind::ClockAnomaly, line, || {
-                format!("time runs backwards, from {last} to {time}; the order of the events is used")
+                format!(
+                    "time runs backwards, from {last} to {time}; the order of the events is used"
+                )
             });
         }
         self.last_event =
@@ -212,7 +223,8 @@ impl Builder {
         }
     }
 
-    /// Returns the history: open calls become unknown, operations are sorted, and anomalies are reported.
+    /// Returns the history: open calls become unknown, operations are sorted, and anomalies are
+    /// reported.
     pub fn finish(mut self) -> History {
         self.close_open_calls();
         let mut history = self.history;
@@ -239,26 +251,38 @@ impl Builder {
                 )
             });
         }
-        // This warning is not counted with others of its kind, because the slip can turn a violation into a pass.
+        // This warning is not counted with others of its kind, because the slip can turn a
+        // violation into a pass.
         if let Some((one, other)) = crate::lookalikes::processes(&history) {
             let message = format!(
                 "the processes {one:?} and {other:?} differ only in how they are written; they are taken for two"
             );
-            history.warnings.push(Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 });
+            history.warnings.push(Warning {
+                kind: WarningKind::Assumption,
+                line: 0,
+                message,
+                count: 1,
+            });
         }
         history.warnings.sort_by_key(|warning| warning.kind);
         history
     }
 }
 
-fn warn(warnings: &mut Vec<Warning>, kind: WarningKind, line: u32, message: impl FnOnce() -> String) {
+fn warn(
+    warnings: &mut Vec<Warning>,
+    kind: WarningKind,
+    line: u32,
+    message: impl FnOnce() -> String,
+) {
     match warnings.iter_mut().find(|warning| warning.kind == kind) {
         Some(known) => known.count += 1,
         None => warnings.push(Warning { kind, line, message: message(), count: 1 }),
     }
 }
 
-/// Two intervals of one process that overlap: a process is sequential, so one of the times is wrong.
+/// Two intervals of one process that overlap: a process is sequential, so one of the times is
+/// wrong.
 fn find_overlaps(history: &mut History) {
     let mut last: Vec<Option<u32>> = vec![None; history.processes.len()];
     for (i, operation) in history.operations.iter().enumerate() {
@@ -308,7 +332,8 @@ fn find_duplicate_ids(history: &mut History) {
     }
 }
 
-/// One value written twice to one key, or equal to the initial one: then a read does not say which write it saw.
+/// One value written twice to one key, or equal to the initial one: then a read does not say which
+/// write it saw.
 fn find_repeated_values(history: &mut History) {
     let hasher = foldhash::fast::FixedState::default();
     let operations = &history.operations;

@@ -1,9 +1,10 @@
-//! Eventual consistency of sets and counters: whether the final reads show all acknowledged updates.
+//! Eventual consistency of sets and counters: whether the final reads show all acknowledged
+//! updates.
 //!
-//! This is the verdict of Maelstrom's broadcast, g-set, g-counter and pn-counter workloads. A read is *final* if it
-//! was invoked after all updates of its key had ended, and the history marks it with `:final? true`. In a history
-//! without such marks it must be its process's last operation on the key. An update of unknown outcome ends at its
-//! invocation, and may take effect or not.
+//! This is the verdict of Maelstrom's broadcast, g-set, g-counter and pn-counter workloads. A read
+//! is *final* if it was invoked after all updates of its key had ended, and the history marks it
+//! with `:final? true`. In a history without such marks it must be its process's last operation on
+//! the key. An update of unknown outcome ends at its invocation, and may take effect or not.
 
 use crate::evidence::{evidence, who};
 use crate::explain::words::quoted;
@@ -15,12 +16,15 @@ type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 
 pub(crate) const ALGORITHM: &str = "final reads";
 
-const NO_FINAL_READ: &str = "no read succeeded after the last update; end the test with a read on each node";
+const NO_FINAL_READ: &str =
+    "no read succeeded after the last update; end the test with a read on each node";
 
-/// How many separate ranges the possible values of a counter may form before its convergence is unknown.
+/// How many separate ranges the possible values of a counter may form before its convergence is
+/// unknown.
 const COUNTER_RANGES_MAX: usize = 1 << 14;
 
-/// Checks a history of sets or counters. `marked` has the invocation times of the reads that are marked as final.
+/// Checks a history of sets or counters. `marked` has the invocation times of the reads that are
+/// marked as final.
 pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
     for_each_key(history, NO_FINAL_READ, |object| {
         let finals = object.final_reads(marked);
@@ -31,7 +35,8 @@ pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
                 Err(evidence) => Some(Verdict::Violated(evidence)),
                 Ok(_) if finals.is_empty() => None,
                 Ok(elements) => {
-                    let lost = finals.iter().find_map(|&read| object.lacks(&elements, read, "final"));
+                    let lost =
+                        finals.iter().find_map(|&read| object.lacks(&elements, read, "final"));
                     Some(
                         lost.or_else(|| object.differ(&elements, &finals))
                             .map_or(Verdict::holds(), Verdict::Violated),
@@ -44,9 +49,10 @@ pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
 
 /// An unknown verdict, if some set or counter has no final read.
 pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<Verdict> {
-    let applies =
-        matches!(history.model, ModelKind::Set | ModelKind::Counter) && history.clock == Clock::Shared;
-    let has_one = |object: &Object<'_>| (!object.final_reads(marked).is_empty()).then(Verdict::holds);
+    let applies = matches!(history.model, ModelKind::Set | ModelKind::Counter)
+        && history.clock == Clock::Shared;
+    let has_one =
+        |object: &Object<'_>| (!object.final_reads(marked).is_empty()).then(Verdict::holds);
     applies
         .then(|| for_each_key(history, NO_FINAL_READ, has_one))
         .filter(|verdict| verdict.decided().is_none())
@@ -69,7 +75,8 @@ pub(crate) fn no_lost_adds(history: &History, report: &Report) -> Verdict {
     })
 }
 
-/// The worst verdict of all keys. `check` returns `None` for a key whose reads show nothing, which is unknown.
+/// The worst verdict of all keys. `check` returns `None` for a key whose reads show nothing, which
+/// is unknown.
 fn for_each_key(
     history: &History,
     why_unknown: &str,
@@ -91,10 +98,14 @@ fn for_each_key(
             }
             Some(Verdict::Holds(_)) => {}
             Some(undecided) => worst = undecided,
-            None if is_single_object(history) => worst = unknown(Limit::Unsupported, why_unknown.into()),
+            None if is_single_object(history) => {
+                worst = unknown(Limit::Unsupported, why_unknown.into())
+            }
             None => {
-                worst =
-                    unknown(Limit::Unsupported, format!("key {}: {why_unknown}", quoted(history.key(key))))
+                worst = unknown(
+                    Limit::Unsupported,
+                    format!("key {}: {why_unknown}", quoted(history.key(key))),
+                )
             }
         }
     }
@@ -144,10 +155,11 @@ impl Object<'_> {
 
     fn final_reads(&self, marked: &[Time]) -> Vec<u32> {
         let operations = self.part.iter().map(|&i| self.at(i));
-        let updates =
-            operations.filter(|update| update.call != Call::Read && update.outcome != Outcome::Failed);
-        let quiet =
-            updates.map(|update| if update.is_ok() { update.completed } else { update.invoked }).max();
+        let updates = operations
+            .filter(|update| update.call != Call::Read && update.outcome != Outcome::Failed);
+        let quiet = updates
+            .map(|update| if update.is_ok() { update.completed } else { update.invoked })
+            .max();
         let last: Map<Process, u32> = self.part.iter().map(|&i| (self.at(i).process, i)).collect();
         let is_final = |&i: &u32| {
             let read = self.at(i);
@@ -164,12 +176,15 @@ impl Object<'_> {
     fn updates_and_reads(&self) -> Map<Value, Element> {
         let mut elements: Map<Value, Element> = Map::default();
         let prove = |element: &mut Element, i: u32| {
-            if element.known_by.is_none_or(|known| self.at(i).completed < self.at(known).completed) {
+            if element.known_by.is_none_or(|known| self.at(i).completed < self.at(known).completed)
+            {
                 element.known_by = Some(i);
             }
         };
-        // Reads mostly repeat elements. A table of when each was first read saves hashing them, if it is worth its size.
-        let read: usize = self.part.iter().filter_map(|&i| members(self.at(i))).map(<[_]>::len).sum();
+        // Reads mostly repeat elements. A table of when each was first read saves hashing them, if
+        // it is worth its size.
+        let read: usize =
+            self.part.iter().filter_map(|&i| members(self.at(i))).map(<[_]>::len).sum();
         let mut first_read = vec![NEVER; self.history.values.len().min(read)];
         for &i in &self.part {
             let operation = self.at(i);
@@ -202,7 +217,8 @@ impl Object<'_> {
     fn elements(&self) -> Result<Map<Value, Element>, Evidence> {
         let elements = self.updates_and_reads();
         let unexpected = elements.iter().filter(|(_, element)| !element.is_added);
-        let first = unexpected.filter_map(|(value, element)| Some((element.known_by?, *value))).min();
+        let first =
+            unexpected.filter_map(|(value, element)| Some((element.known_by?, *value))).min();
         let Some((read, value)) = first else { return Ok(elements) };
         let failed = elements[&value].failed_add;
         let origin = failed.map_or("no process added it".into(), |add| {
@@ -215,7 +231,8 @@ impl Object<'_> {
 
     /// The first element that was known before a read, was never removed, and is missing from it.
     fn lacks(&self, elements: &Map<Value, Element>, read: u32, which: &str) -> Option<Evidence> {
-        let present: Map<Value, ()> = members(self.at(read))?.iter().map(|member| (*member, ())).collect();
+        let present: Map<Value, ()> =
+            members(self.at(read))?.iter().map(|member| (*member, ())).collect();
         let missing = elements
             .iter()
             .filter(|(value, element)| {
@@ -236,16 +253,20 @@ impl Object<'_> {
         Some(evidence([known_by, read], reason))
     }
 
-    /// Two final reads that disagree on an element that was added and removed: either result is right, but not both.
+    /// Two final reads that disagree on an element that was added and removed: either result is
+    /// right, but not both.
     fn differ(&self, elements: &Map<Value, Element>, finals: &[u32]) -> Option<Evidence> {
         let settled = |read: u32| -> std::collections::BTreeSet<Value> {
             let members = members(self.at(read)).unwrap_or_default().iter().copied();
-            members.filter(|value| elements[value].is_removed && !elements[value].is_pending).collect()
+            members
+                .filter(|value| elements[value].is_removed && !elements[value].is_pending)
+                .collect()
         };
         finals.windows(2).find_map(|pair| {
             let (first, second) = (settled(pair[0]), settled(pair[1]));
             let value = first.symmetric_difference(&second).next()?;
-            let (with, without) = if first.contains(value) { (pair[0], pair[1]) } else { (pair[1], pair[0]) };
+            let (with, without) =
+                if first.contains(value) { (pair[0], pair[1]) } else { (pair[1], pair[0]) };
             let reason = format!(
                 "the final read{} by {} contains {}, but the one by {} lacks it",
                 self.of_key(),
@@ -257,7 +278,8 @@ impl Object<'_> {
         })
     }
 
-    /// Whether each final read is the sum of the acknowledged increments and any subset of the unknown ones.
+    /// Whether each final read is the sum of the acknowledged increments and any subset of the
+    /// unknown ones.
     fn counter(&self, finals: &[u32]) -> Verdict {
         let mut sum = match self.history.value(self.history.initial) {
             Datum::Int(initial) => i128::from(*initial),
@@ -272,17 +294,21 @@ impl Object<'_> {
             }
         }
         let exact = subset_sums(&mut unknown);
-        let bounds = (unknown.iter().map(|by| by.min(&0)).sum(), unknown.iter().map(|by| by.max(&0)).sum());
+        let bounds =
+            (unknown.iter().map(|by| by.min(&0)).sum(), unknown.iter().map(|by| by.max(&0)).sum());
         let ranges = exact.as_deref().unwrap_or(std::slice::from_ref(&bounds));
         for &read in finals {
             let Some(&Reply::Number(value)) = self.at(read).reply() else { continue };
-            if ranges.iter().any(|(low, high)| (*low..=*high).contains(&(i128::from(value) - sum))) {
+            if ranges.iter().any(|(low, high)| (*low..=*high).contains(&(i128::from(value) - sum)))
+            {
                 continue;
             }
             let others = match unknown.len() {
                 0 => String::new(),
                 count => {
-                    format!(", and no choice among the {count} of unknown outcome explains the difference")
+                    format!(
+                        ", and no choice among the {count} of unknown outcome explains the difference"
+                    )
                 }
             };
             let reason = format!(
@@ -295,7 +321,8 @@ impl Object<'_> {
         if exact.is_some() {
             return Verdict::holds();
         }
-        let progress = format!("{} adds of unknown outcome have too many different sums", unknown.len());
+        let progress =
+            format!("{} adds of unknown outcome have too many different sums", unknown.len());
         Verdict::Unknown(Exhausted { limit: Limit::Memory, progress })
     }
 }
@@ -306,7 +333,8 @@ fn subset_sums(numbers: &mut [i128]) -> Option<Vec<(i128, i128)>> {
     numbers.sort_unstable_by_key(|number| number.abs());
     let mut ranges = vec![(0, 0)];
     for number in numbers {
-        let shifted: Vec<_> = ranges.iter().map(|(low, high)| (low + *number, high + *number)).collect();
+        let shifted: Vec<_> =
+            ranges.iter().map(|(low, high)| (low + *number, high + *number)).collect();
         ranges.extend(shifted);
         ranges.sort();
         ranges.dedup_by(|next, kept| {

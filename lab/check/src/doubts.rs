@@ -1,6 +1,8 @@
 //! Why a history without a violation may still not show that a requirement is met.
 
-use crate::history::{Access, AccessKind, Call, History, Operation, Outcome, Reply, Warning, WarningKind};
+use crate::history::{
+    Access, AccessKind, Call, History, Operation, Outcome, Reply, Warning, WarningKind,
+};
 
 /// From this many attempts on, it is no accident that none of them succeeded.
 const CONCLUSIVE_ATTEMPTS: usize = 4;
@@ -33,7 +35,8 @@ pub(crate) fn one_sided(history: &History) -> Option<String> {
 /// A warning about the transactions whose reply has other steps than their call.
 pub(crate) fn mismatched_replies(history: &History) -> Option<Warning> {
     let matches = |(asked, answered): (&Access, &Access)| {
-        asked.key == answered.key && (asked.kind == answered.kind || is_read(asked) && is_read(answered))
+        asked.key == answered.key
+            && (asked.kind == answered.kind || is_read(asked) && is_read(answered))
     };
     let mut mismatched =
         history.operations.iter().filter(|operation| match (&operation.call, operation.reply()) {
@@ -46,7 +49,8 @@ pub(crate) fn mismatched_replies(history: &History) -> Option<Warning> {
     Some(Warning {
         kind: WarningKind::Ignored,
         line: mismatched.next()?.line,
-        message: "a transaction's reply has other steps than its call; only the reply was judged".into(),
+        message: "a transaction's reply has other steps than its call; only the reply was judged"
+            .into(),
         count: (1 + mismatched.count()) as _,
     })
 }

@@ -1,9 +1,10 @@
-//! The requests, replies and watch events of etcd's store, in a compact form for millions of operations.
+//! The requests, replies and watch events of etcd's store, in a compact form for millions of
+//! operations.
 //!
-//! Keys and values are the history's interned numbers; a range is `[key, end)` as in etcd's API, with
-//! [`RangeEnd`] for its three forms. Only fields that the model can check are kept: no cluster IDs, no terms,
-//! no Raft indexes. Source: etcd's `rpc.proto` and `kv.proto` (v3), and the operations that its robustness
-//! suite records.
+//! Keys and values are the history's interned numbers; a range is `[key, end)` as in etcd's API,
+//! with [`RangeEnd`] for its three forms. Only fields that the model can check are kept: no cluster
+//! IDs, no terms, no Raft indexes. Source: etcd's `rpc.proto` and `kv.proto` (v3), and the
+//! operations that its robustness suite records.
 
 use crate::interned::{Key, Time, Value};
 
@@ -40,7 +41,8 @@ pub enum Request {
         /// The revision.
         revision: i64,
     },
-    /// A request that neither reads keys nor changes anything (defragment, status): only its revision is judged.
+    /// A request that neither reads keys nor changes anything (defragment, status): only its
+    /// revision is judged.
     Other,
 }
 
@@ -270,7 +272,8 @@ pub struct WatchResponse {
     pub events: Vec<WatchEvent>,
     /// The revision in the header; 0 where not recorded.
     pub revision: i64,
-    /// Whether it is a progress notification: no events, but a promise that nothing up to `revision` is still to come.
+    /// Whether it is a progress notification: no events, but a promise that nothing up to
+    /// `revision` is still to come.
     pub kind: ResponseKind,
     /// When it arrived.
     pub time: Time,
@@ -298,7 +301,8 @@ pub struct WatchEvent {
     pub revision: i64,
     /// Whether the key was created by it, where recorded.
     pub created: Option<bool>,
-    /// The value before, where it was asked for and recorded; `Some(None)`: recorded that there was none.
+    /// The value before, where it was asked for and recorded; `Some(None)`: recorded that there was
+    /// none.
     pub previous: Option<Option<KeyValue>>,
 }
 

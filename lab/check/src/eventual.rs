@@ -1,22 +1,23 @@
-//! Eventual consistency, as far as a finite history can show it, and the staleness of reads: the replication
-//! window.
+//! Eventual consistency, as far as a finite history can show it, and the staleness of reads: the
+//! replication window.
 //!
-//! "If no new updates are made to the object, eventually all accesses will return the last updated value"
-//! (Vogels, 2009). No finite history can violate that, but an idle one can be evidence against it. A read of a
-//! key is *at rest* when every write of the key had completed before it was called. The store has converged
-//! when for each key the last reads at rest of all processes returned the same. A write of unknown outcome may
-//! still take effect, so a key with one is never at rest. Where the times of different processes cannot be
-//! compared, the end of the history counts as the rest: then, and in [`last_reads_agree`] always, it is each
-//! process's last read of each key that is compared.
+//! "If no new updates are made to the object, eventually all accesses will return the last updated
+//! value" (Vogels, 2009). No finite history can violate that, but an idle one can be evidence
+//! against it. A read of a key is *at rest* when every write of the key had completed before it was
+//! called. The store has converged when for each key the last reads at rest of all processes
+//! returned the same. A write of unknown outcome may still take effect, so a key with one is never
+//! at rest. Where the times of different processes cannot be compared, the end of the history
+//! counts as the rest: then, and in [`last_reads_agree`] always, it is each process's last read of
+//! each key that is compared.
 //!
-//! Linearizable histories converge; no other level guarantees it, because only real time bounds when a write
-//! arrives. A value that was never written violates this level like every other. Sets and counters have
-//! their own check, of their final reads.
+//! Linearizable histories converge; no other level guarantees it, because only real time bounds
+//! when a write arrives. A value that was never written violates this level like every other. Sets
+//! and counters have their own check, of their final reads.
 //!
-//! *Staleness* needs one clock and unique values. The value of a read was certainly replaced at the first
-//! moment at which some write of the key had completed that was called after the read's source had completed;
-//! the read's age is how long before its call that was. It is a lower bound: the store's own order of
-//! concurrent writes is not known.
+//! *Staleness* needs one clock and unique values. The value of a read was certainly replaced at the
+//! first moment at which some write of the key had completed that was called after the read's
+//! source had completed; the read's age is how long before its call that was. It is a lower bound:
+//! the store's own order of concurrent writes is not known.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +29,8 @@ use crate::verdict::{Evidence, Exhausted, Limit, Staleness, Verdict};
 
 const ALGORITHM: &str = "last reads at rest";
 
-/// Checks convergence, and measures staleness if the history has one clock and determines which write each read
-/// saw.
+/// Checks convergence, and measures staleness if the history has one clock and determines which
+/// write each read saw.
 ///
 /// ```
 /// use synod_check::{budget::Budget, eventual, generate::Script};
@@ -58,14 +59,17 @@ pub(crate) fn check_with_final_reads(
     }
     let reads_from = ReadsFrom::of(history);
     if let Err(Undecidable::NotRegister { .. } | Undecidable::TooLong) = &reads_from {
-        let reason = reads_from.as_ref().err().map_or(String::new(), |reason| reason.words(history));
+        let reason =
+            reads_from.as_ref().err().map_or(String::new(), |reason| reason.words(history));
         let unknown = Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress: reason });
         return (unknown, ALGORITHM.to_string(), None);
     }
     // Which write a read saw does not matter for convergence, so repeated values do no harm here.
     let staleness = reads_from.as_ref().ok().and_then(|reads_from| staleness(history, reads_from));
-    let thin_air =
-        reads_from.as_ref().ok().and_then(|reads_from| Some(reads_from.origin(reads_from.thin_air()?)));
+    let thin_air = reads_from
+        .as_ref()
+        .ok()
+        .and_then(|reads_from| Some(reads_from.origin(reads_from.thin_air()?)));
     let verdict = match thin_air {
         Some(read) => Verdict::Violated(Evidence {
             operations: vec![read],
@@ -76,7 +80,8 @@ pub(crate) fn check_with_final_reads(
         }),
         None => match disagreement(history, &rests(history)) {
             None => Verdict::holds(),
-            // A recorded run ends at rest. An exercise need not, so its reads may precede the writes.
+            // A recorded run ends at rest. An exercise need not, so its reads may precede the
+            // writes.
             Some(_) if history.is_exercise() && history.clock == Clock::PerProcess => {
                 Verdict::Unknown(Exhausted {
                     limit: Limit::NoSharedClock,
@@ -112,7 +117,9 @@ pub fn last_reads_agree(history: &History) -> bool {
 fn rests(history: &History) -> Vec<Time> {
     let mut rests = vec![Time::MIN; history.keys.len()];
     if history.clock == Clock::Shared {
-        for operation in history.operations.iter().filter(|operation| operation.value_written().is_some()) {
+        for operation in
+            history.operations.iter().filter(|operation| operation.value_written().is_some())
+        {
             let rest = &mut rests[operation.key.0 as usize];
             *rest = (*rest).max(operation.completed);
         }
@@ -132,7 +139,9 @@ fn disagreement(history: &History, rests: &[Time]) -> Option<[u32; 2]> {
     }
     let reads: Vec<_> = last.into_iter().collect();
     reads.windows(2).find_map(|pair| {
-        let [((key, _), (one, value)), ((next_key, _), (other, next_value))] = pair else { return None };
+        let [((key, _), (one, value)), ((next_key, _), (other, next_value))] = pair else {
+            return None;
+        };
         (key == next_key && value != next_value).then_some([*one, *other])
     })
 }
@@ -167,7 +176,8 @@ fn staleness(history: &History, reads_from: &ReadsFrom) -> Option<Staleness> {
         };
         let place = (reads_from.key(read), written);
         let next = writes.partition_point(|&op| (reads_from.key(op), of(op).invoked) <= place);
-        let same_key = writes.get(next).is_some_and(|&op| reads_from.key(op) == reads_from.key(read));
+        let same_key =
+            writes.get(next).is_some_and(|&op| reads_from.key(op) == reads_from.key(read));
         let replaced = if same_key { replaced_at[next] } else { NEVER };
         let age = of(read).invoked.saturating_sub(replaced);
         if replaced == NEVER || age <= 0 {

@@ -12,12 +12,14 @@ pub(crate) fn without_success(history: &History) -> Option<Verdict> {
     }
     let unanswered = reading::unanswered(history);
     let failed = history.operations.len() - unanswered;
-    let progress = format!("no operation succeeded ({failed} failed, {unanswered} without an answer)");
+    let progress =
+        format!("no operation succeeded ({failed} failed, {unanswered} without an answer)");
     Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
 }
 
-/// Evidence that consists of some operations and a sentence. It does not claim that they suffice without the rest of
-/// the history: most of these violations are about something that no operation did.
+/// Evidence that consists of some operations and a sentence. It does not claim that they suffice
+/// without the rest of the history: most of these violations are about something that no operation
+/// did.
 pub(crate) fn evidence(operations: impl IntoIterator<Item = u32>, reason: String) -> Evidence {
     let mut operations: Vec<u32> = operations.into_iter().collect();
     operations.sort_unstable();

@@ -1,5 +1,5 @@
-//! Generates histories: scripted ones for examples and tests, random ones, and large ones with a planted
-//! violation.
+//! Generates histories: scripted ones for examples and tests, random ones, and large ones with a
+//! planted violation.
 
 use crate::builder::Builder;
 use crate::history::{Call, Clock, Datum, History, ModelKind, Operation, Outcome, Reply};
@@ -64,7 +64,8 @@ impl Script {
         self.push(process, key, Action::Cas(expected, new))
     }
 
-    /// When the last operation was called and when it was answered. Real time then counts, so give times to all.
+    /// When the last operation was called and when it was answered. Real time then counts, so give
+    /// times to all.
     pub fn at(mut self, invoked: i64, completed: i64) -> Script {
         if let Some(last) = self.operations.last_mut() {
             last.times = Some((invoked, completed));
@@ -84,7 +85,9 @@ impl Script {
             let (invoked, completed) = times.unwrap_or((2 * i as i64, 2 * i as i64 + 1));
             let (call, reply) = match action {
                 Action::Read(value) => (Call::Read, Reply::Value(builder.value(Datum::Int(value)))),
-                Action::Write(value) => (Call::Write(builder.value(Datum::Int(value))), Reply::Done),
+                Action::Write(value) => {
+                    (Call::Write(builder.value(Datum::Int(value))), Reply::Done)
+                }
                 Action::Cas(expected, new) => {
                     let expected = builder.value(Datum::Int(expected));
                     (Call::Cas { expected, new: builder.value(Datum::Int(new)) }, Reply::Flag(true))
@@ -94,13 +97,23 @@ impl Script {
             let key = builder.key(Datum::text(key));
             let id = builder.id(None);
             let outcome = Outcome::Ok(reply);
-            builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
+            builder.push(Operation {
+                process,
+                key,
+                call,
+                outcome,
+                invoked,
+                completed,
+                id,
+                line: 0,
+            });
         }
         builder.finish()
     }
 }
 
-/// A small deterministic source of random numbers (SplitMix64: Steele, Lea, Flood 2014). The same seed, the same history.
+/// A small deterministic source of random numbers (SplitMix64: Steele, Lea, Flood 2014). The same
+/// seed, the same history.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -131,8 +144,8 @@ impl Random {
     }
 }
 
-/// A random history of at most ten operations over one or two keys, with unique values and overlapping operations, of
-/// which every level holds now and then and fails now and then.
+/// A random history of at most ten operations over one or two keys, with unique values and
+/// overlapping operations, of which every level holds now and then and fails now and then.
 pub fn tiny(random: &mut Random) -> History {
     let processes = 1 + random.below(4);
     let keys = 1 + random.below(2);
@@ -142,8 +155,9 @@ pub fn tiny(random: &mut Random) -> History {
     let mut script = Script::new();
     let mut clock = vec![0i64; processes];
     // The plan comes first, so that a read may return what is written later.
-    let plan: Vec<(usize, usize, bool)> =
-        (0..operations).map(|_| (random.below(processes), random.below(keys), random.percent(45))).collect();
+    let plan: Vec<(usize, usize, bool)> = (0..operations)
+        .map(|_| (random.below(processes), random.below(keys), random.percent(45)))
+        .collect();
     let mut current = vec![0i64; keys];
     let mut now = 0;
     for (i, &(process, key, writes)) in plan.iter().enumerate() {

@@ -1,16 +1,16 @@
 //! A history: the clients' requests to a store, with their times and replies.
 //!
-//! "A history is a finite sequence of operation invocation and response events" (Herlihy and Wing, 1990). Here
-//! the two events of an operation are kept together: one [`Operation`] with the process that called it, the two
-//! times and the [`Outcome`]. Keys, values and process names are interned, so that an operation is a few
-//! machine words and a million of them fit in about a hundred megabytes; the [`History`] owns the tables that
-//! turn the small numbers back into text.
+//! "A history is a finite sequence of operation invocation and response events" (Herlihy and Wing,
+//! 1990). Here the two events of an operation are kept together: one [`Operation`] with the process
+//! that called it, the two times and the [`Outcome`]. Keys, values and process names are interned,
+//! so that an operation is a few machine words and a million of them fit in about a hundred
+//! megabytes; the [`History`] owns the tables that turn the small numbers back into text.
 //!
-//! An operation of unknown outcome may have taken effect at any time after its invocation, or never (Jepsen's
-//! `:info`). A failed one did not happen.
+//! An operation of unknown outcome may have taken effect at any time after its invocation, or never
+//! (Jepsen's `:info`). A failed one did not happen.
 //!
-//! Importers build a history through [`Builder`](crate::builder::Builder), which reports anomalies of the input
-//! as [`Warning`]s. Correctness is defined by the models and checkers.
+//! Importers build a history through [`Builder`](crate::builder::Builder), which reports anomalies
+//! of the input as [`Warning`]s. Correctness is defined by the models and checkers.
 
 use crate::etcd;
 pub use crate::interned::{Datum, Key, NEVER, Process, Table, Time, Value};
@@ -18,7 +18,8 @@ pub use crate::interned::{Datum, Key, NEVER, Process, Table, Time, Value};
 /// A request. The operation's [`key`](Operation::key) is the object, unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// The whole object: a register's or key's value, a set's members, a list, a counter's number, all balances.
+    /// The whole object: a register's or key's value, a set's members, a list, a counter's number,
+    /// all balances.
     Read,
     /// Replace the value (register write, key-value put).
     Write(Value),
@@ -31,7 +32,8 @@ pub enum Call {
     },
     /// Remove the key.
     Delete,
-    /// Append text to the text that is there (key-value with append), or an element to a list (list-append).
+    /// Append text to the text that is there (key-value with append), or an element to a list
+    /// (list-append).
     Append(Value),
     /// Put an element into a set.
     Add(Value),
@@ -41,9 +43,11 @@ pub enum Call {
     Increment(i64),
     /// Put an element at the end of a queue.
     Enqueue(Value),
-    /// Take the element at the head of a queue; answered with it, or with nil when the queue was empty.
+    /// Take the element at the head of a queue; answered with it, or with nil when the queue was
+    /// empty.
     Dequeue,
-    /// Take the mutex; answered with [`Reply::Number`], the fencing token, where the lock gives one.
+    /// Take the mutex; answered with [`Reply::Number`], the fencing token, where the lock gives
+    /// one.
     Acquire,
     /// Give the mutex back.
     Release,
@@ -95,7 +99,8 @@ pub enum Reply {
     Done,
     /// A value. For a read: what was read.
     Value(Value),
-    /// Whether it took effect (`Flag(false)` for a cas: the comparison failed, which is also knowledge about the state).
+    /// Whether it took effect (`Flag(false)` for a cas: the comparison failed, which is also
+    /// knowledge about the state).
     Flag(bool),
     /// A number: a counter's, a fencing token.
     Number(i64),
@@ -116,8 +121,8 @@ pub enum Outcome {
     Ok(Reply),
     /// It did not take effect and never will.
     Failed,
-    /// The outcome is unknown: it may take effect at any time after its invocation, or never. `completed` is
-    /// [`NEVER`].
+    /// The outcome is unknown: it may take effect at any time after its invocation, or never.
+    /// `completed` is [`NEVER`].
     Unknown,
 }
 
@@ -180,7 +185,8 @@ impl Operation {
         }
     }
 
-    /// Whether this operation had completed before `other` was invoked: the real-time order of linearizability.
+    /// Whether this operation had completed before `other` was invoked: the real-time order of
+    /// linearizability.
     pub fn precedes(&self, other: &Operation) -> bool {
         self.completed < other.invoked
     }
@@ -189,9 +195,11 @@ impl Operation {
 /// What the times of a history mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clock {
-    /// One clock for all processes: an operation that completed before another was invoked precedes it.
+    /// One clock for all processes: an operation that completed before another was invoked precedes
+    /// it.
     Shared,
-    /// Only the order inside each process is known (dbcop, the POPL'17 examples); real-time order must not be used.
+    /// Only the order inside each process is known (dbcop, the POPL'17 examples); real-time order
+    /// must not be used.
     PerProcess,
 }
 
@@ -200,7 +208,8 @@ pub enum Clock {
 pub enum ModelKind {
     /// One register for each key: read, write, cas, delete.
     Register,
-    /// One register for each key whose answers count the writes: the version comes with the value, as in Jepsen's tests of etcd.
+    /// One register for each key whose answers count the writes: the version comes with the value,
+    /// as in Jepsen's tests of etcd.
     Versioned,
     /// A text for each key: get, put, append.
     KeyValue,
@@ -304,9 +313,9 @@ impl WarningKind {
 
 /// A history.
 ///
-/// Invariants: `operations` are sorted by `invoked`, ties in input order, so the operations of one process
-/// appear in its session order; `completed >= invoked`; `completed == NEVER` exactly for unknown outcomes;
-/// every interned number is in its table.
+/// Invariants: `operations` are sorted by `invoked`, ties in input order, so the operations of one
+/// process appear in its session order; `completed >= invoked`; `completed == NEVER` exactly for
+/// unknown outcomes; every interned number is in its table.
 #[derive(Clone, Debug)]
 pub struct History {
     /// What to call it: the file's name, or the name or id inside the file.
@@ -384,9 +393,11 @@ impl History {
         self.processes.get(process.0)
     }
 
-    /// The same history (tables, name, model) with only the given operations, which must be in ascending order.
+    /// The same history (tables, name, model) with only the given operations, which must be in
+    /// ascending order.
     ///
-    /// Positions in the new history are positions in `keep`: evidence found there is translated back with `keep[i]`.
+    /// Positions in the new history are positions in `keep`: evidence found there is translated
+    /// back with `keep[i]`.
     pub fn restricted(&self, keep: &[u32]) -> History {
         History {
             name: self.name.clone(),
@@ -403,7 +414,8 @@ impl History {
         }
     }
 
-    /// The positions of each key's operations, in key order. Meaningless for models whose calls span keys.
+    /// The positions of each key's operations, in key order. Meaningless for models whose calls
+    /// span keys.
     pub fn by_key(&self) -> Vec<Vec<u32>> {
         let mut parts = vec![Vec::new(); self.keys.len()];
         for (i, operation) in self.operations.iter().enumerate() {

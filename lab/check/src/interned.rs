@@ -1,4 +1,5 @@
-//! Times, and the numbers that stand for keys, values and processes, with the tables that turn them back into text.
+//! Times, and the numbers that stand for keys, values and processes, with the tables that turn them
+//! back into text.
 
 use std::fmt;
 use std::hash::BuildHasher;
@@ -6,17 +7,20 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
-/// A point in time in the history's own ticks (nanoseconds, event numbers, abstract ticks); only the order matters.
+/// A point in time in the history's own ticks (nanoseconds, event numbers, abstract ticks); only
+/// the order matters.
 pub type Time = i64;
 
 /// "Never": the completion time of an operation whose outcome is unknown.
 pub const NEVER: Time = Time::MAX;
 
-/// An interned key (the object, variable or account an operation is about). Index into [`History::keys`](crate::history::History::keys).
+/// An interned key (the object, variable or account an operation is about). Index into
+/// [`History::keys`](crate::history::History::keys).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub u32);
 
-/// An interned value. Index into [`History::values`](crate::history::History::values); [`Value::NIL`] is always there. Two values are equal exactly when their numbers are.
+/// An interned value. Index into [`History::values`](crate::history::History::values);
+/// [`Value::NIL`] is always there. Two values are equal exactly when their numbers are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(pub u32);
 
@@ -25,7 +29,8 @@ impl Value {
     pub const NIL: Value = Value(0);
 }
 
-/// An interned process: one sequential client. Index into [`History::processes`](crate::history::History::processes).
+/// An interned process: one sequential client. Index into
+/// [`History::processes`](crate::history::History::processes).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Process(pub u32);
 
@@ -60,7 +65,8 @@ impl fmt::Display for Datum {
     }
 }
 
-/// A table that gives equal data equal numbers, densely from zero in order of first appearance. Cheap to clone.
+/// A table that gives equal data equal numbers, densely from zero in order of first appearance.
+/// Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Table {
     inner: Arc<Inner>,
@@ -70,8 +76,8 @@ pub struct Table {
 struct Inner {
     data: Vec<Datum>,
     index: HashTable<u32>,
-    /// Whole numbers that are small for the table's length, as most values of large histories are: number + 1, or 0.
-    /// What is not here may still be in the index.
+    /// Whole numbers that are small for the table's length, as most values of large histories are:
+    /// number + 1, or 0. What is not here may still be in the index.
     whole: Vec<u32>,
     hasher: foldhash::fast::FixedState,
 }

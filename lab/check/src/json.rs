@@ -1,8 +1,9 @@
 //! The output of `--json`: one object for each history, with the verdicts first.
 //!
-//! Each level's name is a field of its own, `true`, `false` or `"unknown"`, next to `strongest`, `algorithm`
-//! and `time_ms`; `levels` contains the details. Operations are identified by `id` and `line` of the input. The
-//! order of fields is fixed; what an [`Assessment`] adds to a report comes last, also in `levels`.
+//! Each level's name is a field of its own, `true`, `false` or `"unknown"`, next to `strongest`,
+//! `algorithm` and `time_ms`; `levels` contains the details. Operations are identified by `id` and
+//! `line` of the input. The order of fields is fixed; what an [`Assessment`] adds to a report comes
+//! last, also in `levels`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -186,8 +187,11 @@ pub fn assessment_line(assessment: &Assessment<'_>) -> String {
     report.transactions.take_if(|_| !recording.has_model());
     report.levels.extend(isolation.iter().map(|finding| level(history, finding)));
     report.levels.extend(guarantees.iter().map(|finding| guarantee(history, finding)));
-    let holds =
-        |level| assessment.decided(Requirement::Level(level)).map_or(Truth::Unknown("unknown"), Truth::Known);
+    let holds = |level| {
+        assessment
+            .decided(Requirement::Level(level))
+            .map_or(Truth::Unknown("unknown"), Truth::Known)
+    };
     let named = |finding: &GuaranteeFinding| (finding.guarantee.name(), truth(&finding.verdict));
     let object = AssessmentObject {
         report,
@@ -214,8 +218,9 @@ fn transaction_levels(holds: impl Fn(Level) -> Truth) -> TransactionLevels {
 }
 
 fn object<'a>(history: &History, report: &'a Report) -> Object<'a> {
-    let holds =
-        |level| report.finding(level).map_or(Truth::Unknown("unknown"), |finding| truth(&finding.verdict));
+    let holds = |level| {
+        report.finding(level).map_or(Truth::Unknown("unknown"), |finding| truth(&finding.verdict))
+    };
     Object {
         name: &report.name,
         format: report.format,
@@ -279,9 +284,10 @@ fn judged<'a>(
     let (evidence, unknown) = match verdict {
         Verdict::Holds(_) => (None, None),
         Verdict::Violated(found) => (Some(evidence(history, Level::by_name(level), found)), None),
-        Verdict::Unknown(exhausted) => {
-            (None, Some(UnknownObject { limit: exhausted.limit.name(), progress: &exhausted.progress }))
-        }
+        Verdict::Unknown(exhausted) => (
+            None,
+            Some(UnknownObject { limit: exhausted.limit.name(), progress: &exhausted.progress }),
+        ),
     };
     LevelObject {
         level,
@@ -293,12 +299,18 @@ fn judged<'a>(
     }
 }
 
-fn evidence<'a>(history: &History, level: Option<Level>, evidence: &'a Evidence) -> EvidenceObject<'a> {
+fn evidence<'a>(
+    history: &History,
+    level: Option<Level>,
+    evidence: &'a Evidence,
+) -> EvidenceObject<'a> {
     let id = |i: u32| history.operations[i as usize].id;
     EvidenceObject {
         reason: &evidence.reason,
-        sentence: level
-            .map_or_else(|| evidence.reason.clone(), |level| explain::headline(history, level, evidence)),
+        sentence: level.map_or_else(
+            || evidence.reason.clone(),
+            |level| explain::headline(history, level, evidence),
+        ),
         sufficient: evidence.sufficient,
         anomaly: Anomaly::of(&evidence.reason).map(Anomaly::name),
         key: evidence.key.map(|key| history.key(key).to_string()),
@@ -331,7 +343,8 @@ fn key(history: &History, report: &KeyReport) -> KeyObject {
         key: history.key(report.key).to_string(),
         operations: report.operations,
         strongest: name(report.strongest()),
-        linearizable: linearizable.map_or(Truth::Unknown("unknown"), |finding| truth(&finding.verdict)),
+        linearizable: linearizable
+            .map_or(Truth::Unknown("unknown"), |finding| truth(&finding.verdict)),
     }
 }
 

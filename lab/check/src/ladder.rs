@@ -1,8 +1,10 @@
-//! Checks every level of a history, and finds the strongest one that holds, for the whole and key by key.
+//! Checks every level of a history, and finds the strongest one that holds, for the whole and key
+//! by key.
 //!
-//! Linearizability comes first, since it implies all others; if it fails, the causal levels, which are
-//! polynomial and whose violation refutes sequential consistency with smaller evidence; then sequential
-//! consistency. Implied verdicts are filled in and marked as such ("implied by sequential").
+//! Linearizability comes first, since it implies all others; if it fails, the causal levels, which
+//! are polynomial and whose violation refutes sequential consistency with smaller evidence; then
+//! sequential consistency. Implied verdicts are filled in and marked as such ("implied by
+//! sequential").
 
 use std::time::Duration;
 
@@ -15,10 +17,13 @@ use crate::linearizable::revisions::{self, Binds};
 use crate::linearizable::{self, PartVerdict};
 use crate::registers::{self, Registers};
 use crate::transactions::{self, Judge, is_transactional};
-use crate::verdict::{Exhausted, Finding, KEYS_LISTED_MAX, KeyReport, Level, Limit, Report, Verdict};
+use crate::verdict::{
+    Exhausted, Finding, KEYS_LISTED_MAX, KeyReport, Level, Limit, Report, Verdict,
+};
 use crate::{causal, eventual, reading, sequential, watch};
 
-/// Keys with more operations in all than this are judged for linearizability alone, not for every level.
+/// Keys with more operations in all than this are judged for linearizability alone, not for every
+/// level.
 const KEY_LEVELS_OPERATIONS_MAX: usize = 200_000;
 
 /// Checks every level of a history.
@@ -40,7 +45,11 @@ pub fn check(history: &History, budget: &Budget<'_>) -> Report {
 }
 
 /// The same, with the invocation times of the reads that are marked as final.
-pub(crate) fn check_with_final_reads(history: &History, marked: &[Time], budget: &Budget<'_>) -> Report {
+pub(crate) fn check_with_final_reads(
+    history: &History,
+    marked: &[Time],
+    budget: &Budget<'_>,
+) -> Report {
     let begin = budget.watcher.now();
     // If every operation failed, nothing happened, and every level holds. Knossos says the same.
     if let Some(verdict) = without_success(history).filter(|_| reading::unanswered(history) > 0) {
@@ -87,14 +96,19 @@ pub(crate) fn check_with_final_reads(history: &History, marked: &[Time], budget:
 }
 
 /// The report on a workload that is only judged for linearizability.
-pub(crate) fn of_one_verdict(history: &History, model: &'static str, linearizable: Finding) -> Report {
+pub(crate) fn of_one_verdict(
+    history: &History,
+    model: &'static str,
+    linearizable: Finding,
+) -> Report {
     let ladder = Ladder { budget: &Budget::default(), findings: vec![linearizable] };
     Report { model, ..report_of(history, ladder.finish()) }
 }
 
 /// Judges the levels of transactions, strong to weak.
 ///
-/// What holds decides all that it implies; what fails hands its few transactions on to the next level, which they may break as well.
+/// What holds decides all that it implies; what fails hands its few transactions on to the next
+/// level, which they may break as well.
 fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
     let begin = budget.watcher.now();
     let mut ladder = Ladder { budget, findings: Vec::new() };
@@ -104,11 +118,18 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
             continue;
         }
         let since = if ladder.findings.is_empty() { begin } else { budget.watcher.now() };
-        let serializable = ladder.findings.iter().find(|finding| finding.level == Level::Serializable);
+        let serializable =
+            ladder.findings.iter().find(|finding| finding.level == Level::Serializable);
         if let (Level::RepeatableRead, Some(same)) = (level, serializable) {
             // Where there are no predicates the two forbid the same cycles.
             let verdict = same.verdict.clone();
-            ladder.found_among(&Level::TRANSACTIONS, level, verdict, "as serializable".into(), since);
+            ladder.found_among(
+                &Level::TRANSACTIONS,
+                level,
+                verdict,
+                "as serializable".into(),
+                since,
+            );
             continue;
         }
         let (mut verdict, mut algorithm) = match &mut judge {
@@ -123,13 +144,15 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
             // One more search knows this level, and needs no reads that say what they saw.
             let all: Vec<u32> = (0..history.operations.len() as u32).collect();
             verdict = linearizable::search_part(history, &all, budget);
-            algorithm = "wing-gong-lowe (the reads do not determine the order of some writes)".into();
+            algorithm =
+                "wing-gong-lowe (the reads do not determine the order of some writes)".into();
         }
         ladder.found_among(&Level::TRANSACTIONS, level, verdict, algorithm, since);
     }
     // One order for all, in which sessions are kept, is every level of single operations too.
-    let whole =
-        |finding: &Finding| finding.level <= Level::Sequential && finding.verdict.decided() == Some(true);
+    let whole = |finding: &Finding| {
+        finding.level <= Level::Sequential && finding.verdict.decided() == Some(true)
+    };
     if ladder.findings.iter().any(whole) {
         ladder.imply(&Level::ALL);
     }
@@ -139,7 +162,8 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
         (history.model == ModelKind::Bank).then(|| balances::negative_balance(history)).flatten()
     {
         let line = history.operations[overdraft.operations[0] as usize].line;
-        let message = format!("{}; the levels allow overdrafts, --require bank does not", overdraft.reason);
+        let message =
+            format!("{}; the levels allow overdrafts, --require bank does not", overdraft.reason);
         report.warnings.push(Warning { kind: WarningKind::Assumption, line, message, count: 1 });
     }
     Report { elapsed: budget.watcher.now().saturating_sub(begin), ..report }
@@ -186,9 +210,10 @@ impl Ladder<'_, '_> {
                 Verdict::Holds(_) if known.level.implies(level) => {
                     Some((Verdict::holds(), format!("implied by {}", known.level.name())))
                 }
-                Verdict::Violated(evidence) if level.implies(known.level) => {
-                    Some((Verdict::Violated(evidence.clone()), format!("implied by {}", known.level.name())))
-                }
+                Verdict::Violated(evidence) if level.implies(known.level) => Some((
+                    Verdict::Violated(evidence.clone()),
+                    format!("implied by {}", known.level.name()),
+                )),
                 _ => None,
             });
             if let Some((verdict, algorithm)) = from {
@@ -257,8 +282,8 @@ impl Ladder<'_, '_> {
     }
 }
 
-/// A verdict on the registers of an etcd history becomes one on the history: a violation is one, but what was cut into
-/// single keys need not hold together.
+/// A verdict on the registers of an etcd history becomes one on the history: a violation is one,
+/// but what was cut into single keys need not hold together.
 fn of_registers(verdict: &mut Verdict, registers: &Registers) {
     if registers.cut > 0 && verdict.decided() == Some(true) {
         let progress = format!(

@@ -1,6 +1,6 @@
-//! Finds keys, and processes, that look alike: they differ in capitals, in white space, in a full stop, in the width
-//! or the alphabet of letters, or in the encoding of an accent. A history with both was probably edited by hand, and
-//! a verdict that takes them for two would be wrong.
+//! Finds keys, and processes, that look alike: they differ in capitals, in white space, in a full
+//! stop, in the width or the alphabet of letters, or in the encoding of an accent. A history with
+//! both was probably edited by hand, and a verdict that takes them for two would be wrong.
 
 use hashbrown::HashMap;
 
@@ -59,7 +59,10 @@ fn latin(letter: char) -> char {
     if letter.is_ascii() {
         return letter;
     }
-    OTHERS.chars().position(|other| other == letter).map_or(letter, |place| char::from(LATIN[place]))
+    OTHERS
+        .chars()
+        .position(|other| other == letter)
+        .map_or(letter, |place| char::from(LATIN[place]))
 }
 
 /// A value with a no-break space, which looks the same as one with a space.

@@ -1,7 +1,7 @@
 //! How a history was interpreted, for the head of a report.
 //!
-//! The model and the keys were detected from the operations. The reader of a verdict must know them, because
-//! another interpretation may have another verdict.
+//! The model and the keys were detected from the operations. The reader of a verdict must know
+//! them, because another interpretation may have another verdict.
 
 use crate::history::{Datum, History, ModelKind};
 

@@ -1,25 +1,27 @@
-//! The input of the causal and sequential checkers: sessions of reads and writes, with the write that each read
-//! saw.
+//! The input of the causal and sequential checkers: sessions of reads and writes, with the write
+//! that each read saw.
 //!
-//! "A history is differentiated if each value is written at most once; then the reads-from relation is a
-//! function of the history" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17, section 5). That relation, `rf`, and
-//! the program order `po` are all that the bad-pattern algorithms need, so a [`ReadsFrom`] contains just these,
-//! in a few flat arrays: the operations of one process are adjacent, so an operation's position in its session
-//! is a subtraction, and "is a before b" is one comparison in a vector clock.
+//! "A history is differentiated if each value is written at most once; then the reads-from relation
+//! is a function of the history" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17, section 5). That
+//! relation, `rf`, and the program order `po` are all that the bad-pattern algorithms need, so a
+//! [`ReadsFrom`] contains just these, in a few flat arrays: the operations of one process are
+//! adjacent, so an operation's position in its session is a subtraction, and "is a before b" is one
+//! comparison in a vector clock.
 //!
-//! Nothing is guessed. Only a value that some read *returned* has to be unique, so two equal writes without a
-//! read do no harm; but if a read has two candidates the history is [`Undecidable`] for these algorithms. A
-//! read of a value that was never written is kept as [`Source::ThinAir`], which violates every level.
+//! Nothing is guessed. Only a value that some read *returned* has to be unique, so two equal writes
+//! without a read do no harm; but if a read has two candidates the history is [`Undecidable`] for
+//! these algorithms. A read of a value that was never written is kept as [`Source::ThinAir`], which
+//! violates every level.
 //!
-//! Other outcomes: a failed operation did not happen; a read without a reply is ignored; a write of unknown
-//! outcome happened exactly if its value was read (without a read, both outcomes are possible, and omitting it
-//! is the weakest assumption). In the latter case it may have taken effect after later operations of its
-//! process, so it then forms a session of its own. A compare-and-set that failed its comparison only says what
-//! the value was *not*; it is left out and counted in [`ReadsFrom::left_out`], and a level that holds without
-//! it is then not proven.
+//! Other outcomes: a failed operation did not happen; a read without a reply is ignored; a write of
+//! unknown outcome happened exactly if its value was read (without a read, both outcomes are
+//! possible, and omitting it is the weakest assumption). In the latter case it may have taken
+//! effect after later operations of its process, so it then forms a session of its own. A
+//! compare-and-set that failed its comparison only says what the value was *not*; it is left out
+//! and counted in [`ReadsFrom::left_out`], and a level that holds without it is then not proven.
 //!
-//! Left out: operations on several keys at once, and models other than registers and keys with put, get and
-//! delete.
+//! Left out: operations on several keys at once, and models other than registers and keys with put,
+//! get and delete.
 
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
@@ -49,7 +51,8 @@ pub enum Source {
     Write(Op),
 }
 
-/// Why the reads-from relation of a history is ambiguous. Positions are those of the history's operations.
+/// Why the reads-from relation of a history is ambiguous. Positions are those of the history's
+/// operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Undecidable {
     /// A read returned a value that more than one write wrote.
@@ -76,12 +79,14 @@ impl Undecidable {
         match self {
             Undecidable::Ambiguous { read, one, other } => {
                 let read = &history.operations[*read as usize];
-                let value =
-                    read_value(read).map_or_else(|| "a value".into(), |v| history.value(v).to_string());
+                let value = read_value(read)
+                    .map_or_else(|| "a value".into(), |v| history.value(v).to_string());
                 let key = history.key(read.key);
                 let first = match one {
                     None => "as its initial value".to_string(),
-                    Some(write) => format!("by operation {}", history.operations[*write as usize].id),
+                    Some(write) => {
+                        format!("by operation {}", history.operations[*write as usize].id)
+                    }
                 };
                 format!(
                     "a read of {key} returned {value}, which was written {first} and by operation {}: not decidable by an algorithm that needs to know which write was read",
@@ -99,7 +104,8 @@ impl Undecidable {
 
 /// Sessions of reads and writes with known reads-from. See the module's text.
 ///
-/// Invariants: `starts` ascends and covers all operations; the source of every read is a write of the same key.
+/// Invariants: `starts` ascends and covers all operations; the source of every read is a write of
+/// the same key.
 #[derive(Clone, Debug, Default)]
 pub struct ReadsFrom {
     starts: Vec<u32>,
@@ -145,7 +151,8 @@ impl ReadsFrom {
         self.process.is_empty()
     }
 
-    /// How many sessions there are: one a process, and one for each read write of unknown fate that was not its process's last.
+    /// How many sessions there are: one a process, and one for each read write of unknown fate that
+    /// was not its process's last.
     pub fn sessions(&self) -> usize {
         self.starts.len().saturating_sub(1)
     }
@@ -233,15 +240,18 @@ impl ReadsFrom {
         0..self.len() as Op
     }
 
-    /// The history cut down to some operations, ascending. What violates a level after cutting violated it before, as
-    /// long as every read keeps the write that it saw; so reads whose write is cut are dropped, with all that follows from that.
+    /// The history cut down to some operations, ascending. What violates a level after cutting
+    /// violated it before, as long as every read keeps the write that it saw; so reads whose write
+    /// is cut are dropped, with all that follows from that.
     ///
-    /// Operation `i` of the result is the `i`-th kept one; its origin still points into the history.
+    /// Operation `i` of the result is the `i`-th kept one; its origin still points into the
+    /// history.
     pub fn restricted(&self, keep: &[Op]) -> ReadsFrom {
         let kept = self.closed(keep);
         let number: HashMap<u32, u32, foldhash::fast::FixedState> =
             kept.iter().enumerate().map(|(i, &op)| (op, i as u32)).collect();
-        let mut part = ReadsFrom { key_count: self.key_count, starts: vec![0], ..ReadsFrom::default() };
+        let mut part =
+            ReadsFrom { key_count: self.key_count, starts: vec![0], ..ReadsFrom::default() };
         let mut last_session = None;
         for &op in &kept {
             let session = self.process[op as usize];
@@ -262,7 +272,8 @@ impl ReadsFrom {
 }
 
 impl ReadsFrom {
-    /// The operations among these, ascending, that can stand without the others: a read goes when the write that it saw does.
+    /// The operations among these, ascending, that can stand without the others: a read goes when
+    /// the write that it saw does.
     pub fn closed(&self, keep: &[Op]) -> Vec<Op> {
         let mut kept: Vec<Op> = keep.to_vec();
         let mut there: HashSet<u32, foldhash::fast::FixedState> = kept.iter().copied().collect();
@@ -300,7 +311,8 @@ impl ReadsFrom {
     }
 }
 
-/// The value that an operation is known to have read: a read's answer, what a compare-and-set that succeeded expected.
+/// The value that an operation is known to have read: a read's answer, what a compare-and-set that
+/// succeeded expected.
 pub(crate) fn read_value(operation: &Operation) -> Option<Value> {
     match (&operation.call, &operation.outcome) {
         (Call::Read, Outcome::Ok(Reply::Value(value))) => Some(*value),
@@ -311,7 +323,8 @@ pub(crate) fn read_value(operation: &Operation) -> Option<Value> {
     }
 }
 
-/// The writes that may have produced a value of a key: the first two suffice to see that it is not unique.
+/// The writes that may have produced a value of a key: the first two suffice to see that it is not
+/// unique.
 struct Candidates {
     initial: Value,
     writes: HashMap<(u32, u32), (u32, Option<u32>), foldhash::fast::FixedState>,
@@ -338,8 +351,12 @@ impl Candidates {
         match self.writes.get(&(key, value.0)) {
             None if initial => Ok(Source::Initial),
             None => Ok(Source::ThinAir),
-            Some(&(write, _)) if initial => Err(Undecidable::Ambiguous { read, one: None, other: write }),
-            Some(&(write, Some(other))) => Err(Undecidable::Ambiguous { read, one: Some(write), other }),
+            Some(&(write, _)) if initial => {
+                Err(Undecidable::Ambiguous { read, one: None, other: write })
+            }
+            Some(&(write, Some(other))) => {
+                Err(Undecidable::Ambiguous { read, one: Some(write), other })
+            }
             Some(&(write, None)) => Ok(Source::Write(write)),
         }
     }
@@ -374,7 +391,8 @@ impl Sessions {
         Ok(Sessions { sessions, left_out })
     }
 
-    /// Writes of unknown fate: gone unless read; read ones that others of their process follow get a session each.
+    /// Writes of unknown fate: gone unless read; read ones that others of their process follow get
+    /// a session each.
     fn drop_unread_unknowns(&mut self, history: &History, candidates: &Candidates) {
         let mut unknown: HashMap<u32, bool, foldhash::fast::FixedState> = HashMap::default();
         for (i, operation) in history.operations.iter().enumerate() {
@@ -385,14 +403,17 @@ impl Sessions {
         if unknown.is_empty() {
             return;
         }
-        // A compare-and-set of unknown fate that was read reads itself, so what was read is found from the sure ones on.
+        // A compare-and-set of unknown fate that was read reads itself, so what was read is found
+        // from the sure ones on.
         let mut pending: Vec<u32> = (0..history.operations.len() as u32)
             .filter(|&i| history.operations[i as usize].is_ok())
             .collect();
         while let Some(i) = pending.pop() {
             let operation = &history.operations[i as usize];
             let Some(value) = read_value(operation) else { continue };
-            let Some(&(first, second)) = candidates.writes.get(&(operation.key.0, value.0)) else { continue };
+            let Some(&(first, second)) = candidates.writes.get(&(operation.key.0, value.0)) else {
+                continue;
+            };
             for write in [Some(first), second].into_iter().flatten() {
                 if let Some(seen) = unknown.get_mut(&write)
                     && !*seen

@@ -7,7 +7,8 @@ use crate::{doubts, reading};
 /// A history, with what its input says beyond the operations.
 #[derive(Clone, Debug)]
 pub struct Recording {
-    /// The operations. Those of a log or an echo workload are for display only: no model describes them.
+    /// The operations. Those of a log or an echo workload are for display only: no model describes
+    /// them.
     pub history: History,
     pub(crate) workload: Workload,
     /// The invocation times of the reads that are marked as final, ascending.
@@ -49,13 +50,14 @@ impl From<History> for Recording {
 }
 
 impl Recording {
-    /// Whether the history's model describes its operations, so that [`ladder::check`](crate::ladder::check) applies to it.
+    /// Whether the history's model describes its operations, so that
+    /// [`ladder::check`](crate::ladder::check) applies to it.
     pub fn has_model(&self) -> bool {
         !matches!(self.workload, Workload::Echo | Workload::Log(_))
     }
 
-    /// Has the reads and writes of registers judged as transactions of one access as well. Has no effect on other
-    /// histories.
+    /// Has the reads and writes of registers judged as transactions of one access as well. Has no
+    /// effect on other histories.
     pub fn judge_as_transactions(&mut self) {
         let mut calls = self.history.operations.iter().map(|operation| &operation.call);
         if self.has_model()
@@ -74,9 +76,9 @@ impl Recording {
     /// Why no requirement counts as met, even if nothing violates it.
     pub(crate) fn doubt(&self) -> Option<String> {
         match self.mismatched_reply {
-            Some(line) => {
-                Some(format!("the reply to the transaction in line {line} has other steps than its call"))
-            }
+            Some(line) => Some(format!(
+                "the reply to the transaction in line {line} has other steps than its call"
+            )),
             None => doubts::one_sided(&self.history),
         }
     }

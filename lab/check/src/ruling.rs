@@ -1,7 +1,7 @@
 //! The verdict on a single requirement.
 //!
-//! An [`Assessment`] judges every level, and may search for a long time for levels that nobody asked about. A test
-//! harness needs one answer, so a [`Ruling`] runs only the check that gives it.
+//! An [`Assessment`] judges every level, and may search for a long time for levels that nobody
+//! asked about. A test harness needs one answer, so a [`Ruling`] runs only the check that gives it.
 
 use std::time::Duration;
 
@@ -74,7 +74,9 @@ impl Ruling {
         ruling.holds = verdict.decided();
         match (&verdict, requirement) {
             (Verdict::Holds(_), Requirement::Level(_)) => ruling.sentence = title.to_owned(),
-            (Verdict::Holds(_), Requirement::Guarantee(_)) => ruling.sentence = format!("satisfies {title}"),
+            (Verdict::Holds(_), Requirement::Guarantee(_)) => {
+                ruling.sentence = format!("satisfies {title}")
+            }
             (Verdict::Unknown(why), _) => {
                 ruling.sentence = format!("cannot decide {title}: {}", why.progress)
             }
@@ -102,7 +104,8 @@ impl Ruling {
                     }
                 };
                 // The first line repeats the sentence.
-                let lines = explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
+                let lines =
+                    explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
                 ruling.explanation = lines.collect::<Vec<_>>().join("\n");
             }
         }
@@ -117,11 +120,14 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
         (Level::Eventual, ModelKind::Set | ModelKind::Counter) => {
             Some(convergence::check(history, &recording.final_reads))
         }
-        (_, ModelKind::ListAppend | ModelKind::TxnRegister) if Level::TRANSACTIONS.contains(&level) => {
+        (_, ModelKind::ListAppend | ModelKind::TxnRegister)
+            if Level::TRANSACTIONS.contains(&level) =>
+        {
             // Without predicates the two forbid the same cycles.
             let level = if level == Level::RepeatableRead { Level::Serializable } else { level };
             // A stronger level that holds may still decide it.
-            Some(Judge::new(history, budget).level(level)).filter(|verdict| verdict.decided().is_some())
+            Some(Judge::new(history, budget).level(level))
+                .filter(|verdict| verdict.decided().is_some())
         }
         (Level::Linearizable, model) if !is_transactional(model) => {
             Some(linearizable::check(history, budget).0)
@@ -137,15 +143,25 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
     })
 }
 
-fn guarantee_verdict(recording: &Recording, guarantee: Guarantee, budget: &Budget<'_>) -> Option<Verdict> {
+fn guarantee_verdict(
+    recording: &Recording,
+    guarantee: Guarantee,
+    budget: &Budget<'_>,
+) -> Option<Verdict> {
     let history = &recording.history;
-    if guarantee == Guarantee::ReadUncommitted && is_transactional(history.model) && recording.has_model() {
+    if guarantee == Guarantee::ReadUncommitted
+        && is_transactional(history.model)
+        && recording.has_model()
+    {
         return Some(
-            transactions::uncommitted::judge(history, &report_of(history, Vec::new()), budget).verdict,
+            transactions::uncommitted::judge(history, &report_of(history, Vec::new()), budget)
+                .verdict,
         );
     }
-    let direct =
-        guarantees::check(recording, budget).into_iter().find(|finding| finding.guarantee == guarantee);
-    let finding = direct.or_else(|| Assessment::of(recording, budget).guarantee(guarantee).cloned())?;
+    let direct = guarantees::check(recording, budget)
+        .into_iter()
+        .find(|finding| finding.guarantee == guarantee);
+    let finding =
+        direct.or_else(|| Assessment::of(recording, budget).guarantee(guarantee).cloned())?;
     Some(finding.verdict)
 }

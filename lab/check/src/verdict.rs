@@ -1,6 +1,7 @@
 //! Levels, verdicts with their evidence, and the report.
 //!
-//! The verdict "unknown" names the exhausted budget and how far the search got. A violation always has
+//! The verdict "unknown" names the exhausted budget and how far the search got. A violation always
+//! has
 //! [`Evidence`]: the few operations that prove it, and the cycle among them if there is one. `explain` and
 //! `html` describe it for people.
 
@@ -11,10 +12,10 @@ use crate::history::{Key, ModelKind, Warning, is_transactional};
 
 /// A consistency level. From strong to weak; see [`Level::implies`] for the implications.
 ///
-/// Transactions have levels of their own, [`Level::TRANSACTIONS`], which include four of these with the
-/// meanings given here. Only the first two and causal consistency depend on sessions, and only the first on
-/// real time, as in Adya, Liskov and O'Neil (2000) and in Elle. Transactions here name the items that they
-/// access, so there are no predicates.
+/// Transactions have levels of their own, [`Level::TRANSACTIONS`], which include four of these with
+/// the meanings given here. Only the first two and causal consistency depend on sessions, and only
+/// the first on real time, as in Adya, Liskov and O'Neil (2000) and in Elle. Transactions here name
+/// the items that they access, so there are no predicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
     /// One order that every process agrees on and that respects real time (Herlihy and Wing 1990).
@@ -23,27 +24,32 @@ pub enum Level {
     /// One order that respects each process's own (Lamport 1979).
     /// Of transactions: strong session serializability, as Elle has it.
     Sequential,
-    /// Transactions: one order in which each read returns the last write before it (Adya's PL-3: no G0, G1 or G2).
+    /// Transactions: one order in which each read returns the last write before it (Adya's PL-3: no
+    /// G0, G1 or G2).
     Serializable,
-    /// Transactions: each reads from a snapshot of what had been committed, and of two that write one item one sees the
-    /// other (Cerone and Gotsman 2016, without sessions: in each cycle of dependencies two anti-dependencies are neighbours).
+    /// Transactions: each reads from a snapshot of what had been committed, and of two that write
+    /// one item one sees the other (Cerone and Gotsman 2016, without sessions: in each cycle of
+    /// dependencies two anti-dependencies are neighbours).
     SnapshotIsolation,
-    /// Transactions: no cycle of dependencies on items (Adya's PL-2.99: no G0, G1 or G2-item). Without predicates this is
-    /// what makes a history serializable as well, so the two have the same verdict; write skew breaks both.
+    /// Transactions: no cycle of dependencies on items (Adya's PL-2.99: no G0, G1 or G2-item).
+    /// Without predicates this is what makes a history serializable as well, so the two have the
+    /// same verdict; write skew breaks both.
     RepeatableRead,
-    /// Causal convergence: causal consistency, and all processes arbitrate concurrent writes alike (CCv).
+    /// Causal convergence: causal consistency, and all processes arbitrate concurrent writes alike
+    /// (CCv).
     CausalConvergence,
     /// Causal memory: each process can explain everything it read by one order of its own (CM).
     CausalMemory,
     /// Weak causal consistency: each read is explained by what causally precedes it (CC).
-    /// Of transactions: a read returns the last write among what causally precedes it, in one order of all writes (Cerone
-    /// et al. 2015 with sessions; Biswas and Enea 2019), which is how CCv reads for them.
+    /// Of transactions: a read returns the last write among what causally precedes it, in one order
+    /// of all writes (Cerone et al. 2015 with sessions; Biswas and Enea 2019), which is how CCv
+    /// reads for them.
     Causal,
-    /// Transactions: a transaction that sees one write of another sees all of them, and reads an item once
-    /// (Cerone, Bernardi and Gotsman 2015, axioms INT and EXT).
+    /// Transactions: a transaction that sees one write of another sees all of them, and reads an
+    /// item once (Cerone, Bernardi and Gotsman 2015, axioms INT and EXT).
     ReadAtomic,
-    /// Transactions: what is read was committed and final, and no cycle of reads and overwrites forms (Adya's PL-2: no G0
-    /// or G1). An item may be read twice with two answers.
+    /// Transactions: what is read was committed and final, and no cycle of reads and overwrites
+    /// forms (Adya's PL-2: no G0 or G1). An item may be read twice with two answers.
     ReadCommitted,
     /// Pipelined memory: each process sees every other process's writes in that one's order.
     Pram,
@@ -109,7 +115,8 @@ impl Level {
         }
     }
 
-    /// The level of that name (dashes and underscores alike; "causal" is "cc", "strict_serializable" is "linearizable").
+    /// The level of that name (dashes and underscores alike; "causal" is "cc",
+    /// "strict_serializable" is "linearizable").
     pub fn by_name(name: &str) -> Option<Level> {
         let name = name.to_ascii_lowercase().replace(['-', ' '], "_");
         match name.as_str() {
@@ -121,7 +128,9 @@ impl Level {
             "causal" | "causal_cc" => Some(Level::Causal),
             "causal_cm" => Some(Level::CausalMemory),
             "causal_ccv" => Some(Level::CausalConvergence),
-            _ => Level::ALL.into_iter().chain(Level::TRANSACTIONS).find(|level| level.name() == name),
+            _ => {
+                Level::ALL.into_iter().chain(Level::TRANSACTIONS).find(|level| level.name() == name)
+            }
         }
     }
 
@@ -147,7 +156,8 @@ impl Level {
         }
     }
 
-    /// In words, for a history of that model: some levels have another name where operations are transactions.
+    /// In words, for a history of that model: some levels have another name where operations are
+    /// transactions.
     pub fn title_in(self, model: ModelKind) -> &'static str {
         match self {
             _ if !is_transactional(model) => self.title(),
@@ -158,8 +168,9 @@ impl Level {
         }
     }
 
-    /// Whether every history of this level is also one of `weaker` (Bouajjani et al. 2017, figure 1; Brzezinski et al. 2004).
-    /// Eventual is implied by none but linearizable: the others say nothing about when writes arrive.
+    /// Whether every history of this level is also one of `weaker` (Bouajjani et al. 2017, figure
+    /// 1; Brzezinski et al. 2004). Eventual is implied by none but linearizable: the others say
+    /// nothing about when writes arrive.
     pub fn implies(self, weaker: Level) -> bool {
         use Level::*;
         self == weaker
@@ -167,23 +178,34 @@ impl Level {
                 Linearizable => true,
                 Sequential => weaker != Linearizable && weaker != Eventual,
                 CausalMemory => {
-                    matches!(weaker, Causal | Pram) || Causal.implies(weaker) || Pram.implies(weaker)
+                    matches!(weaker, Causal | Pram)
+                        || Causal.implies(weaker)
+                        || Pram.implies(weaker)
                 }
-                CausalConvergence => matches!(weaker, Causal | MonotonicReads) || Causal.implies(weaker),
+                CausalConvergence => {
+                    matches!(weaker, Causal | MonotonicReads) || Causal.implies(weaker)
+                }
                 // Not causal: sessions are nothing to them.
                 Serializable => {
-                    matches!(weaker, SnapshotIsolation | RepeatableRead | ReadAtomic | ReadCommitted)
+                    matches!(
+                        weaker,
+                        SnapshotIsolation | RepeatableRead | ReadAtomic | ReadCommitted
+                    )
                 }
                 SnapshotIsolation | RepeatableRead => matches!(weaker, ReadAtomic | ReadCommitted),
                 ReadAtomic => weaker == ReadCommitted,
                 // Not monotonic reads: each read may have an order of concurrent writes of its own.
                 Causal => matches!(
                     weaker,
-                    ReadYourWrites | MonotonicWrites | WritesFollowReads | ReadAtomic | ReadCommitted
+                    ReadYourWrites
+                        | MonotonicWrites
+                        | WritesFollowReads
+                        | ReadAtomic
+                        | ReadCommitted
                 ),
                 Pram => matches!(weaker, ReadYourWrites | MonotonicReads | MonotonicWrites),
-                ReadCommitted | ReadYourWrites | MonotonicReads | MonotonicWrites | WritesFollowReads
-                | Eventual => false,
+                ReadCommitted | ReadYourWrites | MonotonicReads | MonotonicWrites
+                | WritesFollowReads | Eventual => false,
             }
     }
 }
@@ -218,15 +240,17 @@ impl Verdict {
 /// The proof that a level holds.
 #[derive(Clone, Debug, Default)]
 pub struct Witness {
-    /// Positions in [`History::operations`](crate::history::History::operations) in an order that satisfies the level;
-    /// empty where there is no single order, or it was not kept. Failed operations and unknown ones that need not have happened are absent.
+    /// Positions in [`History::operations`](crate::history::History::operations) in an order that
+    /// satisfies the level; empty where there is no single order, or it was not kept. Failed
+    /// operations and unknown ones that need not have happened are absent.
     pub order: Vec<u32>,
 }
 
 /// The proof that a level is violated.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
-    /// Positions in the history of operations that suffice to see the violation, ascending. Small where the algorithm can say; at worst a window.
+    /// Positions in the history of operations that suffice to see the violation, ascending. Small
+    /// where the algorithm can say; at worst a window.
     pub operations: Vec<u32>,
     /// The cycle or contradiction as steps: why each operation must precede the next.
     pub cycle: Vec<Edge>,
@@ -295,7 +319,8 @@ pub struct Finding {
 pub struct WatchFinding {
     /// The guarantee's name.
     pub guarantee: &'static str,
-    /// Whether it holds; evidence names positions of operations, and the reason the streams and revisions.
+    /// Whether it holds; evidence names positions of operations, and the reason the streams and
+    /// revisions.
     pub verdict: Verdict,
 }
 
@@ -330,8 +355,8 @@ pub struct Report {
     pub operations: usize,
     /// One finding a level, strong to weak.
     pub findings: Vec<Finding>,
-    /// The same for each key, where keys can be judged alone and there is more than one; the worst first, at most
-    /// [`KEYS_LISTED_MAX`] of them.
+    /// The same for each key, where keys can be judged alone and there is more than one; the worst
+    /// first, at most [`KEYS_LISTED_MAX`] of them.
     pub keys: Vec<KeyReport>,
     /// The watch and lease guarantees, where streams were recorded.
     pub watch: Vec<WatchFinding>,
@@ -353,7 +378,8 @@ pub struct Staleness {
     pub fresh: u64,
     /// Reads whose value had been overwritten before they began.
     pub stale: u64,
-    /// `(upper bound in ticks, reads)`: how long before the read's invocation its value had been overwritten; bounds grow by doubling.
+    /// `(upper bound in ticks, reads)`: how long before the read's invocation its value had been
+    /// overwritten; bounds grow by doubling.
     pub histogram: Vec<(i64, u64)>,
     /// The largest age in ticks.
     pub oldest: i64,
@@ -394,7 +420,10 @@ impl Report {
 }
 
 fn holding(findings: &[Finding]) -> impl Iterator<Item = Level> + '_ {
-    findings.iter().filter(|finding| finding.verdict.decided() == Some(true)).map(|finding| finding.level)
+    findings
+        .iter()
+        .filter(|finding| finding.verdict.decided() == Some(true))
+        .map(|finding| finding.level)
 }
 
 fn strongest(findings: &[Finding]) -> Option<Level> {

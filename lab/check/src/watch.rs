@@ -1,25 +1,38 @@
 //! The nine watch guarantees and lease timing, over recorded watch streams.
 //!
-//! etcd promises of a watch that its events are ordered, unique, reliable, atomic, resumable and bookmarkable
-//! (etcd's "API guarantees"), and its robustness suite also checks the filter, the previous value and the
-//! creation flag. A stream is checked for itself and against *the record*: every change in any stream or reply,
-//! by revision and key. A missing event is only detected if the change was recorded, so a verdict of "holds" is
-//! relative to the record. Lease timing: a lease does not end before its time to live has passed since its last
-//! renewal was asked for (times must be nanoseconds for this), and is not renewed after it was revoked. Left
-//! out: how late a lease may end, which etcd does not bound.
+//! etcd promises of a watch that its events are ordered, unique, reliable, atomic, resumable and
+//! bookmarkable (etcd's "API guarantees"), and its robustness suite also checks the filter, the
+//! previous value and the creation flag. A stream is checked for itself and against *the record*:
+//! every change in any stream or reply, by revision and key. A missing event is only detected if
+//! the change was recorded, so a verdict of "holds" is relative to the record. Lease timing: a
+//! lease does not end before its time to live has passed since its last renewal was asked for
+//! (times must be nanoseconds for this), and is not renewed after it was revoked. Left out: how
+//! late a lease may end, which etcd does not bound.
 
 use std::collections::BTreeMap;
 
 use hashbrown::{HashMap, HashSet};
 
 use crate::etcd::*;
-use crate::history::{Call, Datum, History, Key, Operation, Outcome, Reply as AnyReply, Time, Value};
+use crate::history::{
+    Call, Datum, History, Key, Operation, Outcome, Reply as AnyReply, Time, Value,
+};
 pub use crate::verdict::WatchFinding;
 use crate::verdict::{Evidence, Verdict};
 
-/// The guarantees' names, in the order of the findings; `lease-timing` comes last, where leases were recorded.
-pub const GUARANTEES: [&str; 9] =
-    ["ordered", "unique", "atomic", "reliable", "resumable", "bookmarkable", "filter", "previous", "created"];
+/// The guarantees' names, in the order of the findings; `lease-timing` comes last, where leases
+/// were recorded.
+pub const GUARANTEES: [&str; 9] = [
+    "ordered",
+    "unique",
+    "atomic",
+    "reliable",
+    "resumable",
+    "bookmarkable",
+    "filter",
+    "previous",
+    "created",
+];
 
 /// Every finding; none where neither streams nor leases were recorded.
 pub fn check(history: &History) -> Vec<WatchFinding> {
@@ -55,8 +68,8 @@ struct Record<'a> {
     of_key: HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>,
     /// Whether anything was compacted: then a previous value may rightly be missing.
     compacted: bool,
-    /// Consecutive revisions, from the first to the last of each run. In a gap, an unrecorded write of unknown
-    /// outcome may have changed any key.
+    /// Consecutive revisions, from the first to the last of each run. In a gap, an unrecorded write
+    /// of unknown outcome may have changed any key.
     runs: Vec<(i64, i64)>,
 }
 
@@ -68,7 +81,8 @@ struct Delivered<'a> {
 
 fn delivered(stream: &WatchStream) -> impl Iterator<Item = Delivered<'_>> {
     let responses = stream.responses.iter().enumerate();
-    responses.flat_map(|(response, at)| at.events.iter().map(move |event| Delivered { response, event }))
+    responses
+        .flat_map(|(response, at)| at.events.iter().map(move |event| Delivered { response, event }))
 }
 
 impl<'a> Record<'a> {
@@ -136,7 +150,9 @@ impl<'a> Record<'a> {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 for (i, operation) in branch.iter().enumerate() {
                     match (operation, replies.get(i)) {
-                        (TxnOp::Put(put), _) => self.note(reply.revision, put.key, Change::Put(put.value)),
+                        (TxnOp::Put(put), _) => {
+                            self.note(reply.revision, put.key, Change::Put(put.value))
+                        }
                         (TxnOp::Delete(range), Some(TxnReply::Deleted(1)))
                             if range.end == RangeEnd::Single =>
                         {
@@ -164,7 +180,9 @@ impl<'a> Record<'a> {
             "created" => self.created(stream),
             _ => None,
         };
-        found.map(|reason| format!("stream of client {}, line {}: {reason}", stream.client, stream.line))
+        found.map(|reason| {
+            format!("stream of client {}, line {}: {reason}", stream.client, stream.line)
+        })
     }
 
     fn inside(&self, key: Key, stream: &WatchStream) -> bool {
@@ -227,7 +245,8 @@ impl<'a> Record<'a> {
         ))
     }
 
-    /// After a progress notification nothing up to its revision comes any more, and nothing up to it is missing.
+    /// After a progress notification nothing up to its revision comes any more, and nothing up to
+    /// it is missing.
     fn bookmarkable(&self, stream: &WatchStream) -> Option<String> {
         let mut promised = 0;
         let mut seen: HashSet<(i64, Key)> = HashSet::new();
@@ -263,7 +282,8 @@ impl<'a> Record<'a> {
 
     fn filter(&self, stream: &WatchStream) -> Option<String> {
         let wrong = delivered(stream).find(|at| {
-            !self.inside(at.event.key, stream) || (stream.revision > 0 && at.event.revision < stream.revision)
+            !self.inside(at.event.key, stream)
+                || (stream.revision > 0 && at.event.revision < stream.revision)
         })?;
         Some(format!(
             "an event of {} at revision {} is not in what was asked for",
@@ -279,8 +299,8 @@ impl<'a> Record<'a> {
         at.checked_sub(1).map(|at| changes[at])
     }
 
-    /// Whether every revision between the two was recorded: then no unrecorded change of a key can lie in
-    /// between.
+    /// Whether every revision between the two was recorded: then no unrecorded change of a key can
+    /// lie in between.
     fn is_whole(&self, from: i64, to: i64) -> bool {
         let place = self.runs.partition_point(|(_, last)| *last < to);
         self.runs.get(place).is_some_and(|(first, _)| *first <= from)
@@ -297,7 +317,8 @@ impl<'a> Record<'a> {
             let said: Option<(Value, i64)> =
                 event.previous.as_ref().and_then(Option::as_ref).map(|pair| (pair.value, pair.modified));
             match (said, before) {
-                // Newer than anything known: right, if there is a gap in which it can have been written.
+                // Newer than anything known: right, if there is a gap in which it can have been
+                // written.
                 (Some((_, modified)), Some((at, _))) if modified > at && !self.is_whole(at, revision) => None,
                 (Some(_), Some((at, Change::Delete))) => {
                     Some(format!("the event of {name} at {revision} has a previous value, but the key was deleted at {at}"))
@@ -337,8 +358,9 @@ fn ordered(stream: &WatchStream) -> Option<String> {
     let mut last = 0;
     delivered(stream).find_map(|at| {
         let back = at.event.revision < last;
-        let said =
-            back.then(|| format!("an event of revision {} came after one of {last}", at.event.revision));
+        let said = back.then(|| {
+            format!("an event of revision {} came after one of {last}", at.event.revision)
+        });
         last = last.max(at.event.revision);
         said
     })
@@ -348,8 +370,9 @@ fn ordered(stream: &WatchStream) -> Option<String> {
 fn atomic(stream: &WatchStream) -> Option<String> {
     let mut last: Option<(i64, usize)> = None;
     delivered(stream).find_map(|at| {
-        let split =
-            last.is_some_and(|(revision, response)| revision == at.event.revision && response != at.response);
+        let split = last.is_some_and(|(revision, response)| {
+            revision == at.event.revision && response != at.response
+        });
         last = Some((at.event.revision, at.response));
         split.then(|| format!("the events of revision {} came in two responses", at.event.revision))
     })
@@ -381,8 +404,8 @@ fn lease_timing(history: &History) -> Verdict {
     let deletions = unexplained_deletions(history);
     for (id, lease) in &leases {
         let deletion = deletions.get(id).copied();
-        if let Some(evidence) =
-            renewed_after_revoke(history, *id, lease).or_else(|| ended_early(history, *id, lease, deletion))
+        if let Some(evidence) = renewed_after_revoke(history, *id, lease)
+            .or_else(|| ended_early(history, *id, lease, deletion))
         {
             return Verdict::Violated(evidence);
         }
@@ -424,7 +447,12 @@ fn renewed_after_revoke(history: &History, id: i64, lease: &Lease) -> Option<Evi
 }
 
 /// A key of the lease was deleted without a recorded request, before the lease can have expired.
-fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Option<Deletion>) -> Option<Evidence> {
+fn ended_early(
+    history: &History,
+    id: i64,
+    lease: &Lease,
+    deletion: Option<Deletion>,
+) -> Option<Evidence> {
     if lease.ttl <= 0 || !lease.revoked.is_empty() {
         return None;
     }
@@ -457,12 +485,15 @@ enum RemovalCause {
     Open,
 }
 
-/// For each lease the first deletion, seen by a watch, of a key that hung on it and that no request can have deleted. One pass over the
-/// history for all leases together: a long life has as many leases as it has days and more.
+/// For each lease the first deletion, seen by a watch, of a key that hung on it and that no request
+/// can have deleted. One pass over the history for all leases together: a long life has as many
+/// leases as it has days and more.
 fn unexplained_deletions(history: &History) -> HashMap<i64, Deletion> {
     let mut fates: HashMap<Key, RemovalCause> = HashMap::new();
     let mut deletions: HashMap<i64, Deletion> = HashMap::new();
-    for operation in history.operations.iter().filter(|operation| operation.outcome != Outcome::Failed) {
+    for operation in
+        history.operations.iter().filter(|operation| operation.outcome != Outcome::Failed)
+    {
         let Call::Etcd(request) = &operation.call else { continue };
         let mut touch = |key: Key, lease: i64| {
             let fate = if lease == 0 { RemovalCause::Open } else { RemovalCause::HangsOn(lease) };
@@ -473,7 +504,8 @@ fn unexplained_deletions(history: &History) -> HashMap<i64, Deletion> {
         };
         match &**request {
             Request::Put(one) => touch(one.key, one.lease),
-            // Ranges would need the names; any removal rules its first key out, and a range all keys.
+            // Ranges would need the names; any removal rules its first key out, and a range all
+            // keys.
             Request::Delete(range) if range.end == RangeEnd::Single => touch(range.key, 0),
             Request::Delete(_) => return deletions,
             Request::Txn(txn) => {
@@ -491,7 +523,8 @@ fn unexplained_deletions(history: &History) -> HashMap<i64, Deletion> {
     for response in history.watches.iter().flat_map(|stream| &stream.responses) {
         for event in response.events.iter().filter(|event| event.change == Change::Delete) {
             let Some(RemovalCause::HangsOn(lease)) = fates.get(&event.key) else { continue };
-            let earliest = deletions.entry(*lease).or_insert((event.key, event.revision, response.time));
+            let earliest =
+                deletions.entry(*lease).or_insert((event.key, event.revision, response.time));
             if response.time < earliest.2 {
                 *earliest = (event.key, event.revision, response.time);
             }

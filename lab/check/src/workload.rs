@@ -1,8 +1,10 @@
-//! Generates large histories with small simulated stores of a known level, and plants violations into them.
+//! Generates large histories with small simulated stores of a known level, and plants violations
+//! into them.
 //!
-//! A [`Workload`] defines the numbers of processes, operations and keys, and the [`Store`]; the same workload
-//! always gives the same history. A [`Plant`] breaks it in one place near the middle, as a faulty store would:
-//! a stale read, a lost update, a split brain, a session whose writes arrive in another order.
+//! A [`Workload`] defines the numbers of processes, operations and keys, and the [`Store`]; the
+//! same workload always gives the same history. A [`Plant`] breaks it in one place near the middle,
+//! as a faulty store would: a stale read, a lost update, a split brain, a session whose writes
+//! arrive in another order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -16,9 +18,11 @@ use crate::history::{Call, Datum, History, ModelKind, Operation, Outcome, Reply,
 pub enum Store {
     /// One copy; every operation takes effect at one moment between call and answer.
     Linearizable,
-    /// One log of writes; each process reads from a replica of its own that lags behind it, but never behind the process's own writes.
+    /// One log of writes; each process reads from a replica of its own that lags behind it, but
+    /// never behind the process's own writes.
     Sequential,
-    /// A replica for each process, gossip in causal order, and the later Lamport stamp wins everywhere: causal convergence.
+    /// A replica for each process, gossip in causal order, and the later Lamport stamp wins
+    /// everywhere: causal convergence.
     Convergent,
     /// The same, but the write that arrives last wins: causal memory without convergence.
     CausalMemory,
@@ -33,9 +37,11 @@ pub enum Plant {
     StaleRead,
     /// Two compare-and-sets from the same value both succeed, so one of the updates is lost.
     LostUpdate,
-    /// For a while the processes are in two halves, each with a copy of the store of its own; then one copy is thrown away.
+    /// For a while the processes are in two halves, each with a copy of the store of its own; then
+    /// one copy is thrown away.
     SplitBrain,
-    /// A process sees a later write of another process, and after that still what was there before an earlier one.
+    /// A process sees a later write of another process, and after that still what was there before
+    /// an earlier one.
     ReorderedSession,
 }
 
@@ -145,8 +151,18 @@ impl Workload {
                 (None, None) => continue,
             };
             let id = builder.id(None);
-            let (invoked, completed, outcome) = (event.invoked, event.completed, Outcome::Ok(reply));
-            builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
+            let (invoked, completed, outcome) =
+                (event.invoked, event.completed, Outcome::Ok(reply));
+            builder.push(Operation {
+                process,
+                key,
+                call,
+                outcome,
+                invoked,
+                completed,
+                id,
+                line: 0,
+            });
         }
         builder.finish()
     }
@@ -176,11 +192,13 @@ struct Replicas {
     /// The one copy, and the second one while the brain is split.
     copies: [Vec<i64>; 2],
     split: bool,
-    /// Sequential: for each key the (log position, value) of its writes; the log's length; each process's replica's position.
+    /// Sequential: for each key the (log position, value) of its writes; the log's length; each
+    /// process's replica's position.
     versions: Vec<Vec<(usize, i64)>>,
     log: usize,
     applied: Vec<usize>,
-    /// Causal: each process's writes; how many of each process each replica has; each replica's state; its Lamport clock.
+    /// Causal: each process's writes; how many of each process each replica has; each replica's
+    /// state; its Lamport clock.
     written: Vec<Vec<Stamped>>,
     delivered: Vec<Vec<usize>>,
     state: Vec<Vec<(u64, usize, i64)>>,
@@ -237,7 +255,8 @@ impl Replicas {
             Store::Linearizable => self.copies[self.side(workload, process)][key],
             Store::Sequential => {
                 let versions = &self.versions[key];
-                let seen = versions.partition_point(|&(position, _)| position <= self.applied[process]);
+                let seen =
+                    versions.partition_point(|&(position, _)| position <= self.applied[process]);
                 seen.checked_sub(1).map_or(0, |i| versions[i].1)
             }
             Store::Convergent | Store::CausalMemory => self.state[process][key].2,
@@ -265,7 +284,8 @@ impl Replicas {
         }
     }
 
-    /// A replica gets everything that another has: in the order of stamps, which agrees with causality.
+    /// A replica gets everything that another has: in the order of stamps, which agrees with
+    /// causality.
     fn gossip(&mut self, workload: &Workload, from: usize, to: usize) {
         let mut news: Vec<Stamped> = Vec::new();
         for writer in 0..workload.processes {
@@ -289,8 +309,11 @@ impl Replicas {
 /// A read near the middle returns what the same process had read there two different values ago.
 fn plant_stale_read(events: &mut [Event]) {
     for at in events.len() / 2..events.len() {
-        let Event { process, key, read: Some(value), write: None, .. } = events[at] else { continue };
-        let mine = |event: &&Event| event.process == process && event.key == key && event.write.is_none();
+        let Event { process, key, read: Some(value), write: None, .. } = events[at] else {
+            continue;
+        };
+        let mine =
+            |event: &&Event| event.process == process && event.key == key && event.write.is_none();
         let earlier = events[..at].iter().rev().filter(mine).filter_map(|event| event.read);
         let newer = |old: i64| old != value && old != 0;
         // Read it before, then something newer, and now again.
@@ -308,8 +331,10 @@ fn plant_stale_read(events: &mut [Event]) {
 fn plant_lost_update(events: &mut [Event]) {
     for at in events.len() / 2..events.len() {
         let Event { process, key, write: Some(_), .. } = events[at] else { continue };
-        let before = events[..at].iter().rev().find(|event| event.key == key && event.write.is_some());
-        let after = (at + 1..events.len()).find(|&i| events[i].key == key && events[i].write.is_some());
+        let before =
+            events[..at].iter().rev().find(|event| event.key == key && event.write.is_some());
+        let after =
+            (at + 1..events.len()).find(|&i| events[i].key == key && events[i].write.is_some());
         if let (Some(value), Some(after)) = (before.and_then(|event| event.write), after)
             && events[after].process != process
         {
@@ -320,20 +345,28 @@ fn plant_lost_update(events: &mut [Event]) {
     }
 }
 
-/// Near the middle a process reads the newest write of another, and later a key as it was before an earlier write of that one.
+/// Near the middle a process reads the newest write of another, and later a key as it was before an
+/// earlier write of that one.
 fn plant_reordered_session(events: &mut [Event]) {
     for at in events.len() / 2..events.len() {
-        let Event { process, key, read: Some(value), write: None, .. } = events[at] else { continue };
+        let Event { process, key, read: Some(value), write: None, .. } = events[at] else {
+            continue;
+        };
         let writer_of = |value: i64| events[..at].iter().rfind(|event| event.write == Some(value));
-        let Some(writer) = writer_of(value).map(|event| event.process).filter(|&writer| writer != process)
+        let Some(writer) =
+            writer_of(value).map(|event| event.process).filter(|&writer| writer != process)
         else {
             continue;
         };
-        let Some(written) = events[..at].iter().rposition(|event| event.write == Some(value)) else {
+        let Some(written) = events[..at].iter().rposition(|event| event.write == Some(value))
+        else {
             continue;
         };
-        let is_theirs = |event: &&Event| event.process == writer && event.key == key && event.write.is_some();
-        let Some(older) = events[..written].iter().rev().find(is_theirs).and_then(|event| event.write) else {
+        let is_theirs =
+            |event: &&Event| event.process == writer && event.key == key && event.write.is_some();
+        let Some(older) =
+            events[..written].iter().rev().find(is_theirs).and_then(|event| event.write)
+        else {
             continue;
         };
         // The process has seen something that the writer wrote after it.
@@ -341,7 +374,9 @@ fn plant_reordered_session(events: &mut [Event]) {
             event.process == process
                 && event.key != key
                 && event.read.is_some_and(|seen| {
-                    events[written + 1..at].iter().any(|w| w.process == writer && w.write == Some(seen))
+                    events[written + 1..at]
+                        .iter()
+                        .any(|w| w.process == writer && w.write == Some(seen))
                 })
         });
         let own = |event: &Event| event.process == process && event.key == key;

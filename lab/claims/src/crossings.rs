@@ -1,7 +1,8 @@
 //! Evidence that a partition took effect: no value crosses it while it lasts.
 //!
-//! An experiment whose fault is silently missing would report the results of a healthy cluster. This check uses only
-//! what the clients saw, so it is the same for simulated and real members of every protocol.
+//! An experiment whose fault is silently missing would report the results of a healthy cluster.
+//! This check uses only what the clients saw, so it is the same for simulated and real members of
+//! every protocol.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,8 +10,8 @@ use std::ops::Range;
 use synod_core::{NodeId, Time};
 use synod_store_sim::store::{Answer, Ask, Ended, Record, Said};
 
-/// The number of reads that returned a value which was written on another side, with both the write's start and the
-/// read's end within `during`. Every write must have a value of its own.
+/// The number of reads that returned a value which was written on another side, with both the
+/// write's start and the read's end within `during`. Every write must have a value of its own.
 pub(crate) fn count<Side: PartialEq>(
     records: &[Record],
     during: &Range<Time>,
@@ -25,7 +26,9 @@ pub(crate) fn count<Side: PartialEq>(
         }
     }
     let has_crossed = |record: &&Record| {
-        let Ended::Said(Said { answer: Answer::Read(Some(pair)), .. }) = record.ended else { return false };
+        let Ended::Said(Said { answer: Answer::Read(Some(pair)), .. }) = record.ended else {
+            return false;
+        };
         let Some(origin) = written_at.get(&pair.value) else { return false };
         during.contains(&record.completed) && side_of(*origin) != side_of(record.node)
     };

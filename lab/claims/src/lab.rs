@@ -1,4 +1,5 @@
-//! A laboratory: a simulated cluster that is the same for every seed but for its luck, and clients who do as they are told.
+//! A laboratory: a simulated cluster that is the same for every seed but for its luck, and clients
+//! who do as they are told.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -121,7 +122,8 @@ const MESSAGES: [(&str, &str); 9] = [
     ("proposal_bytes_max", "1048576"),
 ];
 
-/// A quiet cluster: nothing goes wrong but what the experiment does. `set` are options of the protocol over the usual ones.
+/// A quiet cluster: nothing goes wrong but what the experiment does. `set` are options of the
+/// protocol over the usual ones.
 ///
 /// # Errors
 /// When the protocol cannot run so.
@@ -154,9 +156,11 @@ pub fn rough_plan(
     use synod_sim::swarm::{Detection, RunOptions};
     // The usual options replace the drawn ones, as far as the protocol has them.
     let usual = USUAL.iter().chain(&MESSAGES).copied();
-    let options = usual.filter(|(name, value)| simulator.has_option(name, value)).chain(set.iter().copied());
+    let options =
+        usual.filter(|(name, value)| simulator.has_option(name, value)).chain(set.iter().copied());
     let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    let wishes = RunOptions { nodes: Some(nodes), faults, safety: lasts, options, ..RunOptions::default() };
+    let wishes =
+        RunOptions { nodes: Some(nodes), faults, safety: lasts, options, ..RunOptions::default() };
     let mut plan = simulator.draw(seed, &wishes)?;
     (plan.clients, plan.watchers, plan.passers, plan.loyal) = (0, 0, false, false);
     // The experiments tell a refusal from a timeout.
@@ -193,8 +197,8 @@ impl Agenda {
         self.due.push(Reverse((at, client)));
     }
 
-    /// Lets the world go on until a client is due, or `end`; `hear` is told what clients hear meanwhile, and says when
-    /// they continue.
+    /// Lets the world go on until a client is due, or `end`; `hear` is told what clients hear
+    /// meanwhile, and says when they continue.
     pub fn next(
         &mut self,
         world: &mut World,
@@ -251,11 +255,17 @@ fn in_fact(report: &Report) -> String {
     let (name, stronger) = match report.strongest() {
         Some(Level::Linearizable) => return "linearizable".to_owned(),
         Some(Level::Sequential) => ("sequential", Level::Linearizable),
-        Some(Level::CausalConvergence | Level::CausalMemory | Level::Causal) => ("causal", Level::Sequential),
+        Some(Level::CausalConvergence | Level::CausalMemory | Level::Causal) => {
+            ("causal", Level::Sequential)
+        }
         Some(level) => (level.title(), Level::Causal),
         None => ("none", Level::Causal),
     };
-    if decided(report, stronger).is_some() { name.to_owned() } else { format!("{name} or stronger") }
+    if decided(report, stronger).is_some() {
+        name.to_owned()
+    } else {
+        format!("{name} or stronger")
+    }
 }
 
 /// Why a level does not hold, in a sentence; none when it holds or cannot be judged.

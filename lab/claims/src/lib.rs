@@ -1,7 +1,7 @@
 //! Textbook claims about consensus, as experiments that can fail.
 //!
-//! Each experiment is a module that runs the shipped protocols, replicas, store and checker, and returns its
-//! measurements with a verdict. [`Command`] and [`run`] add the flags and the output.
+//! Each experiment is a module that runs the shipped protocols, replicas, store and checker, and
+//! returns its measurements with a verdict. [`Command`] and [`run`] add the flags and the output.
 //!
 //! | module | claim |
 //! |---|---|
@@ -13,8 +13,8 @@
 //! | [`spam`] | proof of work for each request limits a spammer, and lets ordinary users through |
 //! | [`tickets`] | two cinemas sell no seat twice if each sale is a compare-and-swap |
 //!
-//! They share [`lab`], a simulated cluster with scripted clients, and [`real`], the same with real members.
-//! [`tour`] goes through the whole subject with a short run for each topic.
+//! They share [`lab`], a simulated cluster with scripted clients, and [`real`], the same with real
+//! members. [`tour`] goes through the whole subject with a short run for each topic.
 
 pub mod cap;
 mod command;

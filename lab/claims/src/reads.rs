@@ -1,8 +1,11 @@
-//! What readers see of replicas that agree perfectly, and how late: "consistency is not consensus", and the window of eventual consistency.
+//! What readers see of replicas that agree perfectly, and how late: "consistency is not consensus",
+//! and the window of eventual consistency.
 //!
-//! One writer for each key counts up, and its next number begins when the last was acknowledged, so it is plain which of two values is the
-//! newer one. Readers of each level ask any replica for any key, all at the same time, of the same log. A read is *stale* when a newer number
-//! had been acknowledged before it was asked, and by so much as that was ago; it goes *backward* when its reader had seen a newer one.
+//! One writer for each key counts up, and its next number begins when the last was acknowledged, so
+//! it is plain which of two values is the newer one. Readers of each level ask any replica for any
+//! key, all at the same time, of the same log. A read is *stale* when a newer number had been
+//! acknowledged before it was asked, and by so much as that was ago; it goes *backward* when its
+//! reader had seen a newer one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,9 +54,11 @@ pub struct Staleness {
     pub stale: usize,
     /// How many showed less than their reader had seen before.
     pub backward: usize,
-    /// How long ago what they missed had been acknowledged: for 50, 90, 99 and 100 of a hundred reads, in milliseconds.
+    /// How long ago what they missed had been acknowledged: for 50, 90, 99 and 100 of a hundred
+    /// reads, in milliseconds.
     pub behind_ms: [f64; 4],
-    /// The whole distribution: the share of reads that lag at least so many milliseconds behind, for [`STEPS_MS`].
+    /// The whole distribution: the share of reads that lag at least so many milliseconds behind,
+    /// for [`STEPS_MS`].
     pub shares: Vec<f64>,
 }
 
@@ -62,7 +67,8 @@ pub const STEPS_MS: [f64; 15] =
     [0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 50.0, 100.0, 200.0, 500.0, 1000.0, 2000.0, 5000.0];
 
 impl Staleness {
-    /// Measures reads against writes. Each key has one writer, and `reads` are in the order in which each reader asked.
+    /// Measures reads against writes. Each key has one writer, and `reads` are in the order in
+    /// which each reader asked.
     #[must_use]
     pub fn of(writes: &[Written], reads: &[Glance]) -> Staleness {
         let mut keys: BTreeMap<u64, BTreeMap<u64, Duration>> = BTreeMap::new();
@@ -76,13 +82,19 @@ impl Staleness {
             backward += usize::from(read.number < *newest);
             *newest = read.number.max(*newest);
             let acknowledged = keys.get(&read.key);
-            // A write that was never answered may take effect late, behind newer ones: then what it wrote is the newest.
-            let is_known = read.number == 0 || acknowledged.is_some_and(|key| key.contains_key(&read.number));
-            let newer = acknowledged.filter(|_| is_known).and_then(|key| key.range(read.number + 1..).next());
+            // A write that was never answered may take effect late, behind newer ones: then what it
+            // wrote is the newest.
+            let is_known =
+                read.number == 0 || acknowledged.is_some_and(|key| key.contains_key(&read.number));
+            let newer = acknowledged
+                .filter(|_| is_known)
+                .and_then(|key| key.range(read.number + 1..).next());
             behind.push(newer.map_or(Duration::ZERO, |(_, at)| read.asked.saturating_sub(*at)));
         }
         behind.sort_unstable();
-        let ms = |share| quantile(&behind, share).map_or(0.0, |behind: Duration| behind.as_secs_f64() * 1e3);
+        let ms = |share| {
+            quantile(&behind, share).map_or(0.0, |behind: Duration| behind.as_secs_f64() * 1e3)
+        };
         let beyond = |step: &f64| {
             let few = behind.partition_point(|behind| behind.as_secs_f64() * 1e3 < *step);
             (behind.len() - few) as f64 / behind.len().max(1) as f64
@@ -126,7 +138,8 @@ pub struct Seen {
     pub writes: usize,
     /// How often a replica was cut off.
     pub cuts: usize,
-    /// Reads that saw a write from across a cut while it lasted. There are none if the cuts took effect.
+    /// Reads that saw a write from across a cut while it lasted. There are none if the cuts took
+    /// effect.
     pub crossings: usize,
     /// How the replicas stood to one another when all was over.
     #[serde(flatten)]
@@ -138,7 +151,8 @@ pub struct Seen {
 pub struct Settled {
     /// Whether all replicas hold the same in the end, and none ever differed from the others.
     pub agree: bool,
-    /// How long after the last write all replicas held the same data, in milliseconds. Earlier writes may have taken longer.
+    /// How long after the last write all replicas held the same data, in milliseconds. Earlier
+    /// writes may have taken longer.
     pub settled_ms: Option<f64>,
 }
 
@@ -193,8 +207,8 @@ pub fn run(
     }
     let mut numbers = vec![0u64; KEYS as usize];
     let mut places: Vec<(usize, usize)> = Vec::new();
-    // Four times a random replica is cut off, for a third of the time in all. The last cut lasts until the last write, so that
-    // the time to converge includes catching up.
+    // Four times a random replica is cut off, for a third of the time in all. The last cut lasts
+    // until the last write, so that the time to converge includes catching up.
     let spell = lasts / 12;
     let mut next_spell = start + spell * 2;
     let mut away = None;
@@ -203,7 +217,10 @@ pub fn run(
         let stop = if weather == Weather::Rough { next_spell.min(end) } else { end };
         let due = agenda.next(&mut world, stop, |client, record| {
             let think = if client < KEYS as usize { 8_000 } else { 3_000 };
-            Some(record.completed + rng.span(Duration::from_micros(think / 2), Duration::from_micros(think)))
+            Some(
+                record.completed
+                    + rng.span(Duration::from_micros(think / 2), Duration::from_micros(think)),
+            )
         });
         let Some(client) = due else {
             if world.violation().is_some() || world.now() >= end {
@@ -228,7 +245,10 @@ pub fn run(
             Some(number) => {
                 *number += 1;
                 let key = client as u64;
-                (Ask::Put { key, value: value(key, *number), lease: 0 }, lab::ReadLevel::Linearizable)
+                (
+                    Ask::Put { key, value: value(key, *number), lease: 0 },
+                    lab::ReadLevel::Linearizable,
+                )
             }
             None => {
                 let reading = readings[(client - KEYS as usize) / READERS];
@@ -245,8 +265,10 @@ pub fn run(
     world.heal_links();
     let records = world.records().to_vec();
     let settled = settle(&mut world, nodes, &records, unit);
-    let digests: Vec<Option<u64>> = lab::everybody(nodes).into_iter().map(|id| world.contents(id)).collect();
-    let agree = world.violation().is_none() && digests.iter().all(|one| one.is_some() && *one == digests[0]);
+    let digests: Vec<Option<u64>> =
+        lab::everybody(nodes).into_iter().map(|id| world.contents(id)).collect();
+    let agree = world.violation().is_none()
+        && digests.iter().all(|one| one.is_some() && *one == digests[0]);
     let told: Vec<(usize, Record)> =
         places.iter().map(|(client, place)| (*client, records[*place])).collect();
     Ok(Seen {
@@ -260,13 +282,15 @@ pub fn run(
     })
 }
 
-/// What each level's readers saw. The first clients write a key each; then come the readers, level by level.
+/// What each level's readers saw. The first clients write a key each; then come the readers, level
+/// by level.
 pub(crate) fn rows(name: &str, readings: &[Reading], told: &[(usize, Record)]) -> Vec<Row> {
     let is_writer = |client: usize| client < KEYS as usize;
     let all: Vec<Record> = told.iter().map(|(_, record)| *record).collect();
     let writes = written(&all);
     let row = |(group, reading): (usize, &Reading)| {
-        let is_reader = |client: usize| !is_writer(client) && (client - KEYS as usize) / READERS == group;
+        let is_reader =
+            |client: usize| !is_writer(client) && (client - KEYS as usize) / READERS == group;
         let reads = told.iter().filter(|(client, _)| is_reader(*client));
         let glances: Vec<Glance> =
             reads.clone().filter_map(|(client, record)| glance(*client, record)).collect();
@@ -293,20 +317,22 @@ const NUMBERS_MAX: u64 = 100_000_000;
 
 /// The writes of single keys that were acknowledged.
 pub(crate) fn written(records: &[Record]) -> Vec<Written> {
-    let writes = records.iter().filter(|record| is_answered(record)).filter_map(|record| match record.ask {
-        Ask::Put { key, value, .. } => Some(Written {
-            key,
-            number: value % NUMBERS_MAX,
-            acknowledged: record.completed.since(Time::ZERO),
-        }),
-        _ => None,
-    });
+    let writes =
+        records.iter().filter(|record| is_answered(record)).filter_map(|record| match record.ask {
+            Ask::Put { key, value, .. } => Some(Written {
+                key,
+                number: value % NUMBERS_MAX,
+                acknowledged: record.completed.since(Time::ZERO),
+            }),
+            _ => None,
+        });
     writes.collect()
 }
 
 /// A read that was answered, as far as staleness is concerned.
 pub(crate) fn glance(reader: usize, record: &Record) -> Option<Glance> {
-    let (Ask::Get { key }, Ended::Said(Said { answer: Answer::Read(pair), .. })) = (record.ask, record.ended)
+    let (Ask::Get { key }, Ended::Said(Said { answer: Answer::Read(pair), .. })) =
+        (record.ask, record.ended)
     else {
         return None;
     };
@@ -314,7 +340,8 @@ pub(crate) fn glance(reader: usize, record: &Record) -> Option<Glance> {
     Some(Glance { reader, key, number, asked: record.invoked.since(Time::ZERO) })
 }
 
-/// How long after the last write every replica shows what was written last; none when that takes too long.
+/// How long after the last write every replica shows what was written last; none when that takes
+/// too long.
 fn settle(world: &mut World, nodes: u64, records: &[Record], unit: Duration) -> Option<Duration> {
     let last = written(records).into_iter().map(|write| write.acknowledged).max()?;
     let end = world.now() + unit * 20;
@@ -333,14 +360,18 @@ fn settle(world: &mut World, nodes: u64, records: &[Record], unit: Duration) -> 
 mod tests {
     use super::*;
 
-    /// A read lags as long as the first thing that it missed had been acknowledged; and who goes back is counted once for each time.
+    /// A read lags as long as the first thing that it missed had been acknowledged; and who goes
+    /// back is counted once for each time.
     #[test]
     fn staleness_counts_from_the_first_write_that_was_missed() {
         let ms = Duration::from_millis;
         let write = |number, at| Written { key: 1, number, acknowledged: ms(at) };
         let read = |number, at| Glance { reader: 7, key: 1, number, asked: ms(at) };
         let writes = [write(1, 10), write(2, 20), write(3, 30)];
-        let seen = Staleness::of(&writes, &[read(0, 5), read(2, 25), read(1, 32), read(3, 40), read(2, 29)]);
+        let seen = Staleness::of(
+            &writes,
+            &[read(0, 5), read(2, 25), read(1, 32), read(3, 40), read(2, 29)],
+        );
         assert_eq!((seen.reads, seen.stale, seen.backward), (5, 1, 2));
         assert_eq!(seen.behind_ms[3], 12.0);
         assert_eq!(Staleness::of(&writes, &[]).behind_ms, [0.0; 4]);

@@ -1,11 +1,13 @@
-//! Multi-Paxos' independent slots against Raft's gapless log, on networks that reorder or lose messages.
-//!
-//! A Multi-Paxos acceptor accepts slots in any order, but a Raft follower rejects an entry whose predecessor it lacks.
-//! Both apply commands in order. The experiment runs the shipped protocols with their default options on the
-//! simulator's network, with the same seed and the same commands, and measures how long a command takes at the leader.
-//!
-//! Disks take no time and links have no limit on bandwidth, so every difference comes from the order and the loss of
+//! Multi-Paxos' independent slots against Raft's gapless log, on networks that reorder or lose
 //! messages.
+//!
+//! A Multi-Paxos acceptor accepts slots in any order, but a Raft follower rejects an entry whose
+//! predecessor it lacks. Both apply commands in order. The experiment runs the shipped protocols
+//! with their default options on the simulator's network, with the same seed and the same commands,
+//! and measures how long a command takes at the leader.
+//!
+//! Disks take no time and links have no limit on bandwidth, so every difference comes from the
+//! order and the loss of messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,7 +42,8 @@ const FASTER_BELOW: f64 = 0.95;
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Links {
-    /// All messages arrive in order, as with TCP. A message waits for slower ones that were sent before it.
+    /// All messages arrive in order, as with TCP. A message waits for slower ones that were sent
+    /// before it.
     Healthy,
     /// All messages arrive, but a fast message overtakes slower ones.
     Reordering,
@@ -138,12 +141,14 @@ impl<P: Protocol> Simulation<P> {
     /// A cluster that has had the time to elect its leader.
     fn start(seed: u64) -> Simulation<P> {
         let replicas = lab::everybody(REPLICAS);
-        let mut cluster = Cluster::new(P::Options::default(), Members::of(replicas.clone()), seed, u64::MAX);
+        let mut cluster =
+            Cluster::new(P::Options::default(), Members::of(replicas.clone()), seed, u64::MAX);
         for id in replicas {
             cluster.start(id);
         }
         let network = Network::new(Links::Healthy.rates(), Rng::new(seed));
-        let mut simulation = Simulation { cluster, network, arrivals: BTreeMap::new(), bytes_sent: 0 };
+        let mut simulation =
+            Simulation { cluster, network, arrivals: BTreeMap::new(), bytes_sent: 0 };
         while simulation.cluster.now < Time::ZERO + WARM_UP {
             simulation.step(Time::ZERO + WARM_UP);
         }
@@ -152,10 +157,13 @@ impl<P: Protocol> Simulation<P> {
 
     fn leader(&self) -> Option<NodeId> {
         let mut replicas = self.cluster.nodes.values().flat_map(|node| &node.replica);
-        replicas.find(|replica| replica.status().leader == Some(replica.id())).map(|replica| replica.id())
+        replicas
+            .find(|replica| replica.status().leader == Some(replica.id()))
+            .map(|replica| replica.id())
     }
 
-    /// Submits a command to the leader after each `interval`, without waiting for replies. Returns their latencies.
+    /// Submits a command to the leader after each `interval`, without waiting for replies. Returns
+    /// their latencies.
     fn commit_commands(&mut self, links: Links, interval: Duration) -> Result<Vec<Duration>> {
         let leader = self.leader().context("no leader was elected")?;
         self.network = Network::new(links.rates(), Rng::new(self.cluster.seed));
@@ -166,13 +174,18 @@ impl<P: Protocol> Simulation<P> {
         let mut submitted = 0;
         let mut latencies = Vec::new();
         while latencies.len() < COMMANDS {
-            ensure!(self.cluster.now < end, "only {} of {COMMANDS} commands were committed", latencies.len());
+            ensure!(
+                self.cluster.now < end,
+                "only {} of {COMMANDS} commands were committed",
+                latencies.len()
+            );
             if submitted < COMMANDS && self.cluster.now >= due(submitted) {
                 self.submit(leader)?;
                 submitted += 1;
             }
             self.step(if submitted < COMMANDS { due(submitted) } else { end });
-            let replica = self.cluster.nodes[&leader].replica.as_ref().context("the leader is down")?;
+            let replica =
+                self.cluster.nodes[&leader].replica.as_ref().context("the leader is down")?;
             // An election would be measured instead of the replication.
             ensure!(replica.status().leader == Some(leader), "the leader changed during the run");
             for command in latencies.len()..replica.machine().applied.len() {
@@ -192,7 +205,8 @@ impl<P: Protocol> Simulation<P> {
         result.map_err(|refusal| anyhow!("the leader refused a command: {refusal:?}"))
     }
 
-    /// Advances the time to the next arrival or timer, but not beyond `limit`, and handles that event.
+    /// Advances the time to the next arrival or timer, but not beyond `limit`, and handles that
+    /// event.
     fn step(&mut self, limit: Time) {
         let replicas = self.cluster.nodes.values().flat_map(|node| &node.replica);
         let timer = replicas.filter_map(|replica| replica.deadline()).fold(limit, Time::min);

@@ -1,8 +1,9 @@
 //! Proof of work against spam: a client pays for each request with hashes (Dwork and Naor, 1992).
 //!
-//! The puzzle is that of Hashcash. A *stamp* is a number that gives the hash of a request some leading zero bits. The
-//! sender can only find a stamp by trying numbers, but the server checks it with one hash. All hashes are really
-//! computed, with the double SHA-256 of Synod's blocks, and costs are counted in hashes so that no clock is needed.
+//! The puzzle is that of Hashcash. A *stamp* is a number that gives the hash of a request some
+//! leading zero bits. The sender can only find a stamp by trying numbers, but the server checks it
+//! with one hash. All hashes are really computed, with the double SHA-256 of Synod's blocks, and
+//! costs are counted in hashes so that no clock is needed.
 
 use std::collections::BTreeSet;
 
@@ -114,7 +115,12 @@ impl Account {
     }
 
     /// Sends these requests with valid stamps, as far as the budget allows.
-    fn pay_for(&mut self, server: &mut Server, requests: impl Iterator<Item = String>, budget: u64) {
+    fn pay_for(
+        &mut self,
+        server: &mut Server,
+        requests: impl Iterator<Item = String>,
+        budget: u64,
+    ) {
         for request in requests {
             let Some(stamp) = self.find_stamp(&request, server.bits, budget) else { return };
             self.send(server, &request, stamp);

@@ -49,7 +49,8 @@ impl Target {
 }
 
 impl Settings {
-    /// Visits each member in each round: the followers first, because cutting the leader changes the roles.
+    /// Visits each member in each round: the followers first, because cutting the leader changes
+    /// the roles.
     pub(crate) fn each_member(
         &self,
         store: &Store,
@@ -59,16 +60,19 @@ impl Settings {
         for _ in 0..self.rounds.get() {
             let first = Leader::wait_for(cluster)?;
             for number in first.followers(cluster).into_iter().chain([first.number]) {
-                let role = if Leader::wait_for(cluster)?.number == number { "leader" } else { "follower" };
+                let role =
+                    if Leader::wait_for(cluster)?.number == number { "leader" } else { "follower" };
                 let member = cluster.member(number).name.clone();
-                let target = Target { number, store: store.name, member, role, at: timestamp(now_us()) };
+                let target =
+                    Target { number, store: store.name, member, role, at: timestamp(now_us()) };
                 visit(&target).with_context(|| target.label())?;
             }
         }
         Ok(())
     }
 
-    /// Cuts a member off, and returns when it serves again. In the middle of the cut, calls `halfway` with its end.
+    /// Cuts a member off, and returns when it serves again. In the middle of the cut, calls
+    /// `halfway` with its end.
     pub(crate) fn cut_off<T>(
         &self,
         cluster: &Cluster,
@@ -80,7 +84,8 @@ impl Settings {
         let end = Instant::now() + self.lasts;
         sleep(self.lasts / 2)?;
         let result = thread::scope(|scope| {
-            // A read that succeeds proves that the cut leaks, or that the member serves stale data as current.
+            // A read that succeeds proves that the cut leaks, or that the member serves stale data
+            // as current.
             let leak = scope.spawn(|| answers_linearizable_read(&member, self.lasts / 2));
             let result = halfway(end);
             let has_leaked = leak.join().expect("a read does not panic");
@@ -98,7 +103,11 @@ impl Settings {
 }
 
 fn answers_linearizable_read(member: &Member, timeout: Duration) -> bool {
-    member.http().with_timeout(timeout).call("/v3/kv/range", &json!({"key": http::base64("ready")})).is_ok()
+    member
+        .http()
+        .with_timeout(timeout)
+        .call("/v3/kv/range", &json!({"key": http::base64("ready")}))
+        .is_ok()
 }
 
 pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> {
@@ -112,12 +121,14 @@ pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> 
             let workload = Workload::start(&options.client, &cluster, &[all_endpoints(&cluster)])?;
             sleep(WARM_UP)?;
             workload.end_warm_up();
-            let probe = |command, end| match workload.probe(command, &cluster.member(target.number), end) {
-                Ok(()) => "works".to_owned(),
-                Err(error) => error.to_string(),
-            };
+            let probe =
+                |command, end| match workload.probe(command, &cluster.member(target.number), end) {
+                    Ok(()) => "works".to_owned(),
+                    Err(error) => error.to_string(),
+                };
             let probes = |end| [probe("serializable-read", end), probe("snapshot", end)];
-            let [serializable_read, snapshot] = &settings.cut_off(&cluster, target.number, probes)?;
+            let [serializable_read, snapshot] =
+                &settings.cut_off(&cluster, target.number, probes)?;
             let outcome = &workload.verify()?;
 
             eprintln!("{}: {}", target.label(), outcome.waits);
@@ -126,7 +137,8 @@ pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> 
             let cells = [store.name, target.role, &longest, &failed, serializable_read, snapshot];
             let probed = json!({"serializable_read": serializable_read, "snapshot": snapshot});
             report.add_row(&cells, &[json!(target), json!(outcome), probed]);
-            report.add_violations(&format!("{}, {}", store.name, target.member), &outcome.violations);
+            report
+                .add_violations(&format!("{}, {}", store.name, target.member), &outcome.violations);
             Ok(())
         })?;
     }

@@ -1,4 +1,5 @@
-//! `load`, `delay` and `busy`: conditions in which no member fails, so that every election is needless.
+//! `load`, `delay` and `busy`: conditions in which no member fails, so that every election is
+//! needless.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,8 +20,11 @@ use crate::time::{duration, positive_duration, sleep};
 use crate::waits::WARM_UP;
 use crate::workload::Workload;
 
-const COUNTERS: [&str; 3] =
-    ["synod_leader_suspicions_total", "synod_false_suspicions_total", "synod_leader_handovers_total"];
+const COUNTERS: [&str; 3] = [
+    "synod_leader_suspicions_total",
+    "synod_false_suspicions_total",
+    "synod_leader_handovers_total",
+];
 
 #[derive(Args)]
 pub(crate) struct Load {
@@ -56,7 +60,10 @@ pub(crate) fn load(settings: &Load, options: &Options) -> Result<Report> {
     settings.stress(options).measure(options)
 }
 
-pub(crate) fn delay(&Delay { duration, delay, jitter }: &Delay, options: &Options) -> Result<Report> {
+pub(crate) fn delay(
+    &Delay { duration, delay, jitter }: &Delay,
+    options: &Options,
+) -> Result<Report> {
     ensure!(jitter <= delay, "--jitter must be between 0 and --delay");
     let relays = (!delay.is_zero()).then_some(Latency { delay, jitter });
     Stress { name: "delay", duration, relays, generator: None, busy_processes: 0 }.measure(options)
@@ -112,7 +119,8 @@ impl Stress<'_> {
         workload.end_warm_up();
 
         let spin = |_| Process::spawn(Command::new(std::env::current_exe()?).arg("spin"));
-        let mut busy: Vec<Process> = (0..self.busy_processes).map(spin).collect::<Result<_, _>>()?;
+        let mut busy: Vec<Process> =
+            (0..self.busy_processes).map(spin).collect::<Result<_, _>>()?;
         let mut load: Option<LoadResult> = None;
         if let Some(generator) = self.generator {
             workload.start_compactions()?;
@@ -127,7 +135,10 @@ impl Stress<'_> {
             busy.iter_mut().all(|process| process.exit_status().is_none()),
             "a busy process exited early"
         );
-        ensure!(load.as_ref().is_none_or(|load| load.succeeded > 0), "no request of the load succeeded");
+        ensure!(
+            load.as_ref().is_none_or(|load| load.succeeded > 0),
+            "no request of the load succeeded"
+        );
         if let Some(Latency { delay, jitter }) = self.relays {
             let round_trip_ms = (delay - jitter).as_secs_f64() * 2e3;
             ensure!(
@@ -164,8 +175,8 @@ impl Stress<'_> {
             .arg(format!("--endpoints={}", all_endpoints(cluster)))
             .args(tls_flags(cluster))
             .stdout(File::create(&output)?);
-        let mut process =
-            Process::spawn(&mut command).with_context(|| format!("cannot run {}", generator.display()))?;
+        let mut process = Process::spawn(&mut command)
+            .with_context(|| format!("cannot run {}", generator.display()))?;
         // Failed requests are a result, so the exit status does not matter.
         while process.exit_status().is_none() {
             sleep(Duration::from_millis(100))?;

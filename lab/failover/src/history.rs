@@ -1,4 +1,5 @@
-//! The check of a workload's writes: the puts to one key, against its final version and the events of a watch.
+//! The check of a workload's writes: the puts to one key, against its final version and the events
+//! of a watch.
 
 use anyhow::{Result, bail, ensure};
 
@@ -12,14 +13,16 @@ pub(crate) struct Event {
 
 #[derive(Default)]
 pub(crate) struct KeyHistory {
-    /// The acknowledged revision of each put, or 0 after an error: such a put may have been applied.
+    /// The acknowledged revision of each put, or 0 after an error: such a put may have been
+    /// applied.
     pub(crate) puts: Vec<i64>,
     pub(crate) events: Vec<Event>,
     pub(crate) final_version: usize,
 }
 
 impl KeyHistory {
-    /// Every acknowledged put was applied exactly once, every other put at most once, and the watch missed none.
+    /// Every acknowledged put was applied exactly once, every other put at most once, and the watch
+    /// missed none.
     pub(crate) fn check(&self) -> Result<()> {
         let KeyHistory { puts, events, final_version } = self;
         let acknowledged = puts.iter().filter(|revision| **revision != 0).count();
@@ -62,10 +65,17 @@ mod tests {
 
     /// Three puts, of which the second failed. An event is its put, its version and its revision.
     fn check(final_version: usize, events: &[(usize, usize, i64)]) -> Result<()> {
-        let event =
-            |&(put, version, revision): &(usize, _, _)| Event { value: put.to_string(), version, revision };
-        KeyHistory { puts: vec![10, 0, 12], events: events.iter().map(event).collect(), final_version }
-            .check()
+        let event = |&(put, version, revision): &(usize, _, _)| Event {
+            value: put.to_string(),
+            version,
+            revision,
+        };
+        KeyHistory {
+            puts: vec![10, 0, 12],
+            events: events.iter().map(event).collect(),
+            final_version,
+        }
+        .check()
     }
 
     #[test]

@@ -40,7 +40,10 @@ pub(crate) struct Settings {
     kubernetes: PathBuf,
 }
 
-pub(crate) fn measure(Settings { cuts, kubernetes }: &Settings, options: &Options) -> Result<Report> {
+pub(crate) fn measure(
+    Settings { cuts, kubernetes }: &Settings,
+    options: &Options,
+) -> Result<Report> {
     let version = version(&kubernetes.join("kube-apiserver")).context("--kubernetes")?;
     let mut report = Report::new(
         "| store | cut off | longest wait | failed requests | controller manager's lease |\n|---|---|---:|---:|---:|",
@@ -96,7 +99,11 @@ impl ApiServer<'_> {
             .arg(format!("--etcd-servers={}", all_endpoints(cluster)))
             .arg(format!("--secure-port={}", port.number()))
             .arg(format!("--service-account-issuer=https://{}", port.address()))
-            .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--authorization-mode=RBAC"])
+            .args([
+                "--bind-address=127.0.0.1",
+                "--advertise-address=127.0.0.1",
+                "--authorization-mode=RBAC",
+            ])
             .args(["--service-cluster-ip-range=10.0.0.0/24", "--endpoint-reconciler-type=none"]);
         for flag in ["--etcd-cafile", "--client-ca-file"] {
             command.arg(flag).arg(&keys.authority);
@@ -104,14 +111,17 @@ impl ApiServer<'_> {
         for flag in ["--etcd-certfile", "--tls-cert-file", "--service-account-key-file"] {
             command.arg(flag).arg(&keys.file);
         }
-        for flag in ["--etcd-keyfile", "--tls-private-key-file", "--service-account-signing-key-file"] {
+        for flag in
+            ["--etcd-keyfile", "--tls-private-key-file", "--service-account-signing-key-file"]
+        {
             command.arg(flag).arg(&keys.key);
         }
         let log = log_file(cluster, "apiserver");
         let process = Process::spawn_logged(&mut command, &log)?;
         let mut server = ApiServer { cluster, port, process };
         let ready = server.await_ready();
-        ready.with_context(|| format!("the API server's log ends with:\n{}", log_tail(&log, 10)))?;
+        ready
+            .with_context(|| format!("the API server's log ends with:\n{}", log_tail(&log, 10)))?;
         Ok(server)
     }
 
@@ -123,7 +133,9 @@ impl ApiServer<'_> {
         })??;
         for writer in 0..WRITERS {
             // The default namespace may not exist yet.
-            wait_for("a config map", || call(&mut client, "POST", CONFIG_MAPS, &config_map(writer)).ok())?;
+            wait_for("a config map", || {
+                call(&mut client, "POST", CONFIG_MAPS, &config_map(writer)).ok()
+            })?;
         }
         Ok(())
     }
@@ -152,7 +164,8 @@ impl ApiServer<'_> {
         Process::spawn_logged(&mut command, &log_file(self.cluster, "manager"))
     }
 
-    /// The holder of the controller manager's lease after its next renewal, or `None` if the manager exits.
+    /// The holder of the controller manager's lease after its next renewal, or `None` if the
+    /// manager exits.
     fn await_renewal(&self, manager: &mut Process) -> Result<Option<Value>> {
         let mut client = self.client();
         let mut first_seen = None;

@@ -1,5 +1,5 @@
-//! The measurements of `docs/evidence/failover.md`. Clusters and faults come from `synod-rig`; the calls go through etcd's Go
-//! client, in the program of `bench/failover`. It needs Linux.
+//! The measurements of `docs/evidence/failover.md`. Clusters and faults come from `synod-rig`; the
+//! calls go through etcd's Go client, in the program of `bench/failover`. It needs Linux.
 
 mod cut;
 mod elections;
@@ -20,7 +20,8 @@ use synod_rig::Supervisor;
 use crate::options::Options;
 use crate::report::Report;
 
-/// Measures what clients see when a member fails, in Synod and in etcd, on loopback with mutual TLS.
+/// Measures what clients see when a member fails, in Synod and in etcd, on loopback with mutual
+/// TLS.
 #[derive(Parser)]
 #[command(args_override_self = true)]
 enum Command {

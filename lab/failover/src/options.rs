@@ -48,7 +48,12 @@ impl Options {
 
     /// Synod, and then etcd if there is one.
     pub(crate) fn stores(&self) -> Result<Vec<Store>> {
-        let store = |name, program| Store { name, program, members: self.members(), logs: self.logs.clone() };
+        let store = |name, program| Store {
+            name,
+            program,
+            members: self.members(),
+            logs: self.logs.clone(),
+        };
         let mut synod = Program::synod(&self.synod).with_flags(self.synod_flags());
         if self.protocol == "pbft" {
             synod = synod.with_keys();
@@ -62,7 +67,8 @@ impl Options {
 
     /// The sentence that names the date, the programs and the machine.
     pub(crate) fn describe(&self) -> Result<String> {
-        let mut programs = format!("{} with `{}`", version(&self.synod)?, self.synod_flags().join(" "));
+        let mut programs =
+            format!("{} with `{}`", version(&self.synod)?, self.synod_flags().join(" "));
         if let Some(etcd) = &self.etcd {
             programs += &format!(", {}", Program::etcd(etcd)?.name);
         }

@@ -48,7 +48,11 @@ impl Report {
 
 /// A number with thousands separators.
 pub(crate) fn count(number: u64) -> String {
-    if number < 1000 { number.to_string() } else { format!("{},{:03}", count(number / 1000), number % 1000) }
+    if number < 1000 {
+        number.to_string()
+    } else {
+        format!("{},{:03}", count(number / 1000), number % 1000)
+    }
 }
 
 pub(crate) fn millis(value: f64) -> String {

@@ -14,7 +14,8 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Returns when all members serve. Without `relays` they dial each other directly. The label names the logs.
+    /// Returns when all members serve. Without `relays` they dial each other directly. The label
+    /// names the logs.
     pub(crate) fn start(&self, label: &str, relays: Option<Latency>) -> Result<Cluster> {
         let mut builder = Cluster::builder(&self.program, self.members).tls(Tls::Mutual);
         if let Some(latency) = relays {
@@ -57,7 +58,8 @@ impl Leader {
             let statuses: Vec<_> =
                 cluster.members().iter().map(|it| it.status().ok()).collect::<Option<_>>()?;
             let id = statuses[0].leader;
-            let number = statuses.iter().position(|it| it.header.is_some_and(|it| it.member_id == id))?;
+            let number =
+                statuses.iter().position(|it| it.header.is_some_and(|it| it.member_id == id))?;
             let term = statuses.iter().map(|it| it.raft_term).max()?;
             statuses.iter().all(|it| it.leader == id).then_some(Leader { number, term })
         })
@@ -68,6 +70,9 @@ impl Leader {
     }
 
     pub(crate) fn follower_endpoints(&self, cluster: &Cluster) -> Vec<String> {
-        self.followers(cluster).into_iter().map(|number| cluster.member(number).client_url.clone()).collect()
+        self.followers(cluster)
+            .into_iter()
+            .map(|number| cluster.member(number).client_url.clone())
+            .collect()
     }
 }

@@ -1,4 +1,5 @@
-//! `table`: how long the followers' clients wait when the leader is killed, is paused, or has a hanging disk.
+//! `table`: how long the followers' clients wait when the leader is killed, is paused, or has a
+//! hanging disk.
 
 use std::num::NonZeroU32;
 use std::path::Path;
@@ -62,9 +63,11 @@ impl Fault {
     fn minimum_us(self) -> i64 {
         match self {
             Fault::Kill => 50_000,
-            // Synod counts a silence shorter than the election timeout as a false suspicion, and is slower in later trials.
+            // Synod counts a silence shorter than the election timeout as a false suspicion, and is
+            // slower in later trials.
             Fault::Pause => 1_500_000,
-            // Synod's leader keeps committing on its followers' disks, and steps down after 2 s. That must be measured too.
+            // Synod's leader keeps committing on its followers' disks, and steps down after 2 s.
+            // That must be measured too.
             Fault::Disk => 2_500_000,
         }
     }
@@ -123,11 +126,18 @@ pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> 
         }
     }
 
-    let mut report =
-        Report::new("| the leader | store | median | worst | failed requests |\n|---|---|---:|---:|---:|");
+    let mut report = Report::new(
+        "| the leader | store | median | worst | failed requests |\n|---|---|---:|---:|---:|",
+    );
     for series in &all {
         let Series { store, fault, median_ms, worst_ms, failed_requests, trials } = series;
-        let cells = [fault.title(), store, &millis(*median_ms), &millis(*worst_ms), &count(*failed_requests)];
+        let cells = [
+            fault.title(),
+            store,
+            &millis(*median_ms),
+            &millis(*worst_ms),
+            &count(*failed_requests),
+        ];
         report.add_row(&cells, &[json!(series)]);
         for trial in trials {
             report.add_violations(&format!("{store}, {}", fault.name()), &trial.outcome.violations);
@@ -145,14 +155,16 @@ impl Settings {
     fn run_series(&self, store: &Store, fault: Fault, client: &Path) -> Result<Series> {
         let mut trials = Vec::new();
         thread::scope(|scope| {
-            let spawn = |worker| scope.spawn(move || self.run_cluster(store, fault, client, worker));
+            let spawn =
+                |worker| scope.spawn(move || self.run_cluster(store, fault, client, worker));
             let workers: Vec<_> = (0..self.clusters_of(store)).map(spawn).collect();
             for worker in workers {
                 trials.extend(worker.join().expect("a trial does not panic")?);
             }
             anyhow::Ok(())
         })?;
-        let mut longest: Vec<f64> = trials.iter().map(|trial| trial.outcome.waits.longest_wait_ms).collect();
+        let mut longest: Vec<f64> =
+            trials.iter().map(|trial| trial.outcome.waits.longest_wait_ms).collect();
         longest.sort_by(f64::total_cmp);
         let last = longest.len() - 1;
         Ok(Series {
@@ -166,7 +178,13 @@ impl Settings {
     }
 
     /// Runs the share of the trials that falls to one of the clusters.
-    fn run_cluster(&self, store: &Store, fault: Fault, client: &Path, worker: u32) -> Result<Vec<Trial>> {
+    fn run_cluster(
+        &self,
+        store: &Store,
+        fault: Fault,
+        client: &Path,
+        worker: u32,
+    ) -> Result<Vec<Trial>> {
         let clusters = self.clusters_of(store);
         // Staggered, so that one cluster's restart does not always meet another's fault.
         sleep(WARM_UP * worker / clusters)?;
@@ -183,7 +201,8 @@ impl Settings {
     fn run_trial(&self, cluster: &Cluster, fault: Fault, client: &Path) -> Result<Trial> {
         let leader = Leader::wait_for(cluster)?;
         let mut workload = Workload::start(client, cluster, &leader.follower_endpoints(cluster))?;
-        // Synod's failure timeout adapts after ten heartbeats. The random part spreads the faults over one more.
+        // Synod's failure timeout adapts after ten heartbeats. The random part spreads the faults
+        // over one more.
         sleep(Duration::from_micros(fastrand::u64(1_200_000..1_300_000)))?;
         if Leader::wait_for(cluster)?.number != leader.number {
             eprintln!("the leader changed before the fault; repeating the trial");

@@ -13,7 +13,8 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     while !rest.is_empty() && text != "0" {
         let (number, tail) = rest.split_at(rest.find(char::is_alphabetic).ok_or(EXPECTED)?);
         let (unit, tail) = tail.split_at(tail.find(char::is_numeric).unwrap_or(tail.len()));
-        let units = [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+        let units =
+            [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
         let (_, factor) = units.into_iter().find(|(name, _)| *name == unit).ok_or(EXPECTED)?;
         seconds += number.parse::<f64>().map_err(|_| EXPECTED)? * factor;
         rest = tail;

@@ -1,4 +1,5 @@
-//! How long callers waited. A caller sends one request at a time, and retries at once after an error.
+//! How long callers waited. A caller sends one request at a time, and retries at once after an
+//! error.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -59,6 +60,10 @@ impl Waits {
 
 impl fmt::Display for Waits {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        write!(formatter, "{:.0} ms, {} failed requests", self.longest_wait_ms, self.failed_requests)
+        write!(
+            formatter,
+            "{:.0} ms, {} failed requests",
+            self.longest_wait_ms, self.failed_requests
+        )
     }
 }

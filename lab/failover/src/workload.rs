@@ -1,4 +1,5 @@
-//! Runs the Go program of `bench/failover`, which calls the store through etcd's client, and collects its output.
+//! Runs the Go program of `bench/failover`, which calls the store through etcd's client, and
+//! collects its output.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -74,12 +75,18 @@ impl Progress {
                 self.served_us[request.caller] = request.served_us;
                 self.outcome.waits.add(request);
             }
-            Line::Puts { key, revisions } => self.keys.entry(key).or_default().puts.extend(revisions),
+            Line::Puts { key, revisions } => {
+                self.keys.entry(key).or_default().puts.extend(revisions)
+            }
             Line::Event { key, value, version, revision } => {
                 self.keys.entry(key).or_default().events.push(Event { value, version, revision });
             }
-            Line::WatchError(error) => self.outcome.violations.push(format!("the watch ended: {error}")),
-            Line::Stored { key, version } => self.keys.entry(key).or_default().final_version = version,
+            Line::WatchError(error) => {
+                self.outcome.violations.push(format!("the watch ended: {error}"))
+            }
+            Line::Stored { key, version } => {
+                self.keys.entry(key).or_default().final_version = version
+            }
         }
     }
 }
@@ -104,13 +111,25 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// Starts one client for each list of endpoints.
-    pub(crate) fn start(program: &Path, cluster: &Cluster, endpoints: &[String]) -> Result<Workload> {
+    pub(crate) fn start(
+        program: &Path,
+        cluster: &Cluster,
+        endpoints: &[String],
+    ) -> Result<Workload> {
         let mut flags = tls_flags(cluster).to_vec();
         flags.push(format!("--prefix=failover/{:08x}/", fastrand::u32(..)));
         let mut command = Command::new(program);
-        command.args(&flags).arg("workload").args(endpoints).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .args(&flags)
+            .arg("workload")
+            .args(endpoints)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut process = Process::spawn(&mut command).with_context(|| {
-            format!("cannot run {}: build bench/failover, and name it with --client", program.display())
+            format!(
+                "cannot run {}: build bench/failover, and name it with --client",
+                program.display()
+            )
         })?;
 
         let output = process.child.stdout.take().expect("the output is piped");
@@ -118,7 +137,9 @@ impl Workload {
         let shared = Arc::clone(&progress);
         let reader = thread::spawn(move || read_lines(output, &shared));
         let has_started = || !progress.lock().served_us.is_empty();
-        wait_for("the Go client's watch", || (has_started() || reader.is_finished()).then_some(()))?;
+        wait_for("the Go client's watch", || {
+            (has_started() || reader.is_finished()).then_some(())
+        })?;
         ensure!(has_started(), "{} did not start its workload", program.display());
         Ok(Workload { program: program.to_owned(), flags, process, progress, reader })
     }
@@ -132,7 +153,8 @@ impl Workload {
         self.progress.lock().served_us.iter().all(|served| *served >= Some(time_us))
     }
 
-    /// From now on the first client compacts behind the watch, which keeps the store below its quota.
+    /// From now on the first client compacts behind the watch, which keeps the store below its
+    /// quota.
     pub(crate) fn start_compactions(&mut self) -> Result<()> {
         let input = self.process.child.stdin.as_mut().expect("the workload is not stopped");
         writeln!(input, "compact").context("the Go client has exited")
@@ -147,7 +169,8 @@ impl Workload {
             ensure!(Instant::now() < deadline, "no answer before the cut ended");
             sleep(POLL_INTERVAL)?;
         }
-        let error = std::io::read_to_string(process.child.stderr.take().expect("the errors are piped"))?;
+        let error =
+            std::io::read_to_string(process.child.stderr.take().expect("the errors are piped"))?;
         ensure!(process.await_exit()?.success(), "{}", error.trim());
         Ok(())
     }

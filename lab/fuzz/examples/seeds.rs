@@ -15,9 +15,14 @@ use synod_replica::{Chunk, Packet};
 fn main() -> io::Result<()> {
     let disk = storage::healthy_directory();
     seed("snapshot", "short", &disk.contents(storage::SNAPSHOT).expect("the snapshot"))?;
-    // The first segment of a log that has not come to a checkpoint yet: the one name that `log` uses.
+    // The first segment of a log that has not come to a checkpoint yet: the one name that `log`
+    // uses.
     let disk = synod_wal::sim_disk::SimDisk::new(0);
-    let opened = synod_wal::Log::open(std::sync::Arc::new(disk.clone()), storage::IDENTITY, storage::OPTIONS);
+    let opened = synod_wal::Log::open(
+        std::sync::Arc::new(disk.clone()),
+        storage::IDENTITY,
+        storage::OPTIONS,
+    );
     let (mut log, _) = opened.map_err(io::Error::other)?;
     for record in [&b"one"[..], b"", b"three"] {
         log.append_bytes(record).and_then(|()| log.sync()).map_err(io::Error::other)?;
@@ -26,7 +31,11 @@ fn main() -> io::Result<()> {
     seed("log_edits", "none", &[])?;
     seed("log_edits", "length", &[0, 28, 0, 9, 1, 130, 0, 0])?;
 
-    seed("packet", "timeout-now", &Packet::Protocol(Message::TimeoutNow { term: Term(2) }).to_bytes())?;
+    seed(
+        "packet",
+        "timeout-now",
+        &Packet::Protocol(Message::TimeoutNow { term: Term(2) }).to_bytes(),
+    )?;
     let appended = Message::Appended { term: Term(1), matched: Index(7) };
     seed("packet", "appended", &Packet::Protocol(appended.clone()).to_bytes())?;
     let chunk = Chunk {

@@ -13,7 +13,10 @@ pub fn header_blocks(mut bytes: &[u8]) {
         bytes = rest;
         let mut fields = Vec::new();
         let Ok(decoded) = decoder.decode(block, LIST_MAX, &mut fields) else { return };
-        assert!(fields.iter().map(|field| field.size()).sum::<usize>() <= LIST_MAX, "the list is bounded");
+        assert!(
+            fields.iter().map(|field| field.size()).sum::<usize>() <= LIST_MAX,
+            "the list is bounded"
+        );
         if decoded.repeatable {
             let mut again = Vec::new();
             assert_eq!(decoder.decode(block, LIST_MAX, &mut again), Ok(decoded));

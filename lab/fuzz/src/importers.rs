@@ -1,8 +1,8 @@
 //! Histories: every importer on any bytes, then every verdict on what it read.
 //!
-//! An importer gives histories or an error with a place inside the input. What it gave is judged with a budget small
-//! enough for thousands of inputs a second, and printed, so that nothing behind the importer can be broken by
-//! what came through it.
+//! An importer gives histories or an error with a place inside the input. What it gave is judged
+//! with a budget small enough for thousands of inputs a second, and printed, so that nothing behind
+//! the importer can be broken by what came through it.
 
 use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;
@@ -59,17 +59,20 @@ fn read(bytes: &[u8], format: Option<Format>) {
     reader.options.format = format;
     match reader.read_all(bytes, "fuzz") {
         Ok(recordings) => {
-            for recording in
-                recordings.iter().filter(|one| one.history.operations.len() <= OPERATIONS_JUDGED_MAX)
+            for recording in recordings
+                .iter()
+                .filter(|one| one.history.operations.len() <= OPERATIONS_JUDGED_MAX)
             {
-                let budget = Budget { steps_max: STEPS_MAX, memory_max: MEMORY_MAX, ..Budget::default() };
+                let budget =
+                    Budget { steps_max: STEPS_MAX, memory_max: MEMORY_MAX, ..Budget::default() };
                 assert!(!json::assessment_line(&Assessment::of(recording, &budget)).is_empty());
             }
         }
         Err(error) => {
             // What is missing at the end of an input may be reported on the next line.
             // Old files end their lines with a return.
-            let lines = bytes.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u32 + 2;
+            let lines =
+                bytes.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u32 + 2;
             let is_gzip = bytes.starts_with(&[0x1f, 0x8b]);
             assert!(
                 is_gzip || (1..=lines).contains(&error.place.line),

@@ -23,7 +23,8 @@ enum Tagged {
     Flag { on: bool },
 }
 
-/// Decodes the bytes in the named format. What it accepts must survive being encoded and decoded again.
+/// Decodes the bytes in the named format. What it accepts must survive being encoded and decoded
+/// again.
 pub fn encoding(bytes: &[u8]) {
     let mut named = synod::encode(&());
     // Leaves the mark of the format.
@@ -32,6 +33,9 @@ pub fn encoding(bytes: &[u8]) {
     let _ = synod::decode::<serde::de::IgnoredAny>(&named);
     if let Ok(value) = synod::decode::<Value>(&named) {
         let encoded = synod::encode(&value);
-        assert_eq!(synod::encode(&synod::decode::<Value>(&encoded).expect("it was just encoded")), encoded);
+        assert_eq!(
+            synod::encode(&synod::decode::<Value>(&encoded).expect("it was just encoded")),
+            encoded
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Messages: from peers, from the log, from clients. What was decoded is encoded and decoded once more, to the same.
+//! Messages: from peers, from the log, from clients. What was decoded is encoded and decoded once
+//! more, to the same.
 
 use bytes::Bytes;
 use synod_api::etcdserverpb as pb;

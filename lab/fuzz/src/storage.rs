@@ -1,7 +1,8 @@
-//! Data directories: whatever a log or snapshot file contains, a member starts with it or reports why it cannot.
+//! Data directories: whatever a log or snapshot file contains, a member starts with it or reports
+//! why it cannot.
 //!
-//! A directory that opens is usable: a record appended to it is present after the next open. Checksums do not stop
-//! libFuzzer, which sees the value that a checksum is compared with.
+//! A directory that opens is usable: a record appended to it is present after the next open.
+//! Checksums do not stop libFuzzer, which sees the value that a checksum is compared with.
 
 use std::sync::Arc;
 
@@ -30,7 +31,8 @@ pub const OPTIONS: LogOptions = LogOptions {
 #[must_use]
 pub fn healthy_directory() -> SimDisk {
     let disk = SimDisk::new(0);
-    let (mut log, _) = Log::open(Arc::new(disk.clone()), IDENTITY, OPTIONS).expect("an empty directory");
+    let (mut log, _) =
+        Log::open(Arc::new(disk.clone()), IDENTITY, OPTIONS).expect("an empty directory");
     log.append_bytes(b"before the checkpoint").expect("a short record");
     log.sync().expect("nothing fails in memory");
     let mut writer = log.snapshots().create(Index(3)).expect("room in memory");
@@ -51,7 +53,8 @@ pub fn log(bytes: &[u8]) {
     open(&disk);
 }
 
-/// The bytes are changes to a healthy directory: each four are a file, a place (two bytes) and what to put there.
+/// The bytes are changes to a healthy directory: each four are a file, a place (two bytes) and what
+/// to put there.
 pub fn log_edits(bytes: &[u8]) {
     let disk = healthy_directory();
     let names = disk.names();
@@ -93,7 +96,8 @@ fn open(disk: &SimDisk) {
         }
         if log.append_bytes(b"one more").is_ok() && log.sync().is_ok() {
             drop(log);
-            let (_, again) = Log::open(Arc::new(disk), IDENTITY, options).expect("it was open a moment ago");
+            let (_, again) =
+                Log::open(Arc::new(disk), IDENTITY, options).expect("it was open a moment ago");
             let (last, before) = again.records.split_last().expect("one more record");
             assert_eq!(last, &b"one more"[..]);
             assert_eq!(before, found.records);

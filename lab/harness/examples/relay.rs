@@ -1,6 +1,8 @@
-//! A node that keeps the router busy: it answers echo requests, and passes every message from a peer on to the next.
+//! A node that keeps the router busy: it answers echo requests, and passes every message from a
+//! peer on to the next.
 //!
-//! `just prove bench-routing` measures with it. It does no JSON parsing of its own, so that the router is what is measured.
+//! `just prove bench-routing` measures with it. It does no JSON parsing of its own, so that the
+//! router is what is measured.
 
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 
@@ -10,7 +12,8 @@ use serde_json::{Value, json};
 const IN_FLIGHT: usize = 200;
 
 fn main() -> io::Result<()> {
-    let (mut input, mut output) = (BufReader::new(io::stdin().lock()), BufWriter::new(io::stdout().lock()));
+    let (mut input, mut output) =
+        (BufReader::new(io::stdin().lock()), BufWriter::new(io::stdout().lock()));
     let (mut line, mut ping) = (String::new(), String::new());
     while input.read_line(&mut line)? > 0 {
         if line.contains(r#""type":"ping""#) {

@@ -28,15 +28,17 @@ pub struct Common {
     #[arg(long, value_name = "N", value_parser = concurrency, help_heading = "Load")]
     pub concurrency: Option<Concurrency>,
 
-    /// Faults to inject, separated by commas: partition, kill, pause, loss, duplicate, reorder, leader, power, slow-disk,
-    /// disk-error, members, those of the server file, or all. Only by name: wipe, corrupt, disk-full, startup-power, clock
+    /// Faults to inject, separated by commas: partition, kill, pause, loss, duplicate, reorder,
+    /// leader, power, slow-disk, disk-error, members, those of the server file, or all. Only by
+    /// name: wipe, corrupt, disk-full, startup-power, clock
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_parser = nemesis, help_heading = "Faults")]
     pub nemesis: Vec<Nemesis>,
-    /// Average time from the start of a fault to its end, and from there to the next one of its kind
-    /// [default: a fifth of the time limit, at most 10]
+    /// Average time from the start of a fault to its end, and from there to the next one of its
+    /// kind [default: a fifth of the time limit, at most 10]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Faults")]
     pub nemesis_interval: Option<Duration>,
-    /// Inject exactly these faults instead of random ones, for example partition:halves@2+5,kill@8+1:ack
+    /// Inject exactly these faults instead of random ones, for example
+    /// partition:halves@2+5,kill@8+1:ack
     #[arg(long, value_name = "FAULTS", help_heading = "Faults")]
     pub schedule: Option<Schedule>,
 

@@ -1,7 +1,8 @@
 //! Runs a subject with one or many seeds, stores and prints the results, and shrinks a failure.
 //!
-//! A seed fixes the faults and the random choices of the clients. It cannot fix the timers and threads of a real
-//! program, so a failure may not recur. Replay and shrinking therefore run a schedule several times and count.
+//! A seed fixes the faults and the random choices of the clients. It cannot fix the timers and
+//! threads of a real program, so a failure may not recur. Replay and shrinking therefore run a
+//! schedule several times and count.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -36,9 +37,11 @@ struct Finished {
 }
 
 impl Finished {
-    /// The report, with the path of the page and, unless the run is valid, the command that repeats it.
+    /// The report, with the path of the page and, unless the run is valid, the command that repeats
+    /// it.
     fn report(&self) -> String {
-        let report = format!("{}\nPage: {}", self.text, self.trial.directory.join("run.html").display());
+        let report =
+            format!("{}\nPage: {}", self.text, self.trial.directory.join("run.html").display());
         if self.verdict.validity == Validity::Valid {
             return report;
         }
@@ -49,7 +52,9 @@ impl Finished {
         let message = self.verdict.headline();
         let problem = match self.verdict.validity {
             Validity::Valid => None,
-            Validity::Unknown => Some(junit::Problem { is_failure: false, class: "unknown", message }),
+            Validity::Unknown => {
+                Some(junit::Problem { is_failure: false, class: "unknown", message })
+            }
             Validity::Invalid(class) => Some(junit::Problem { is_failure: true, class, message }),
         };
         junit::Case { name, duration: self.duration, problem, output: self.report() }
@@ -78,7 +83,8 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
         command_line: std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect(),
         assignments: report::assignments(&subject.variables()),
     };
-    // A wrong path must not show only after the runs, and the report of an earlier test must not stay.
+    // A wrong path must not show only after the runs, and the report of an earlier test must not
+    // stay.
     campaign.write_junit(&[])?;
     let mut cases = Vec::new();
     let reported = campaign.run_seeds(&kinds, &mut cases);
@@ -86,7 +92,12 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
         let output = format!("{error:#}");
         let message = output.lines().next().unwrap_or_default().to_owned();
         let problem = Some(junit::Problem { is_failure: false, class: "could not run", message });
-        cases.push(junit::Case { name: "test".to_owned(), duration: Duration::ZERO, problem, output });
+        cases.push(junit::Case {
+            name: "test".to_owned(),
+            duration: Duration::ZERO,
+            problem,
+            output,
+        });
     }
     campaign.write_junit(&cases)?;
     let reported = reported?;
@@ -100,16 +111,21 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
         }
         Validity::Invalid(_) if args.shrink => campaign.shrink(reported)?,
         Validity::Invalid(_) if reported.trial.schedule.0.is_empty() => {}
-        Validity::Invalid(_) => campaign.say("Add --shrink to reduce the schedule to the fewest faults."),
+        Validity::Invalid(_) => {
+            campaign.say("Add --shrink to reduce the schedule to the fewest faults.")
+        }
     }
     Ok(1)
 }
 
-/// The kinds that `--nemesis` asks for. Fails if it or `--schedule` names what the subject does not have.
+/// The kinds that `--nemesis` asks for. Fails if it or `--schedule` names what the subject does not
+/// have.
 fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<FaultKind>> {
     let supported = subject.fault_kinds();
     let mut kinds = Vec::new();
-    for nemesis in args.nemesis.iter().chain(args.nemesis.is_empty().then_some(&subject.default_nemesis())) {
+    for nemesis in
+        args.nemesis.iter().chain(args.nemesis.is_empty().then_some(&subject.default_nemesis()))
+    {
         match nemesis {
             Nemesis::None => {}
             Nemesis::All => kinds.extend(supported),
@@ -173,12 +189,18 @@ impl Campaign<'_> {
         junit::write(path, &format!("synod test {}", self.subject.name()), cases)
     }
 
-    /// Runs the seeds, and returns the run to report: the first invalid one, or else an unknown one, or else the last.
-    fn run_seeds(&self, kinds: &[FaultKind], cases: &mut Vec<junit::Case>) -> anyhow::Result<Finished> {
+    /// Runs the seeds, and returns the run to report: the first invalid one, or else an unknown
+    /// one, or else the last.
+    fn run_seeds(
+        &self,
+        kinds: &[FaultKind],
+        cases: &mut Vec<junit::Case>,
+    ) -> anyhow::Result<Finished> {
         let args = self.args;
         let first = args.seed.unwrap_or_else(random_seed);
         let count = args.seeds.or(args.test_count).or(args.repeat).unwrap_or(1);
-        let jobs = if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs }.min(count);
+        let jobs =
+            if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs }.min(count);
         let trials = (0..count as u64).map(|number| {
             let seed = if args.repeat.is_some() { first } else { first.wrapping_add(number) };
             let drawn = || self.subject.draw(seed, kinds, args.nemesis_interval, args.time_limit);
@@ -187,8 +209,12 @@ impl Campaign<'_> {
         });
         let (nodes, seconds) =
             (counted(self.subject.nodes().len() as u64, "node"), args.time_limit.as_secs_f64());
-        let runs = if count > 1 { format!(", {count} runs, {jobs} at a time") } else { String::new() };
-        self.say(&format!("Testing {} on {nodes} for {seconds} s, seed {first}{runs}", self.subject.name()));
+        let runs =
+            if count > 1 { format!(", {count} runs, {jobs} at a time") } else { String::new() };
+        self.say(&format!(
+            "Testing {} on {nodes} for {seconds} s, seed {first}{runs}",
+            self.subject.name()
+        ));
 
         let (mut invalid, mut unknown, mut done) = (0, 0, 0);
         let mut reported: Option<Finished> = None;
@@ -203,7 +229,8 @@ impl Campaign<'_> {
             }
             done += 1;
             if args.junit.is_some() {
-                let repetition = if args.repeat.is_some() { format!(", run {done}") } else { String::new() };
+                let repetition =
+                    if args.repeat.is_some() { format!(", run {done}") } else { String::new() };
                 cases.push(run.junit_case(format!("seed {}{repetition}", run.trial.seed)));
             }
             invalid += usize::from(run.verdict.is_invalid());
@@ -221,7 +248,10 @@ impl Campaign<'_> {
         })?;
         let reported = reported.context("no run has finished")?;
         if args.repeat.is_some() {
-            self.say(&format!("\nThe schedule failed in {invalid} of {}.", counted(done as u64, "run")));
+            self.say(&format!(
+                "\nThe schedule failed in {invalid} of {}.",
+                counted(done as u64, "run")
+            ));
         } else if count > 1 {
             let skipped = match count - done {
                 0 => String::new(),
@@ -235,7 +265,8 @@ impl Campaign<'_> {
         Ok(reported)
     }
 
-    /// Runs trials on `jobs` threads. After `finished` breaks no new trial starts, but the running ones complete.
+    /// Runs trials on `jobs` threads. After `finished` breaks no new trial starts, but the running
+    /// ones complete.
     fn side_by_side(
         &self,
         trials: impl Iterator<Item = Trial> + Send,
@@ -256,9 +287,9 @@ impl Campaign<'_> {
         };
         std::thread::scope(|scope| {
             let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
-            threads
-                .into_iter()
-                .try_for_each(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            threads.into_iter().try_for_each(|thread| {
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            })
         })
     }
 
@@ -271,22 +302,27 @@ impl Campaign<'_> {
             self.subject.run(&trial).inspect_err(|_| _ = std::fs::remove_dir(&trial.directory))?;
         ensure!(!interrupted(), "interrupted");
         if !outcome.faults.is_empty() && outcome.faults.iter().all(|fault| fault.effect.is_none()) {
-            let advice = "no fault had any effect, so this run does not show that faults are tolerated";
+            let advice =
+                "no fault had any effect, so this run does not show that faults are tolerated";
             outcome.warnings.push(advice.to_owned());
         }
-        let replay = self.assignments.clone() + &report::replay_command(&self.command_line, &trial, REPLAYS);
+        let replay =
+            self.assignments.clone() + &report::replay_command(&self.command_line, &trial, REPLAYS);
         let (text, json) = (report::text(&outcome), report::json(&trial, &outcome, &replay));
-        for (name, contents) in
-            [("results.json", format!("{json:#}\n")), ("run.html", page::page(&mut outcome, &replay))]
-        {
+        for (name, contents) in [
+            ("results.json", format!("{json:#}\n")),
+            ("run.html", page::page(&mut outcome, &replay)),
+        ] {
             let file = trial.directory.join(name);
-            std::fs::write(&file, contents).with_context(|| format!("cannot write {}", file.display()))?;
+            std::fs::write(&file, contents)
+                .with_context(|| format!("cannot write {}", file.display()))?;
         }
         let Outcome { verdict, warnings, .. } = outcome;
         Ok(Finished { trial, verdict, text, json, warnings, replay, duration: start.elapsed() })
     }
 
-    /// Shrinks the schedule of a failed run. Of the many runs that this takes, only the smallest failure stays stored.
+    /// Shrinks the schedule of a failed run. Of the many runs that this takes, only the smallest
+    /// failure stays stored.
     fn shrink(&self, original: Finished) -> anyhow::Result<()> {
         let faults = |trial: &Trial| counted(trial.schedule.0.len() as u64, "fault");
         self.say(&format!("\nShrinking {}", faults(&original.trial)));
@@ -300,10 +336,15 @@ impl Campaign<'_> {
                 }
                 if failed.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
-            failed.sort_by_key(|run| std::cmp::Reverse((run.trial.schedule.0.len(), run.trial.time_limit)));
+            failed.sort_by_key(|run| {
+                std::cmp::Reverse((run.trial.schedule.0.len(), run.trial.time_limit))
+            });
             let Some(smallest) = failed.pop() else { return Ok(None) };
             failed.push(std::mem::replace(&mut best, smallest));
-            failed.iter().filter(|run| run.trial.directory != original.trial.directory).for_each(discard);
+            failed
+                .iter()
+                .filter(|run| run.trial.directory != original.trial.directory)
+                .for_each(discard);
             self.say(&format!(
                 "  still fails with {} in {} s",
                 faults(&best.trial),

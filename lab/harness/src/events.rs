@@ -1,7 +1,8 @@
 //! The events of a run for its page, in bounded memory.
 //!
-//! Messages, log lines and operations each have their own quota, so that a flood of one does not displace the others.
-//! A full quota keeps the start and the end of the run. All times count from the start of the run.
+//! Messages, log lines and operations each have their own quota, so that a flood of one does not
+//! displace the others. A full quota keeps the start and the end of the run. All times count from
+//! the start of the run.
 
 use std::collections::VecDeque;
 use std::time::Duration;

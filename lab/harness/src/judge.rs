@@ -54,7 +54,11 @@ pub fn read(reader: &Reader, file: &Path) -> anyhow::Result<Recording> {
 ///
 /// # Errors
 /// If the page cannot be written.
-pub fn judge(recording: &Recording, requirement: Requirement, directory: &Path) -> anyhow::Result<Verdict> {
+pub fn judge(
+    recording: &Recording,
+    requirement: Requirement,
+    directory: &Path,
+) -> anyhow::Result<Verdict> {
     let clock = Clock(Instant::now());
     let budget = Budget {
         memory_max: CHECK_BYTES_MAX,
@@ -81,14 +85,19 @@ pub fn judge(recording: &Recording, requirement: Requirement, directory: &Path) 
         operations.push(CitedOperation {
             text: format!("{} {}", words::who(history, operation), words::did(history, operation)),
             invoked: time(operation.invoked),
-            completed: time(if operation.is_unknown() { operation.invoked } else { operation.completed }),
+            completed: time(if operation.is_unknown() {
+                operation.invoked
+            } else {
+                operation.completed
+            }),
             written: written(history, operation),
         });
         // The checker knows no unit of time. The report and the page use seconds.
         let seconds = |nanos| format!("{:.6} s", time(nanos).as_secs_f64());
         let (invoked, completed) = (operation.invoked, operation.completed);
         evidence = evidence.replace(&format!("[{invoked}, "), &format!("[{}, ", seconds(invoked)));
-        evidence = evidence.replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)));
+        evidence =
+            evidence.replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)));
     }
     let at = operations.iter().map(|operation| operation.completed).max();
     operations.drain(..operations.len().saturating_sub(CITED_OPERATIONS_MAX));
@@ -99,13 +108,19 @@ fn written(history: &History, operation: &Operation) -> Vec<Vec<String>> {
     let pair = |key, value| vec![history.key(key).to_string(), history.value(value).to_string()];
     match &operation.call {
         Call::Add(element) => vec![vec![history.value(*element).to_string()]],
-        Call::Write(new) | Call::Cas { new, .. } if operation.reply() != Some(&Reply::Flag(false)) => {
+        Call::Write(new) | Call::Cas { new, .. }
+            if operation.reply() != Some(&Reply::Flag(false)) =>
+        {
             vec![pair(operation.key, *new)]
         }
-        Call::Txn(accesses) => Vec::from_iter(accesses.iter().filter_map(|access| match access.kind {
-            AccessKind::Write(value) | AccessKind::Append(value) => Some(pair(access.key, value)),
-            _ => None,
-        })),
+        Call::Txn(accesses) => {
+            Vec::from_iter(accesses.iter().filter_map(|access| match access.kind {
+                AccessKind::Write(value) | AccessKind::Append(value) => {
+                    Some(pair(access.key, value))
+                }
+                _ => None,
+            }))
+        }
         _ => Vec::new(),
     }
 }

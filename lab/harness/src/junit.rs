@@ -18,7 +18,8 @@ pub(crate) struct Case {
 
 /// Why a run has not passed.
 pub(crate) struct Problem {
-    /// An invalid run is a failure. Other runs are errors: a CI system would show a skipped test as a success.
+    /// An invalid run is a failure. Other runs are errors: a CI system would show a skipped test as
+    /// a success.
     pub(crate) is_failure: bool,
     pub(crate) class: &'static str,
     pub(crate) message: String,
@@ -37,8 +38,10 @@ fn document(suite: &str, cases: &[Case]) -> String {
     let failures = problems().filter(|problem| problem.is_failure).count();
     let errors = problems().count() - failures;
     let seconds = cases.iter().map(|case| case.duration).sum::<Duration>().as_secs_f64();
-    let totals =
-        format!(r#"tests="{}" failures="{failures}" errors="{errors}" time="{seconds:.3}""#, cases.len());
+    let totals = format!(
+        r#"tests="{}" failures="{failures}" errors="{errors}" time="{seconds:.3}""#,
+        cases.len()
+    );
     let suite = escape(suite);
     let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     _ = writeln!(out, "<testsuites {totals}>\n  <testsuite name=\"{suite}\" {totals}>");
@@ -46,11 +49,17 @@ fn document(suite: &str, cases: &[Case]) -> String {
         let name = escape(&case.name);
         let output = escape(&case.output);
         let seconds = case.duration.as_secs_f64();
-        _ = writeln!(out, r#"    <testcase classname="{suite}" name="{name}" time="{seconds:.3}">"#);
+        _ = writeln!(
+            out,
+            r#"    <testcase classname="{suite}" name="{name}" time="{seconds:.3}">"#
+        );
         if let Some(Problem { is_failure, class, message }) = &case.problem {
             let element = if *is_failure { "failure" } else { "error" };
             let message = escape(message);
-            _ = writeln!(out, r#"      <{element} type="{class}" message="{message}">{output}</{element}>"#);
+            _ = writeln!(
+                out,
+                r#"      <{element} type="{class}" message="{message}">{output}</{element}>"#
+            );
         } else {
             _ = writeln!(out, "      <system-out>{output}</system-out>");
         }
@@ -59,7 +68,8 @@ fn document(suite: &str, cases: &[Case]) -> String {
     out + "  </testsuite>\n</testsuites>\n"
 }
 
-/// Text for an element or an attribute. Reports quote the servers' logs, which may have any character.
+/// Text for an element or an attribute. Reports quote the servers' logs, which may have any
+/// character.
 fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {

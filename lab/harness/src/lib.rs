@@ -12,8 +12,8 @@
 //! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
 //! | [`cluster`] | the subject of `--cluster`: real members of Synod or etcd |
 //!
-//! `nodes` is the subject for programs that speak Maelstrom's protocol and for servers whose client does.
-//! `workloads` are its clients.
+//! `nodes` is the subject for programs that speak Maelstrom's protocol and for servers whose client
+//! does. `workloads` are its clients.
 
 pub mod args;
 pub mod campaign;
@@ -54,8 +54,9 @@ pub struct Args {
     common: args::Common,
     #[command(flatten)]
     cluster: cluster::Args,
-    /// What the clients do. With --bin or --server: echo, unique-ids, broadcast, g-set, g-counter, pn-counter, kafka, lin-kv (the
-    /// default), txn-list-append, txn-rw-register or bank. With --cluster: one or more of register, watch, lease, lock
+    /// What the clients do. With --bin or --server: echo, unique-ids, broadcast, g-set, g-counter,
+    /// pn-counter, kafka, lin-kv (the default), txn-list-append, txn-rw-register or bank. With
+    /// --cluster: one or more of register, watch, lease, lock
     #[arg(long, short, value_name = "NAME")]
     workload: Option<String>,
     /// Arguments for the program under test; put -- before them if one starts with a hyphen
@@ -83,7 +84,8 @@ impl Args {
     }
 }
 
-/// Runs `synod test`. It handles Ctrl-C and stops all children of this process, so call it once, from `main`.
+/// Runs `synod test`. It handles Ctrl-C and stops all children of this process, so call it once,
+/// from `main`.
 pub fn run(args: &Args) -> ExitCode {
     let status = synod_rig::Supervisor::install().and_then(|_supervisor| {
         let subject = args.subject()?;

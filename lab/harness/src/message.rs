@@ -1,6 +1,7 @@
 //! Splits a message of Maelstrom's protocol into its fields without building a tree.
 //!
-//! Routing needs only `src` and `dest`. The body stays text, which is fast and keeps integers of any length exact.
+//! Routing needs only `src` and `dest`. The body stays text, which is fast and keeps integers of
+//! any length exact.
 
 use std::borrow::Cow;
 
@@ -90,8 +91,9 @@ impl<'a> Message<'a> {
                 Err(_) => "a line that is not JSON (logs belong on standard error)".to_owned(),
             });
         };
-        let name =
-            |field| object.text(field).ok_or_else(|| format!("a message without a string in \"{field}\""));
+        let name = |field| {
+            object.text(field).ok_or_else(|| format!("a message without a string in \"{field}\""))
+        };
         let (src, dest) = (name("src")?, name("dest")?);
         Ok(Message { src, dest, body: object.raw("body").ok_or("a message without \"body\"")? })
     }
@@ -99,7 +101,10 @@ impl<'a> Message<'a> {
 
 /// The 7 of `c7`.
 pub(crate) fn client_number(name: &str) -> Option<u64> {
-    name.strip_prefix('c').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?.parse().ok()
+    name.strip_prefix('c')
+        .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?
+        .parse()
+        .ok()
 }
 
 /// The `type` near the start of a body. It only labels arrows on the page, so a guess will do.
@@ -115,11 +120,11 @@ mod tests {
 
     use super::*;
 
-    /// On mutated messages the splitter accepts what a full parser accepts, and finds the same fields.
+    /// On mutated messages the splitter accepts what a full parser accepts, and finds the same
+    /// fields.
     #[test]
     fn agrees_with_a_full_parser() {
-        let original =
-            r#" {"src" : "n\u0031", "dest":"é","n":-1.5,"e":{},"body":{"a":[1,"}\"",null]},"t":true } "#;
+        let original = r#" {"src" : "n\u0031", "dest":"é","n":-1.5,"e":{},"body":{"a":[1,"}\"",null]},"t":true } "#;
         let letters: Vec<char> = original.chars().collect();
         let (mut rng, mut accepted) = (Rng::new(1), 0);
         for _ in 0..20_000 {
@@ -135,7 +140,11 @@ mod tests {
             let text: String = text.into_iter().collect();
             let expected = serde_json::from_str::<Map<String, Value>>(&text).ok();
             let fields = |object: Object<'_>| {
-                object.0.iter().map(|(name, _)| Some((name.to_string(), object.get(name)?))).collect()
+                object
+                    .0
+                    .iter()
+                    .map(|(name, _)| Some((name.to_string(), object.get(name)?)))
+                    .collect()
             };
             assert_eq!(Object::parse(&text).and_then(fields), expected, "{text}");
             accepted += usize::from(expected.is_some());

@@ -14,7 +14,8 @@ pub enum Validity {
     Valid,
     /// The run shows too little, or the checker reached a limit.
     Unknown,
-    /// It did not. The word names the class of failure, such as `crash`; shrinking keeps to that class.
+    /// It did not. The word names the class of failure, such as `crash`; shrinking keeps to that
+    /// class.
     Invalid(&'static str),
 }
 
@@ -127,7 +128,8 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    const QUANTILES: [(&'static str, f64); 4] = [("median", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0)];
+    const QUANTILES: [(&'static str, f64); 4] =
+        [("median", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0)];
 
     /// Adds a duration.
     pub fn record(&mut self, latency: Duration) {
@@ -141,7 +143,8 @@ impl Latencies {
     }
 
     fn milliseconds(&self) -> [(&'static str, f64); 4] {
-        Latencies::QUANTILES.map(|(name, quantile)| (name, self.0.value_at_quantile(quantile) as f64 / 1e3))
+        Latencies::QUANTILES
+            .map(|(name, quantile)| (name, self.0.value_at_quantile(quantile) as f64 / 1e3))
     }
 
     /// "median 0.4 ms, p95 ...".
@@ -155,7 +158,9 @@ impl Latencies {
     pub fn json(&self) -> Value {
         match self.is_empty() {
             true => Value::Null,
-            false => self.milliseconds().into_iter().map(|(name, time)| (name, json!(time))).collect(),
+            false => {
+                self.milliseconds().into_iter().map(|(name, time)| (name, json!(time))).collect()
+            }
         }
     }
 }

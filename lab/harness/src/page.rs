@@ -14,14 +14,20 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
     let mut story = Vec::new();
     for figure in figures.iter() {
         story.extend(
-            figure.lines.iter().map(|line| (format!("{}: {line}", report::label(figure.name)), None)),
+            figure
+                .lines
+                .iter()
+                .map(|line| (format!("{}: {line}", report::label(figure.name)), None)),
         );
     }
     story.extend(warnings.iter().map(|warning| (format!("Warning: {warning}"), None)));
     let listed = faults.iter().take(STORY_FAULTS_MAX);
     story.extend(listed.map(|fault| (report::fault_line(fault), Some((fault.from, fault.to)))));
     if events.omitted() > 0 {
-        story.push((format!("{} events from the middle of the run are not shown", events.omitted()), None));
+        story.push((
+            format!("{} events from the middle of the run are not shown", events.omitted()),
+            None,
+        ));
     }
     for fault in faults.iter() {
         events.mark(Kind::Fault, fault.row, fault.from, &report::fault_line(fault));
@@ -30,8 +36,12 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
     if let Some(Some(at)) = violation {
         events.mark(Kind::Violation, None, at, &verdict.sentence);
     }
-    let periods =
-        faults.iter().map(|it| Period { row: it.row, from: it.from, to: it.to, name: it.title.clone() });
+    let periods = faults.iter().map(|it| Period {
+        row: it.row,
+        from: it.from,
+        to: it.to,
+        name: it.title.clone(),
+    });
     let mut shown = events.take();
     // The page sorts them in the same way, so a position here is one there.
     shown.sort_by_key(|event| event.at);

@@ -12,7 +12,8 @@ pub(crate) fn count<const MOST: usize>(text: &str) -> Result<usize, String> {
 }
 
 pub(crate) fn non_negative(text: &str) -> Result<f64, String> {
-    let number = text.trim().parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0);
+    let number =
+        text.trim().parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0);
     number.ok_or_else(|| "expected a number that is not negative".to_owned())
 }
 

@@ -159,11 +159,16 @@ mod tests {
     /// The replay command replaces the flags that choose runs, and keeps all other words, quoted.
     #[test]
     fn replay_keeps_the_rest_of_the_command() {
-        let words = "synod|test|--seeds|9|--bin|my node's|--nemesis=kill|--shrink|--rate|5|--|--seed|1";
+        let words =
+            "synod|test|--seeds|9|--bin|my node's|--nemesis=kill|--shrink|--rate|5|--|--seed|1";
         let words: Vec<String> = words.split('|').map(str::to_owned).collect();
         let schedule = "kill@1+0.25:ack".parse().unwrap();
-        let trial =
-            Trial { seed: 7, schedule, time_limit: Duration::from_millis(2500), directory: "".into() };
+        let trial = Trial {
+            seed: 7,
+            schedule,
+            time_limit: Duration::from_millis(2500),
+            directory: "".into(),
+        };
         assert_eq!(
             replay_command(&words, &trial, 5),
             r"synod test --bin 'my node'\''s' --rate 5 --time-limit 2.5 --seed 7 --schedule kill@1+0.25:ack --repeat 5 -- --seed 1"

@@ -1,7 +1,8 @@
 //! The faults of a run: drawn from a seed before it starts, and written as text for `--schedule`.
 //!
-//! A fault names its target indirectly, by an [`Aim`], because the busiest node is known only when the fault starts.
-//! Its random choices depend on the seed and on its own start time, so removing one fault does not change the others.
+//! A fault names its target indirectly, by an [`Aim`], because the busiest node is known only when
+//! the fault starts. Its random choices depend on the seed and on its own start time, so removing
+//! one fault does not change the others.
 
 use std::fmt;
 use std::str::FromStr;
@@ -79,14 +80,20 @@ impl FaultKind {
         let mut known = FaultKind::NAMES.map(|(kind, _)| kind).to_vec();
         known.extend(defined.iter().filter(|kind| matches!(kind, FaultKind::Command(_))));
         let known = FaultKind::list(&known);
-        format!("unknown fault `{name}`; use one of {known}, or define it under `faults` in the server file")
+        format!(
+            "unknown fault `{name}`; use one of {known}, or define it under `faults` in the server file"
+        )
     }
 
-    /// A number that gives each kind its own random choices. Recorded seeds depend on the order of `NAMES`.
+    /// A number that gives each kind its own random choices. Recorded seeds depend on the order of
+    /// `NAMES`.
     fn salt(self) -> u64 {
         match FaultKind::NAMES.iter().position(|(kind, _)| *kind == self) {
             Some(position) => position as u64,
-            None => self.name().bytes().fold(0, |hash, byte| Rng::new(hash ^ u64::from(byte)).next_u64()),
+            None => self
+                .name()
+                .bytes()
+                .fold(0, |hash, byte| Rng::new(hash ^ u64::from(byte)).next_u64()),
         }
     }
 
@@ -112,7 +119,11 @@ impl FaultKind {
         if let FaultKind::Command(name) = self {
             return name;
         }
-        FaultKind::NAMES.iter().find(|(kind, _)| *kind == self).expect("a built-in kind has a name").1
+        FaultKind::NAMES
+            .iter()
+            .find(|(kind, _)| *kind == self)
+            .expect("a built-in kind has a name")
+            .1
     }
 }
 
@@ -123,12 +134,13 @@ impl FromStr for FaultKind {
         if let Some((kind, _)) = FaultKind::NAMES.iter().find(|(_, known)| *known == name) {
             return Ok(*kind);
         }
-        let is_word = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+        let is_word =
+            name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
         if !is_word || matches!(name, "" | "all" | "none") {
             return Err(FaultKind::unknown(name, &[]));
         }
-        // Flags are parsed before the server file is read, so the name is checked later. It is parsed only at the
-        // start of the program, and is needed until its end.
+        // Flags are parsed before the server file is read, so the name is checked later. It is
+        // parsed only at the start of the program, and is needed until its end.
         Ok(FaultKind::Command(name.to_owned().leak()))
     }
 }
@@ -142,7 +154,8 @@ pub enum Aim {
     Ack,
     /// The next node to become the leader, as far as the traffic shows. The fault waits for that.
     NewLeader,
-    /// The busiest node, when it has passed a write on to one peer; for a power loss, during a sync.
+    /// The busiest node, when it has passed a write on to one peer; for a power loss, during a
+    /// sync.
     MidWrite,
     /// A node chosen by the seed.
     Random,
@@ -188,7 +201,8 @@ impl Fault {
         Rng::new(Rng::new(seed).next_u64() ^ ((self.at.as_millis() as u64) << 3) ^ self.kind.salt())
     }
 
-    /// The links (from, to) that a partition cuts among so many nodes, placed so that `target` loses the most.
+    /// The links (from, to) that a partition cuts among so many nodes, placed so that `target`
+    /// loses the most.
     pub fn cuts(&self, nodes: usize, target: usize, rng: &mut Rng) -> Vec<(usize, usize)> {
         if self.kind == FaultKind::Leader {
             return (0..nodes)
@@ -245,13 +259,16 @@ impl FromStr for Fault {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Fault, String> {
-        let malformed =
-            || format!("`{text}` is not KIND[:SHAPE]@START+DURATION[:TARGET], such as kill@2.5+1:ack");
+        let malformed = || {
+            format!("`{text}` is not KIND[:SHAPE]@START+DURATION[:TARGET], such as kill@2.5+1:ack")
+        };
         let (what, rest) = text.split_once('@').ok_or_else(malformed)?;
-        let (times, aim) =
-            rest.split_once(':').unwrap_or((rest, if what == "leader" { "busiest" } else { "random" }));
+        let (times, aim) = rest
+            .split_once(':')
+            .unwrap_or((rest, if what == "leader" { "busiest" } else { "random" }));
         let (at, duration) = times.split_once('+').ok_or_else(malformed)?;
-        let (kind, shape) = what.split_once(':').map_or((what, None), |(kind, shape)| (kind, Some(shape)));
+        let (kind, shape) =
+            what.split_once(':').map_or((what, None), |(kind, shape)| (kind, Some(shape)));
         let kind: FaultKind = kind.parse()?;
         let shape = match (kind, shape) {
             (FaultKind::Partition, None) => Some(Shape::Halves),
@@ -280,8 +297,14 @@ impl FromStr for Fault {
 pub struct Schedule(pub Vec<Fault>);
 
 impl Schedule {
-    /// Draws faults of these kinds. Each kind is on and off in turn, for `interval` on average, and occurs at least once.
-    pub fn draw(seed: u64, kinds: &[FaultKind], interval: Duration, time_limit: Duration) -> Schedule {
+    /// Draws faults of these kinds. Each kind is on and off in turn, for `interval` on average, and
+    /// occurs at least once.
+    pub fn draw(
+        seed: u64,
+        kinds: &[FaultKind],
+        interval: Duration,
+        time_limit: Duration,
+    ) -> Schedule {
         let mut faults = Vec::new();
         for &kind in kinds {
             let mut rng = Rng::new(Rng::new(seed).next_u64() ^ kind.salt());
@@ -297,13 +320,21 @@ impl Schedule {
                 }
                 let slot = about(&mut rng, interval);
                 // A node that is back at once finds other bugs than one that stays away.
-                let duration = if matches!(kind, FaultKind::Kill | FaultKind::Power) && rng.chance(0.5) {
-                    about(&mut rng, slot / 20)
-                } else {
-                    slot
-                };
-                let shape = (kind == FaultKind::Partition).then(|| draw_shape(number, first_shape, &mut rng));
-                faults.push(Fault { kind, shape, at, duration, aim: draw_aim(kind, number, &mut rng) });
+                let duration =
+                    if matches!(kind, FaultKind::Kill | FaultKind::Power) && rng.chance(0.5) {
+                        about(&mut rng, slot / 20)
+                    } else {
+                        slot
+                    };
+                let shape = (kind == FaultKind::Partition)
+                    .then(|| draw_shape(number, first_shape, &mut rng));
+                faults.push(Fault {
+                    kind,
+                    shape,
+                    at,
+                    duration,
+                    aim: draw_aim(kind, number, &mut rng),
+                });
                 at += slot + about(&mut rng, interval);
             }
         }
@@ -311,9 +342,11 @@ impl Schedule {
         Schedule(faults)
     }
 
-    /// Like [`Schedule::draw`], but the kinds take turns, and a fault overlaps at most the next one.
+    /// Like [`Schedule::draw`], but the kinds take turns, and a fault overlaps at most the next
+    /// one.
     ///
-    /// Real servers need seconds to recover. Under many kinds at once they would never serve, and a run would show nothing.
+    /// Real servers need seconds to recover. Under many kinds at once they would never serve, and a
+    /// run would show nothing.
     pub fn draw_in_turns(
         seed: u64,
         kinds: &[FaultKind],
@@ -326,10 +359,13 @@ impl Schedule {
         let mut places: Vec<usize> = (0..kinds.len()).collect();
         for &kind in kinds {
             let place = places.swap_remove(rng.below(places.len() as u64) as usize);
-            for (round, mut fault) in
-                Schedule::draw(seed, &[kind], turn * 2 / 3, time_limit * 2).0.into_iter().enumerate()
+            for (round, mut fault) in Schedule::draw(seed, &[kind], turn * 2 / 3, time_limit * 2)
+                .0
+                .into_iter()
+                .enumerate()
             {
-                let at = turn.mul_f64((round * kinds.len() + place) as f64 + 0.4 + rng.unit() * 0.6);
+                let at =
+                    turn.mul_f64((round * kinds.len() + place) as f64 + 0.4 + rng.unit() * 0.6);
                 fault.at = Duration::from_millis(at.as_millis() as u64);
                 faults.extend((at < time_limit).then_some(fault));
             }
@@ -339,7 +375,8 @@ impl Schedule {
     }
 }
 
-/// Every other partition splits the network completely, which exposes most bugs. The other six shapes take turns.
+/// Every other partition splits the network completely, which exposes most bugs. The other six
+/// shapes take turns.
 fn draw_shape(number: usize, first: usize, rng: &mut Rng) -> Shape {
     let (complete, partial) = Shape::ALL.split_at(2);
     match number % 2 {
@@ -354,7 +391,9 @@ fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
             &[Aim::Busiest, Aim::Busiest, Aim::Ack, Aim::Ack, Aim::Random]
         }
         FaultKind::Kill => &[Aim::Busiest, Aim::Ack, Aim::Ack, Aim::Random, Aim::All],
-        FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder => &[Aim::All, Aim::All, Aim::Busiest],
+        FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder => {
+            &[Aim::All, Aim::All, Aim::Busiest]
+        }
         FaultKind::Members | FaultKind::SlowDisk => &[Aim::Busiest, Aim::Random],
         FaultKind::Leader => &[Aim::MidWrite, Aim::Busiest],
         // Replication hides a missing sync unless all copies are lost at once.
@@ -395,16 +434,20 @@ mod tests {
         Schedule::draw(seed, &kinds, Duration::from_secs(interval), Duration::from_secs(time_limit))
     }
 
-    /// A schedule survives its text, and has every kind even if the interval exceeds the time limit.
+    /// A schedule survives its text, and has every kind even if the interval exceeds the time
+    /// limit.
     #[test]
     fn schedules_round_trip() {
         for seed in 0..200 {
             let kinds = FaultKind::NAMES.map(|(kind, _)| kind);
             let draw = if seed < 100 { Schedule::draw } else { Schedule::draw_in_turns };
-            let schedule = draw(seed, &kinds, Duration::from_secs(1 + seed % 30), Duration::from_secs(5));
+            let schedule =
+                draw(seed, &kinds, Duration::from_secs(1 + seed % 30), Duration::from_secs(5));
             assert_eq!(schedule.to_string().parse(), Ok(schedule.clone()));
             assert!(
-                FaultKind::NAMES.iter().all(|(kind, _)| schedule.0.iter().any(|fault| fault.kind == *kind))
+                FaultKind::NAMES
+                    .iter()
+                    .all(|(kind, _)| schedule.0.iter().any(|fault| fault.kind == *kind))
             );
         }
         assert_eq!(" none ".parse(), Ok(Schedule::default()));
@@ -414,7 +457,8 @@ mod tests {
     #[test]
     fn seeds_keep_their_schedules() {
         let kinds = [FaultKind::Kill, FaultKind::DiskError];
-        let schedule = Schedule::draw(1, &kinds, Duration::from_millis(200), Duration::from_millis(500));
+        let schedule =
+            Schedule::draw(1, &kinds, Duration::from_millis(200), Duration::from_millis(500));
         assert_eq!(
             schedule.to_string(),
             "disk-error@0.086+0.154:busiest,kill@0.129+0.197:busiest,disk-error@0.458+0.262:all"
@@ -426,10 +470,14 @@ mod tests {
     fn partitions_have_all_shapes_and_hit_their_target() {
         let schedule = drawn(3, 1, 100);
         for shape in Shape::ALL {
-            let fault = schedule.0.iter().find(|fault| fault.shape == Some(shape)).expect("every shape");
+            let fault =
+                schedule.0.iter().find(|fault| fault.shape == Some(shape)).expect("every shape");
             let cuts = fault.cuts(5, 3, &mut fault.rng(3));
             let of_target = cuts.iter().filter(|(from, to)| *from == 3 || *to == 3).count();
-            assert!(of_target >= if shape == Shape::OneAlone { 8 } else { 3 }, "{shape:?}: {cuts:?}");
+            assert!(
+                of_target >= if shape == Shape::OneAlone { 8 } else { 3 },
+                "{shape:?}: {cuts:?}"
+            );
         }
     }
 

@@ -1,7 +1,9 @@
-//! Reduces a failing schedule to the fewest faults, by delta debugging (Zeller and Hildebrandt 2002).
+//! Reduces a failing schedule to the fewest faults, by delta debugging (Zeller and Hildebrandt
+//! 2002).
 //!
-//! The simulator's shrinker tries one deterministic run at a time. A run of real processes takes seconds and may pass by
-//! chance, so this one proposes a whole batch of smaller schedules, each twice, to be run side by side.
+//! The simulator's shrinker tries one deterministic run at a time. A run of real processes takes
+//! seconds and may pass by chance, so this one proposes a whole batch of smaller schedules, each
+//! twice, to be run side by side.
 
 use std::time::Duration;
 
@@ -14,14 +16,16 @@ const SHRINK_RUNS_MAX: usize = 200;
 /// How often a candidate is run before it counts as passing.
 const ATTEMPTS: usize = 2;
 
-/// Shrinks a trial. `find_failure` runs candidates in the given order, and returns one that fails, if any.
+/// Shrinks a trial. `find_failure` runs candidates in the given order, and returns one that fails,
+/// if any.
 pub(crate) fn shrink(
     mut best: Trial,
     mut find_failure: impl FnMut(Vec<Trial>) -> anyhow::Result<Option<Trial>>,
 ) -> anyhow::Result<Trial> {
     let mut runs_left = SHRINK_RUNS_MAX;
     let mut attempt = |best: &Trial, schedules: Vec<Schedule>, time_limit: Duration| {
-        let trials = schedules.into_iter().map(|schedule| Trial { schedule, time_limit, ..best.clone() });
+        let trials =
+            schedules.into_iter().map(|schedule| Trial { schedule, time_limit, ..best.clone() });
         let trials: Vec<Trial> = trials.collect();
         let batch: Vec<Trial> =
             trials.iter().cycle().take(runs_left.min(ATTEMPTS * trials.len())).cloned().collect();
@@ -59,7 +63,8 @@ fn smaller(schedule: &Schedule, parts: usize) -> Vec<Schedule> {
     for start in (0..faults.len()).step_by(size) {
         let mut rest = faults.clone();
         let part: Vec<_> = rest.drain(start..faults.len().min(start + size)).collect();
-        for mut subset in [part, rest].into_iter().filter(|subset| (1..faults.len()).contains(&subset.len()))
+        for mut subset in
+            [part, rest].into_iter().filter(|subset| (1..faults.len()).contains(&subset.len()))
         {
             subset.sort_by_key(|fault| fault.at);
             if !candidates.iter().any(|known| known.0 == subset) {
@@ -76,7 +81,8 @@ mod tests {
     use super::*;
     use crate::schedule::FaultKind;
 
-    /// Shrinking finds exactly the faults that are needed, even if every first attempt passes by chance.
+    /// Shrinking finds exactly the faults that are needed, even if every first attempt passes by
+    /// chance.
     #[test]
     fn only_the_needed_faults_remain() {
         let time_limit = Duration::from_secs(20);
@@ -84,7 +90,8 @@ mod tests {
         let schedule = Schedule::draw(1, &kinds, Duration::from_secs(2), time_limit);
         for needed in [&[][..], &[3], &[1, 7]] {
             let needed: Vec<_> = needed.iter().map(|&i| schedule.0[i].clone()).collect();
-            let trial = Trial { seed: 1, schedule: schedule.clone(), time_limit, directory: "".into() };
+            let trial =
+                Trial { seed: 1, schedule: schedule.clone(), time_limit, directory: "".into() };
             let shrunk = shrink(trial, |batch| {
                 let mut second_attempts = batch[batch.len() / 2..].iter();
                 Ok(second_attempts

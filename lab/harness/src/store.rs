@@ -18,8 +18,10 @@ impl Store {
         let directory = root.join(subject);
         let entries = fs::create_dir_all(&directory).and_then(|()| fs::read_dir(&directory));
         let entries = entries.with_context(|| cannot_create(&directory))?;
-        let last =
-            entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok()).max();
+        let last = entries
+            .flatten()
+            .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
+            .max();
         let next = AtomicU64::new(u64::from(last.unwrap_or(0)) + 1);
         Ok(Store { root: root.to_owned(), subject: subject.to_owned(), next })
     }
@@ -31,12 +33,15 @@ impl Store {
             let directory = self.root.join(&self.subject).join(format!("{number:04}"));
             match fs::create_dir(&directory) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-                created => return created.with_context(|| cannot_create(&directory)).map(|()| directory),
+                created => {
+                    return created.with_context(|| cannot_create(&directory)).map(|()| directory);
+                }
             }
         }
     }
 
-    /// Points `latest` at a run. The link is a convenience, so a file system without links is no error.
+    /// Points `latest` at a run. The link is a convenience, so a file system without links is no
+    /// error.
     pub(crate) fn link_latest(&self, run: &Path) {
         let link = self.root.join("latest");
         if link.is_symlink() {

@@ -46,7 +46,8 @@ pub trait Subject: Sync {
     /// Executes one run. It may be called from several threads at once.
     ///
     /// # Errors
-    /// If the test itself cannot run, or is [interrupted](synod_rig::interrupted). A failure of the subject is a verdict, not an error.
+    /// If the test itself cannot run, or is [interrupted](synod_rig::interrupted). A failure of the
+    /// subject is a verdict, not an error.
     fn run(&self, trial: &Trial) -> anyhow::Result<Outcome>;
 }
 
@@ -59,6 +60,7 @@ pub struct Trial {
     pub schedule: Schedule,
     /// How long the load lasts. Shrinking may make it shorter than `--time-limit`.
     pub time_limit: Duration,
-    /// An empty directory for the run's history, logs and data. `results.json` and `run.html` are added afterwards.
+    /// An empty directory for the run's history, logs and data. `results.json` and `run.html` are
+    /// added afterwards.
     pub directory: PathBuf,
 }

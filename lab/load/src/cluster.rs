@@ -1,4 +1,5 @@
-//! The clusters that benchmarks measure: the rig's, on a chosen disk, with the resources that they use.
+//! The clusters that benchmarks measure: the rig's, on a chosen disk, with the resources that they
+//! use.
 //!
 //! Every wait is asynchronous, so that a signal can cancel a benchmark and delete its data.
 
@@ -54,19 +55,26 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` members with their data below `parent`, which should be on a real disk for realistic syncs, and
-    /// waits until all serve.
+    /// Starts `count` members with their data below `parent`, which should be on a real disk for
+    /// realistic syncs, and waits until all serve.
     ///
     /// # Errors
     /// If they cannot be started, or do not serve within two minutes.
-    pub async fn start(program: &Program, count: usize, parent: &Path, tls: Tls) -> Result<Cluster> {
+    pub async fn start(
+        program: &Program,
+        count: usize,
+        parent: &Path,
+        tls: Tls,
+    ) -> Result<Cluster> {
         let directory = create_directory(parent)?;
         let mut program = program.clone();
         program.flags.insert(0, "--quota-backend-bytes=8589934592".to_owned());
         // The user's `ETCD_*` variables are a way to tune all servers alike.
         program.env = Environment::new();
-        let rig =
-            synod_rig::Cluster::builder(&program, count).directory(directory.path()).tls(tls).prepare()?;
+        let rig = synod_rig::Cluster::builder(&program, count)
+            .directory(directory.path())
+            .tls(tls)
+            .prepare()?;
         let cluster = Cluster { rig, _directory: directory };
         cluster.rig.start_all()?;
         cluster.wait_until_served().await?;
@@ -119,18 +127,26 @@ impl Cluster {
     fn check_running(&self) -> Result<()> {
         for (at, member) in self.rig.members().iter().enumerate() {
             if let Some(status) = member.take_exit() {
-                bail!("member {at} exited ({status}); its log ends:\n{}", member.log_tail(QUOTED_LINES));
+                bail!(
+                    "member {at} exited ({status}); its log ends:\n{}",
+                    member.log_tail(QUOTED_LINES)
+                );
             }
         }
         Ok(())
     }
 
-    /// Waits until every running member has completed a put. After two minutes the error has the end of a member's log.
+    /// Waits until every running member has completed a put. After two minutes the error has the
+    /// end of a member's log.
     pub(crate) async fn wait_until_served(&self) -> Result<()> {
         let deadline = Instant::now() + WAIT_MAX;
         let put = pb::PutRequest { key: "served".into(), ..pb::PutRequest::default() };
-        for (at, member) in self.rig.members().iter().enumerate().filter(|(_, member)| member.is_running()) {
-            while let Err(error) = call::<pb::PutResponse>(member.client.into(), Method::Put, &put).await {
+        for (at, member) in
+            self.rig.members().iter().enumerate().filter(|(_, member)| member.is_running())
+        {
+            while let Err(error) =
+                call::<pb::PutResponse>(member.client.into(), Method::Put, &put).await
+            {
                 self.check_running()?;
                 if Instant::now() > deadline {
                     bail!(

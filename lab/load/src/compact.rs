@@ -1,4 +1,5 @@
-//! Compaction during a load, as Kubernetes does it: every period, up to the revision of one period earlier.
+//! Compaction during a load, as Kubernetes does it: every period, up to the revision of one period
+//! earlier.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -25,7 +26,8 @@ pub struct Compactions {
 
 /// The current revision, by a linearizable read.
 pub(crate) async fn revision(endpoint: ServerAddress, key: &str) -> Result<i64> {
-    let range = pb::RangeRequest { key: key.to_owned().into(), count_only: true, ..Default::default() };
+    let range =
+        pb::RangeRequest { key: key.to_owned().into(), count_only: true, ..Default::default() };
     let answer: pb::RangeResponse = call(endpoint, Method::Range, &range).await?;
     Ok(answer.header.map_or(0, |header| header.revision))
 }

@@ -1,8 +1,8 @@
 //! Compares Synod with etcd: the same load, the same experiments, alternating for several rounds.
 //!
-//! Each round starts a new cluster for each server. The servers take turns in every row, because a shared machine's
-//! speed changes within seconds. Ratios are relative to the best etcd result of each row. Rows in which Synod is worse
-//! are included.
+//! Each round starts a new cluster for each server. The servers take turns in every row, because a
+//! shared machine's speed changes within seconds. Ratios are relative to the best etcd result of
+//! each row. Rows in which Synod is worse are included.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -42,7 +42,8 @@ pub struct Options {
 /// Runs the selected experiments; `say` gets progress messages.
 ///
 /// # Errors
-/// If a cluster cannot be started. A failed experiment is recorded as failed, and the others continue.
+/// If a cluster cannot be started. A failed experiment is recorded as failed, and the others
+/// continue.
 pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Results> {
     let wanted: Vec<Row> = rows()
         .into_iter()
@@ -53,7 +54,8 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
         .collect();
     let names = options.contenders.iter().map(|contender| contender.name.clone()).collect();
     let mut results = Results::new(names);
-    // etcd keeps working long after a load. Synod soon falls idle, and a pause would cost it an election in each turn.
+    // etcd keeps working long after a load. Synod soon falls idle, and a pause would cost it an
+    // election in each turn.
     let pauses = results.has_etcd();
     let mut by_cluster: BTreeMap<(bool, usize), Vec<&Row>> = BTreeMap::new();
     for row in &wanted {
@@ -66,7 +68,8 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
         // The load of the half-rate experiment depends on it.
         let mut best_etcd_put = 0f64;
         for (_, group) in &groups {
-            let mut clusters: Vec<Option<Cluster>> = options.contenders.iter().map(|_| None).collect();
+            let mut clusters: Vec<Option<Cluster>> =
+                options.contenders.iter().map(|_| None).collect();
             for row in group {
                 if options.turns > 1 {
                     // The stores grow with every turn.
@@ -87,7 +90,10 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                                 best_etcd_put = figures[0].value.max(best_etcd_put);
                             }
                             for figure in &figures {
-                                say(&format!("    {} {:.2} {}", figure.name, figure.value, figure.unit));
+                                say(&format!(
+                                    "    {} {:.2} {}",
+                                    figure.name, figure.value, figure.unit
+                                ));
                             }
                             results.note(&row.name, at, turn, figures);
                             clusters[at] = Some(cluster);
@@ -97,7 +103,8 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                             say(&failure);
                             results.failed(failure);
                             drop(cluster);
-                            // The next server's cluster runs already, so nothing else waits for this.
+                            // The next server's cluster runs already, so nothing else waits for
+                            // this.
                             tokio::time::sleep(memory::GIVING_BACK).await;
                         }
                     }
@@ -128,7 +135,8 @@ async fn take_turn(
     if options.warms_memory {
         memory::warm();
     }
-    let figures = experiment(cluster, row, options.measure, options.compact_every, etcd_put).await?;
+    let figures =
+        experiment(cluster, row, options.measure, options.compact_every, etcd_put).await?;
     match pauses {
         true => cluster.pause(),
         false => settle(cluster).await?,

@@ -16,7 +16,8 @@ pub(crate) fn with_deadline() -> Vec<(String, String)> {
 }
 
 impl Connection {
-    /// Opens `count` connections to the endpoints in turn. Unreachable endpoints are skipped and recorded in `refused`.
+    /// Opens `count` connections to the endpoints in turn. Unreachable endpoints are skipped and
+    /// recorded in `refused`.
     ///
     /// # Errors
     /// If no endpoint is reachable.

@@ -46,7 +46,9 @@ impl Connection {
             let mut buffer = ReadBuf::new(scratch);
             match Pin::new(&mut self.socket).poll_read(context, &mut buffer)? {
                 Poll::Pending => Ok(false),
-                Poll::Ready(()) if buffer.filled().is_empty() => bail!("the server closed the connection"),
+                Poll::Ready(()) if buffer.filled().is_empty() => {
+                    bail!("the server closed the connection")
+                }
                 Poll::Ready(()) => {
                     self.wire.take(buffer.filled(), received).map_err(|why| anyhow!(why))?;
                     Ok(true)

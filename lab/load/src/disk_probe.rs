@@ -8,7 +8,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Between two syncs: short enough to meet every long stall, long enough to add little to the members' own syncs.
+/// Between two syncs: short enough to meet every long stall, long enough to add little to the
+/// members' own syncs.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// A thread that writes one page again and again, and syncs it. Dropping it ends the thread.
@@ -40,8 +41,14 @@ impl DiskProbe {
     /// Ends the probe; returns the longest sync that ended after `since`.
     pub(crate) fn longest(self, since: Instant) -> io::Result<Duration> {
         drop(self.stop);
-        let syncs = self.thread.join().map_err(|_| io::Error::other("the disk probe panicked"))??;
-        Ok(syncs.iter().filter(|sync| sync.ended > since).map(|sync| sync.took).max().unwrap_or_default())
+        let syncs =
+            self.thread.join().map_err(|_| io::Error::other("the disk probe panicked"))??;
+        Ok(syncs
+            .iter()
+            .filter(|sync| sync.ended > since)
+            .map(|sync| sync.took)
+            .max()
+            .unwrap_or_default())
     }
 }
 

@@ -1,7 +1,8 @@
 //! Runs a plan: keeps its connections busy and accounts for every request.
 //!
-//! Each request ends as succeeded, failed, dropped before its start, or without a response at the end. A lost
-//! connection is replaced by one to the next endpoint, so that a run continues through a failover and shows it.
+//! Each request ends as succeeded, failed, dropped before its start, or without a response at the
+//! end. A lost connection is replaced by one to the next endpoint, so that a run continues through
+//! a failover and shows it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -41,7 +42,8 @@ pub struct Shared {
     begin: Instant,
     /// No request starts after this.
     end: Instant,
-    /// Whether requests are counted by their (intended) start and awaited at the end; otherwise by their end.
+    /// Whether requests are counted by their (intended) start and awaited at the end; otherwise by
+    /// their end.
     by_start: bool,
     /// The number of measured requests that may still start.
     left: AtomicU64,
@@ -81,11 +83,16 @@ impl Shared {
     }
 
     fn wake_all(&self) {
-        self.sleeping.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(Waker::wake_by_ref);
+        self.sleeping
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .for_each(Waker::wake_by_ref);
     }
 }
 
-/// What the connections of a run have measured together: a histogram for each would take a quarter of a megabyte.
+/// What the connections of a run have measured together: a histogram for each would take a quarter
+/// of a megabyte.
 #[derive(Clone)]
 struct Measured {
     meter: Meter,
@@ -124,16 +131,20 @@ pub struct Waiting {
     pub longest: Duration,
 }
 
-/// Runs a plan to its end. `watching` is called about ten times a second, and when the warm-up is over.
+/// Runs a plan to its end. `watching` is called about ten times a second, and when the warm-up is
+/// over.
 ///
 /// # Errors
-/// If the plan is invalid, no connection can be made, or every connection was lost before the measured part.
+/// If the plan is invalid, no connection can be made, or every connection was lost before the
+/// measured part.
 pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outcome> {
     plan.check().map_err(|why| anyhow!(why))?;
     let mut lost = BTreeMap::new();
     let opened = Connection::connect_all(&plan.endpoints, plan.connections, &mut lost).await?;
     let book = match &plan.history {
-        Some(path) => Some(Book::create(path).with_context(|| format!("cannot write {}", path.display()))?),
+        Some(path) => {
+            Some(Book::create(path).with_context(|| format!("cannot write {}", path.display()))?)
+        }
         None => None,
     };
     // Before the clock starts: making long values, or many timers, is no wait for the server.
@@ -191,7 +202,8 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
     let mut compactions = Compactions::default();
     tasks
         .run_until(async {
-            let mut compacting = std::pin::pin!(compactions.repeat(&plan.endpoints, plan.compact_every));
+            let mut compacting =
+                std::pin::pin!(compactions.repeat(&plan.endpoints, plan.compact_every));
             let mut beat = tokio::time::interval(Duration::from_millis(100));
             let warm = tokio::time::sleep_until(begin.into());
             tokio::pin!(warm);
@@ -330,7 +342,9 @@ impl Run {
             tokio::time::sleep(AGAIN_AFTER).await;
             self.lane += 1;
             let endpoint = self.plan.endpoints[self.lane % self.plan.endpoints.len()];
-            if let Ok(Ok(connection)) = tokio::time::timeout(AGAIN_MAX, Connection::connect(endpoint)).await {
+            if let Ok(Ok(connection)) =
+                tokio::time::timeout(AGAIN_MAX, Connection::connect(endpoint)).await
+            {
                 return Some(connection);
             }
         }
@@ -354,7 +368,12 @@ impl Run {
             let read = connection.poll_read(context, &mut |received| {
                 if let Received::Ended { token, failure, bytes, message } = received {
                     if let Some(history) = history {
-                        history.ended(token, failure.is_some(), &message, start.elapsed().as_nanos() as u64);
+                        history.ended(
+                            token,
+                            failure.is_some(),
+                            &message,
+                            start.elapsed().as_nanos() as u64,
+                        );
                     }
                     pending.push((token, failure, bytes));
                 }
@@ -373,16 +392,26 @@ impl Run {
 
     /// Whether the end has passed and no response is awaited.
     fn has_finished(&self, connection: &Connection, now: Instant) -> bool {
-        if !self.shared.by_start || self.shared.stopped.get().is_some() || now > self.shared.end + GRACE {
+        if !self.shared.by_start
+            || self.shared.stopped.get().is_some()
+            || now > self.shared.end + GRACE
+        {
             return true;
         }
         let may_begin = self.shared.left.load(Relaxed) > 0 && now < self.shared.end + LATE_MAX;
-        let is_due = |schedule: &Schedule| !schedule.backlog.is_empty() || schedule.next < self.shared.end;
-        connection.wire.under_way() == 0 && !(may_begin && self.schedule.as_ref().is_some_and(is_due))
+        let is_due =
+            |schedule: &Schedule| !schedule.backlog.is_empty() || schedule.next < self.shared.end;
+        connection.wire.under_way() == 0
+            && !(may_begin && self.schedule.as_ref().is_some_and(is_due))
     }
 
     /// Starts the requests that are due, as far as streams are available.
-    fn begin(&mut self, connection: &mut Connection, now: Instant, context: &mut Context<'_>) -> Result<()> {
+    fn begin(
+        &mut self,
+        connection: &mut Connection,
+        now: Instant,
+        context: &mut Context<'_>,
+    ) -> Result<()> {
         if connection.wire.is_used_up() && connection.wire.under_way() == 0 {
             bail!("the connection ran out of stream IDs");
         }
@@ -412,7 +441,8 @@ impl Run {
             return Ok(());
         };
         // Requests left over from the warm-up would delay those of the measured part.
-        while now >= self.shared.begin && schedule.backlog.front().is_some_and(|due| *due < self.shared.begin)
+        while now >= self.shared.begin
+            && schedule.backlog.front().is_some_and(|due| *due < self.shared.begin)
         {
             schedule.backlog.pop_front();
         }
@@ -496,12 +526,14 @@ impl Run {
         let meter = &mut self.measured.borrow_mut().meter;
         meter.dropped += schedule.come_to(until, &self.shared, 0);
         let begin = self.shared.begin;
-        meter.dropped += schedule.backlog.iter().filter(|intended| **intended >= begin).count() as u64;
+        meter.dropped +=
+            schedule.backlog.iter().filter(|intended| **intended >= begin).count() as u64;
     }
 }
 
 impl Schedule {
-    /// Adds the requests due by now to the backlog; returns the number of measured ones that did not fit.
+    /// Adds the requests due by now to the backlog; returns the number of measured ones that did
+    /// not fit.
     fn come_to(&mut self, now: Instant, shared: &Shared, backlog_max: usize) -> u64 {
         let mut dropped = 0;
         while self.next <= now && self.next < shared.end {

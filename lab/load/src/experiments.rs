@@ -30,8 +30,8 @@ const GREEDY_RATE: f64 = 1000.0;
 /// New connections that are made at the same time: enough to keep all processors busy.
 const CONNECTING: usize = 64;
 
-/// Waits, with a limit, until the members are idle, so that work from the previous row (for example a snapshot) does
-/// not count for the next.
+/// Waits, with a limit, until the members are idle, so that work from the previous row (for example
+/// a snapshot) does not count for the next.
 pub(crate) async fn settle(cluster: &Cluster) -> Result<()> {
     const LOOK: Duration = Duration::from_millis(250);
     const LOOKS: usize = 60;
@@ -47,7 +47,8 @@ pub(crate) async fn settle(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Runs one experiment, in which each measurement takes `measure`; `etcd_put` is the rate of etcd's puts, if known.
+/// Runs one experiment, in which each measurement takes `measure`; `etcd_put` is the rate of etcd's
+/// puts, if known.
 pub(crate) async fn experiment(
     cluster: &Cluster,
     row: &Row,
@@ -122,12 +123,22 @@ pub(crate) async fn experiment(
             let paced = watch::run(&plan(Some(4.0))).await?;
             let events = fast.meter.succeeded();
             Ok(vec![
-                figure("events", "/s", Better::More, events as f64 / fast.elapsed.as_secs_f64().max(1e-9)),
+                figure(
+                    "events",
+                    "/s",
+                    Better::More,
+                    events as f64 / fast.elapsed.as_secs_f64().max(1e-9),
+                ),
                 figure("cpu", "us", Better::Less, micros(cpu) / events.max(1) as f64),
                 figure("p50", "us", Better::Less, micros(paced.meter.percentile(50.0))),
                 figure("p99", "us", Better::Less, micros(paced.meter.percentile(99.0))),
                 figure("p50 at full rate", "us", Better::Less, micros(fast.meter.percentile(50.0))),
-                figure("longest at full rate", "us", Better::Less, micros(fast.meter.percentile(100.0))),
+                figure(
+                    "longest at full rate",
+                    "us",
+                    Better::Less,
+                    micros(fast.meter.percentile(100.0)),
+                ),
                 figure("lost", "events", Better::Less, (fast.lost + paced.lost) as f64),
             ])
         }
@@ -182,8 +193,10 @@ async fn plan(
 ) -> Result<Plan> {
     let leader = cluster.endpoints()[cluster.leader().await?];
     let keys = if value_bytes > 10_000 { 200 } else { 10_000 };
-    if matches!(kind, Kind::Get | Kind::SerializableGet | Kind::Mixed { .. } | Kind::Range { .. } | Kind::Txn)
-    {
+    if matches!(
+        kind,
+        Kind::Get | Kind::SerializableGet | Kind::Mixed { .. } | Kind::Range { .. } | Kind::Txn
+    ) {
         fill(leader, keys, 16, value_bytes).await?;
         // The members may still be saving it.
         settle(cluster).await?;
@@ -201,10 +214,14 @@ async fn plan(
     })
 }
 
-/// Runs a plan and measures the members' resources during its measured part; the warm-up is a separate run before.
+/// Runs a plan and measures the members' resources during its measured part; the warm-up is a
+/// separate run before.
 pub(crate) async fn measured(cluster: &Cluster, plan: &Plan) -> Result<Report> {
-    let warm =
-        Plan { warmup: Duration::ZERO, end: End { after: plan.warmup, requests: u64::MAX }, ..plan.clone() };
+    let warm = Plan {
+        warmup: Duration::ZERO,
+        end: End { after: plan.warmup, requests: u64::MAX },
+        ..plan.clone()
+    };
     run(&warm, |_| {}).await?;
     let before = cluster.usage()?;
     let plan = Plan { warmup: Duration::ZERO, ..plan.clone() };
@@ -243,9 +260,9 @@ async fn beside_a_greedy_client(
     let probe = DiskProbe::start(cluster.rig.directory())?;
     let reader = greedy::Reader::start(leader, form, GREEDY_KEYS)?;
     let report = measured(cluster, &plan).await;
-    let sync = report
-        .as_ref()
-        .map_or(Ok(Duration::ZERO), |report| probe.longest(Instant::now() - report.outcome.elapsed));
+    let sync = report.as_ref().map_or(Ok(Duration::ZERO), |report| {
+        probe.longest(Instant::now() - report.outcome.elapsed)
+    });
     let (keys, elapsed) = reader.stop()?;
     let cpu = micros(cluster.usage()?.cpu - before) / keys.max(1) as f64;
     let figure = |name, unit, better, value| Figure { name, unit, better, value };
@@ -318,5 +335,7 @@ async fn with_keys(cluster: &Cluster, keys: u64) -> Result<Vec<Figure>> {
 async fn snapshot(endpoint: ServerAddress) -> Result<()> {
     let mut client = Client::connect(&[endpoint], Vec::new()).await?;
     let request = pb::SnapshotRequest::default();
-    Ok(client.stream(Method::Snapshot, &request, |_: pb::SnapshotResponse| ControlFlow::Continue(())).await?)
+    Ok(client
+        .stream(Method::Snapshot, &request, |_: pb::SnapshotResponse| ControlFlow::Continue(()))
+        .await?)
 }

@@ -1,7 +1,8 @@
 //! Compares the protocols: the same cluster and load for each in turn.
 //!
-//! Requests go to the leader, or to the first member in a protocol without one. Each column therefore means the same in
-//! every row: the service that clients of one member get, and the resources that all members use.
+//! Requests go to the leader, or to the first member in a protocol without one. Each column
+//! therefore means the same in every row: the service that clients of one member get, and the
+//! resources that all members use.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -39,12 +40,13 @@ pub struct Figures {
     pub bytes: f64,
     /// Syncs of all members per put of a single client.
     pub syncs: f64,
-    /// The time from killing the leader to the first put that another member completes: the median of three.
+    /// The time from killing the leader to the first put that another member completes: the median
+    /// of three.
     pub recovery: Duration,
 }
 
-/// Starts a cluster, runs each measurement for `measure`, or for twice the time of its first put if that is longer, and
-/// stops it.
+/// Starts a cluster, runs each measurement for `measure`, or for twice the time of its first put if
+/// that is longer, and stops it.
 ///
 /// # Errors
 /// If the cluster does not serve.
@@ -59,7 +61,8 @@ pub async fn figures(
     let started = Instant::now();
     let put = pb::PutRequest { key: "first".into(), ..pb::PutRequest::default() };
     let _: pb::PutResponse = call(cluster.endpoints()[asked], Method::Put, &put).await?;
-    // Where a write takes seconds (proof of work waits for blocks), a short measurement would see none.
+    // Where a write takes seconds (proof of work waits for blocks), a short measurement would see
+    // none.
     let measure = measure.max(started.elapsed() * 2);
     let closed = |connections, streams| Plan {
         endpoints: vec![cluster.endpoints()[asked]],
@@ -74,7 +77,8 @@ pub async fn figures(
     let before = spent(&cluster).await?;
     let alone = measured(&cluster, &plan).await?;
     let after = spent(&cluster).await?;
-    // The warm-up is included in both numerator and denominator: it has the same rate as the measured part.
+    // The warm-up is included in both numerator and denominator: it has the same rate as the
+    // measured part.
     let puts = alone.rate() * (plan.warmup + measure).as_secs_f64();
     let each = |name: fn(&Spent) -> f64| (name(&after) - name(&before)) / puts.max(1.0);
     let recovery = match members {
@@ -116,8 +120,8 @@ async fn recovery(cluster: &Cluster) -> Result<Duration> {
     Ok(times[FAILURES / 2])
 }
 
-/// Sends puts to all endpoints repeatedly, without waiting for earlier ones: a request forwarded to the dead member may
-/// never complete.
+/// Sends puts to all endpoints repeatedly, without waiting for earlier ones: a request forwarded to
+/// the dead member may never complete.
 async fn first_answer(endpoints: &[ServerAddress]) {
     let put = pb::PutRequest { key: "recovered".into(), ..pb::PutRequest::default() };
     let mut puts = FuturesUnordered::new();
@@ -144,8 +148,9 @@ struct Spent {
 async fn spent(cluster: &Cluster) -> Result<Spent> {
     let mut spent = Spent { bytes: 0.0, syncs: 0.0 };
     for endpoint in cluster.endpoints() {
-        let page =
-            metrics(endpoint).await.with_context(|| format!("cannot read the metrics of {endpoint}"))?;
+        let page = metrics(endpoint)
+            .await
+            .with_context(|| format!("cannot read the metrics of {endpoint}"))?;
         let sum = |name: &str| -> f64 {
             let lines = page.lines().filter(|line| line.starts_with(name));
             lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()

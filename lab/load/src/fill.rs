@@ -25,12 +25,17 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// As for [`fill_with`].
-pub async fn fill(endpoint: ServerAddress, keys: u64, key_bytes: usize, value_bytes: usize) -> Result<()> {
+pub async fn fill(
+    endpoint: ServerAddress,
+    keys: u64,
+    key_bytes: usize,
+    value_bytes: usize,
+) -> Result<()> {
     fill_with(endpoint, keys, key_bytes, value_bytes..=value_bytes).await
 }
 
-/// Writes keys 0 to `keys`, up to a hundred per transaction, over a few connections; the length of values is uniformly
-/// distributed.
+/// Writes keys 0 to `keys`, up to a hundred per transaction, over a few connections; the length of
+/// values is uniformly distributed.
 ///
 /// # Errors
 /// The first failure, or no response for half a minute.
@@ -61,7 +66,8 @@ pub async fn fill_with(
                         let first = batches.fetch_add(1, Relaxed) * per;
                         exhausted = first >= keys;
                         if !exhausted {
-                            let ask = several(first..keys.min(first + per), key_bytes, &value, &lengths);
+                            let ask =
+                                several(first..keys.min(first + per), key_bytes, &value, &lengths);
                             connection.wire.begin(&ask, 0, Wants::End);
                         }
                     }
@@ -79,7 +85,9 @@ pub async fn fill_with(
                     }
                     match read {
                         Err(error) => return Poll::Ready(Err(error)),
-                        Ok(_) if exhausted && connection.wire.under_way() == 0 => return Poll::Ready(Ok(())),
+                        Ok(_) if exhausted && connection.wire.under_way() == 0 => {
+                            return Poll::Ready(Ok(()));
+                        }
                         Ok(true) => {}
                         Ok(false) => return Poll::Pending,
                     }
@@ -97,7 +105,9 @@ pub async fn fill_with(
                     Ok(None) => return Ok(()),
                     Ok(Some(ended)) => ended??,
                     Err(_) if answered.load(Relaxed) > before => before = answered.load(Relaxed),
-                    Err(_) => bail!("cannot fill the store: no response from {endpoint} for {SILENCE_MAX:?}"),
+                    Err(_) => bail!(
+                        "cannot fill the store: no response from {endpoint} for {SILENCE_MAX:?}"
+                    ),
                 }
             }
         })
@@ -105,12 +115,21 @@ pub async fn fill_with(
 }
 
 /// A transaction of several puts.
-fn several(keys: Range<u64>, key_bytes: usize, value: &Bytes, lengths: &RangeInclusive<usize>) -> Ask {
+fn several(
+    keys: Range<u64>,
+    key_bytes: usize,
+    value: &Bytes,
+    lengths: &RangeInclusive<usize>,
+) -> Ask {
     let mut rng = Rng::new(keys.start);
     let op = |key| {
         let value = value.slice(..drawn(lengths, &mut rng));
-        let put = pb::PutRequest { key: key_name(key, key_bytes), value, ..pb::PutRequest::default() };
+        let put =
+            pb::PutRequest { key: key_name(key, key_bytes), value, ..pb::PutRequest::default() };
         pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
     };
-    framed(Method::Txn, &pb::TxnRequest { success: keys.map(op).collect(), ..pb::TxnRequest::default() })
+    framed(
+        Method::Txn,
+        &pb::TxnRequest { success: keys.map(op).collect(), ..pb::TxnRequest::default() },
+    )
 }

@@ -63,16 +63,21 @@ impl Reader {
 
 async fn by_grpc(endpoint: ServerAddress) -> Result<()> {
     let everything = Bytes::from_static(b"\0");
-    let request =
-        pb::RangeRequest { key: everything.clone(), range_end: everything, ..pb::RangeRequest::default() };
+    let request = pb::RangeRequest {
+        key: everything.clone(),
+        range_end: everything,
+        ..pb::RangeRequest::default()
+    };
     // The pairs are skipped: only the server's work counts.
     call::<()>(endpoint, Method::Range, &request).await
 }
 
 async fn as_json(endpoint: ServerAddress) -> Result<()> {
     let body = Bytes::from_static(br#"{"key":"AA==","range_end":"AA=="}"#);
-    let request = Request::post("/v3/kv/range").header("content-type", "application/json").body(body)?;
-    let mut connection = Connection::open(&endpoint.into(), &PeerSecurity::default(), READ_TIMEOUT).await?;
+    let request =
+        Request::post("/v3/kv/range").header("content-type", "application/json").body(body)?;
+    let mut connection =
+        Connection::open(&endpoint.into(), &PeerSecurity::default(), READ_TIMEOUT).await?;
     let status = connection.stream(request, |_| Ok(())).await?.status();
     ensure!(status.is_success(), "the gateway answered with HTTP status {status}");
     Ok(())

@@ -1,7 +1,8 @@
 //! Records the history of a run for `synod check`: requests, responses and their times.
 //!
-//! A recorded run has unique keys and writes each value once, which the checker's fast algorithms need. Each stream is
-//! a process, and ends with a request that gets no response. The warm-up is part of the history.
+//! A recorded run has unique keys and writes each value once, which the checker's fast algorithms
+//! need. Each stream is a process, and ends with a request that gets no response. The warm-up is
+//! part of the history.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -65,7 +66,8 @@ impl History {
         History { book, free: Vec::new(), open: BTreeMap::new(), last: 0 }
     }
 
-    /// The next request and its unique token: nanoseconds since the start of the run; odd for a write.
+    /// The next request and its unique token: nanoseconds since the start of the run; odd for a
+    /// write.
     pub(crate) fn ask(&mut self, workload: &mut Workload, nanos: u64) -> (Ask, u64) {
         let mut book = self.book.borrow_mut();
         let process = self.free.pop().unwrap_or_else(|| {

@@ -63,9 +63,11 @@ fn nanos(time: Duration) -> f64 {
 
 /// The round latencies from just below `least` to just above `most`, in nanoseconds; at least two.
 fn round_latencies(least: Duration, most: Duration) -> Vec<u64> {
-    let all: Vec<u64> = (3..13).flat_map(|power| [1, 2, 5].map(|factor| factor * 10u64.pow(power))).collect();
+    let all: Vec<u64> =
+        (3..13).flat_map(|power| [1, 2, 5].map(|factor| factor * 10u64.pow(power))).collect();
     let below = all.iter().rposition(|nanos| u128::from(*nanos) <= least.as_nanos()).unwrap_or(0);
-    let above = all.iter().position(|nanos| u128::from(*nanos) >= most.as_nanos()).unwrap_or(all.len() - 1);
+    let above =
+        all.iter().position(|nanos| u128::from(*nanos) >= most.as_nanos()).unwrap_or(all.len() - 1);
     let below = below.min(all.len() - 2);
     all[below..=above.max(below + 1)].to_vec()
 }
@@ -73,7 +75,8 @@ fn round_latencies(least: Duration, most: Duration) -> Vec<u64> {
 /// A logarithmic axis in nanoseconds. A wide one has ticks at powers of ten only.
 fn latency_axis(least: Duration, most: Duration) -> Axis {
     let round = round_latencies(least, most);
-    let ticks = round.iter().filter(|nanos| round.len() <= 10 || **nanos == 10u64.pow(nanos.ilog10()));
+    let ticks =
+        round.iter().filter(|nanos| round.len() <= 10 || **nanos == 10u64.pow(nanos.ilog10()));
     let label = |nanos: u64| micro(&short(Duration::from_nanos(nanos))).replace(".00", "");
     Axis::log(round[0] as f64..round[round.len() - 1] as f64)
         .ticks(ticks.map(|nanos| (*nanos as f64, label(*nanos))))
@@ -96,14 +99,21 @@ fn heat_map(chapter: &Chapter<'_>) -> String {
     let least = buckets().map(|(latency, _)| latency.start).min().unwrap_or_default();
     let most = buckets().map(|(latency, _)| latency.end).max().unwrap_or_default();
     let fullest = buckets().map(|(_, count)| count).max().unwrap_or(1);
-    let mut chart =
-        Chart::new("latency over time", (1160.0, 330.0), time_axis(chapter), latency_axis(least, most));
+    let mut chart = Chart::new(
+        "latency over time",
+        (1160.0, 330.0),
+        time_axis(chapter),
+        latency_axis(least, most),
+    );
     let mut shades = vec![Vec::new(); SHADES];
     for (at, slice) in slices.iter().enumerate() {
         for (latency, count) in slice.latencies() {
             // A logarithmic scale, so that a single request is visible among thousands.
             let weight = f64::from(count).ln_1p() / f64::from(fullest).ln_1p();
-            let cell = (at as f64 * width..(at + 1) as f64 * width, nanos(latency.start)..nanos(latency.end));
+            let cell = (
+                at as f64 * width..(at + 1) as f64 * width,
+                nanos(latency.start)..nanos(latency.end),
+            );
             shades[((weight * SHADES as f64) as usize).min(SHADES - 1)].push(cell);
         }
     }
@@ -116,7 +126,9 @@ fn heat_map(chapter: &Chapter<'_>) -> String {
         };
         let points: Vec<_> = slices.iter().enumerate().map(point).collect();
         // The line has a gap where there was no response.
-        points.split(Option::is_none).for_each(|part| chart.line(color, part.iter().flatten().copied()));
+        points
+            .split(Option::is_none)
+            .for_each(|part| chart.line(color, part.iter().flatten().copied()));
     }
     let legend = [(Color::Teal, "median"), (Color::Red, "99th percentile")];
     page::figure(
@@ -126,8 +138,8 @@ fn heat_map(chapter: &Chapter<'_>) -> String {
     )
 }
 
-/// Successful and failed requests per second over time. Several slices form a step, because short slices hold few
-/// requests and fluctuate.
+/// Successful and failed requests per second over time. Several slices form a step, because short
+/// slices hold few requests and fluctuate.
 fn rates(chapter: &Chapter<'_>) -> String {
     const STEPS: usize = 40;
     let (slices, end) = (&chapter.timeline.slices, seconds(chapter));
@@ -151,8 +163,10 @@ fn rates(chapter: &Chapter<'_>) -> String {
     let y = Axis::linear(0.0..most.max(drawn.unwrap_or(0.0)).max(1.0) * 1.05).round_ticks(6);
     let mut chart = Chart::new("rate over time", (570.0, 300.0), time_axis(chapter), y);
     chart.bars(Color::Teal, 0.14, steps.iter().map(|(time, good, _)| (time.clone(), 0.0..*good)));
-    chart
-        .line(Color::Teal, steps.iter().flat_map(|(time, good, _)| [(time.start, *good), (time.end, *good)]));
+    chart.line(
+        Color::Teal,
+        steps.iter().flat_map(|(time, good, _)| [(time.start, *good), (time.end, *good)]),
+    );
     chart.bars(Color::Red, 1.0, steps.iter().map(|(time, _, bad)| (time.clone(), 0.0..*bad)));
     chart.dashed(drawn.into_iter().flat_map(|wanted| [(0.0, wanted), (end, wanted)]));
     let caption = chapter.wanted.map_or(String::new(), |wanted| {
@@ -161,16 +175,22 @@ fn rates(chapter: &Chapter<'_>) -> String {
     });
     let mut legend = vec![(Color::Teal, "succeeded")];
     legend.extend((chapter.meter.failed() > 0).then_some((Color::Red, "failed")));
-    page::figure(&page::card(&format!("{} per second", chapter.things), "", &chart), &caption, &legend)
+    page::figure(
+        &page::card(&format!("{} per second", chapter.things), "", &chart),
+        &caption,
+        &legend,
+    )
 }
 
-/// Latency by percentile. Each further nine has the same width, and there are only as many as the number of requests
-/// supports.
+/// Latency by percentile. Each further nine has the same width, and there are only as many as the
+/// number of requests supports.
 fn percentiles(meter: &Meter) -> String {
     let nines = (meter.succeeded().max(1) as f64).log10().ceil().clamp(1.0, 6.0);
     let latency = |nines: f64| meter.percentile(100.0 * (1.0 - 10f64.powf(-nines)));
     let labels = ["0", "90", "99", "99.9", "99.99", "99.999", "99.9999"];
-    let x = Axis::linear(0.0..nines).ticks((0..=nines as u32).map(f64::from).zip(labels)).title("percentile");
+    let x = Axis::linear(0.0..nines)
+        .ticks((0..=nines as u32).map(f64::from).zip(labels))
+        .title("percentile");
     let y = latency_axis(meter.percentile(0.0), Duration::from_nanos(meter.latencies.max()));
     let mut chart = Chart::new("latency by percentile", (570.0, 300.0), x, y);
     let point = |nines: f64| (nines, nanos(latency(nines)));
@@ -190,7 +210,8 @@ mod tests {
     /// The axis encloses the latencies, and is never empty.
     #[test]
     fn latency_axes_are_round() {
-        let round = |least, most| round_latencies(Duration::from_nanos(least), Duration::from_nanos(most));
+        let round =
+            |least, most| round_latencies(Duration::from_nanos(least), Duration::from_nanos(most));
         assert_eq!(round(250_000, 900_000), [200_000, 500_000, 1_000_000]);
         assert_eq!(round(0, 0), [1_000, 2_000]);
         assert_eq!(round(u64::MAX, u64::MAX), [2_000_000_000_000, 5_000_000_000_000]);

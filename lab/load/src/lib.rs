@@ -1,11 +1,14 @@
-//! The load generator: measures the throughput and latency of an etcd v3 endpoint, and the resources that it uses.
+//! The load generator: measures the throughput and latency of an etcd v3 endpoint, and the
+//! resources that it uses.
 //!
-//! For the load it has minimal gRPC code of its own, because on a small machine the generator competes with the server for CPU.
-//! There are two modes:
+//! For the load it has minimal gRPC code of its own, because on a small machine the generator
+//! competes with the server for CPU. There are two modes:
 //!
-//! - *closed loop*: a fixed number of requests is in flight; each completion starts the next one. Measures throughput.
-//! - *open loop*: requests start at fixed times, independent of completions. Latency counts from the *intended* start,
-//!   so that a stalled server cannot hide its delay by slowing down the requests (coordinated omission).
+//! - *closed loop*: a fixed number of requests is in flight; each completion starts the next one.
+//!   Measures throughput.
+//! - *open loop*: requests start at fixed times, independent of completions. Latency counts from
+//!   the *intended* start, so that a stalled server cannot hide its delay by slowing down the
+//!   requests (coordinated omission).
 //!
 //! | file | what |
 //! |---|---|

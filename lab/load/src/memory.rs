@@ -1,11 +1,13 @@
 //! Takes a virtual machine's handling of free memory out of a measurement.
 //!
-//! Some hosts take back what a guest has not used for a while, and its next use is slow. How fast a server fills memory
-//! then depends on what ran before it. While the host takes it back, the guest's disk may stand still.
+//! Some hosts take back what a guest has not used for a while, and its next use is slow. How fast a
+//! server fills memory then depends on what ran before it. While the host takes it back, the
+//! guest's disk may stand still.
 
 use std::time::Duration;
 
-/// Linux reports free pages to the host two seconds after they were freed; the host then needs a moment.
+/// Linux reports free pages to the host two seconds after they were freed; the host then needs a
+/// moment.
 pub(crate) const GIVING_BACK: Duration = Duration::from_secs(3);
 
 /// More than three members fill during a load of a few seconds.

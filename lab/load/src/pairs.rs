@@ -1,7 +1,7 @@
 //! The ratio of two servers' figures that were measured in turns, with its uncertainty.
 //!
-//! A machine's speed drifts, so each value is divided by its neighbour in time. The median of these ratios is not moved by
-//! a turn in which the disk stood still.
+//! A machine's speed drifts, so each value is divided by its neighbour in time. The median of these
+//! ratios is not moved by a turn in which the disk stood still.
 
 use serde_json::{Value, json};
 
@@ -28,10 +28,12 @@ impl Pairs {
         (!ratios.is_empty()).then_some(Pairs(ratios))
     }
 
-    /// The 95 % confidence interval of the median, by the sign test; there is none for fewer than six pairs.
+    /// The 95 % confidence interval of the median, by the sign test; there is none for fewer than
+    /// six pairs.
     fn interval(&self) -> Option<(f64, f64)> {
         let count = self.0.len();
-        // The binomial chance that exactly `below` ratios are under the true median; a logarithm, as it may be tiny.
+        // The binomial chance that exactly `below` ratios are under the true median; a logarithm,
+        // as it may be tiny.
         let mut exactly = count as f64 * 0.5f64.ln();
         let mut at_most = 0.0;
         let ends = (0..count).take_while(|below| {
@@ -44,8 +46,9 @@ impl Pairs {
 
     /// The cells of a Markdown table: median, interval, number of pairs.
     pub(crate) fn markdown(&self) -> String {
-        let interval =
-            self.interval().map_or("–".to_owned(), |(low, high)| format!("{low:.3} to {high:.3}"));
+        let interval = self
+            .interval()
+            .map_or("–".to_owned(), |(low, high)| format!("{low:.3} to {high:.3}"));
         format!("{:.3} | {interval} | {}", median(&self.0), self.0.len())
     }
 
@@ -76,7 +79,8 @@ mod tests {
     /// Neither a machine that slows down nor one stalled turn moves the ratio.
     #[test]
     fn drift_and_stalls() {
-        let values = [(110.0, 100.0), (55.0, 50.0), (1.0, 40.0), (22.0, 20.0), (0.0, 0.0), (11.0, 10.0)];
+        let values =
+            [(110.0, 100.0), (55.0, 50.0), (1.0, 40.0), (22.0, 20.0), (0.0, 0.0), (11.0, 10.0)];
         let pairs = Pairs::new(values.into_iter()).expect("five have a ratio");
         assert_eq!(pairs.markdown(), "1.100 | – | 5");
         assert!(Pairs::new([(0.0, 0.0)].into_iter()).is_none());

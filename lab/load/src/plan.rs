@@ -132,7 +132,8 @@ pub struct Plan {
     pub choice: Choice,
     /// The seed of the random generator.
     pub seed: u64,
-    /// Requests of an open loop that may wait for a stream on each connection; further ones are dropped and counted.
+    /// Requests of an open loop that may wait for a stream on each connection; further ones are
+    /// dropped and counted.
     pub backlog_max: usize,
     /// The file for the run's history, for `synod check`. Such a run uses keys of its own.
     pub history: Option<PathBuf>,
@@ -185,9 +186,10 @@ impl Plan {
             plan if !(1..=CONNECTIONS_MAX).contains(&plan.connections) => {
                 no(format!("{} connections: expected 1 to {CONNECTIONS_MAX}", plan.connections))
             }
-            plan if !(1..=STREAMS_MAX).contains(&plan.streams) => {
-                no(format!("{} streams on each connection: expected 1 to {STREAMS_MAX}", plan.streams))
-            }
+            plan if !(1..=STREAMS_MAX).contains(&plan.streams) => no(format!(
+                "{} streams on each connection: expected 1 to {STREAMS_MAX}",
+                plan.streams
+            )),
             plan if plan.end.requests == 0 || plan.end.after.is_zero() => {
                 no("the duration and the number of requests must be greater than 0".to_owned())
             }
@@ -202,9 +204,10 @@ impl Plan {
             plan if plan.value_bytes > 16 << 20 => {
                 no(format!("values of {} bytes: the limit is 16777216 (16 MiB)", plan.value_bytes))
             }
-            plan if plan.value_lengths().is_empty() => {
-                no(format!("values of {:?} bytes: the minimum must come first", plan.value_lengths()))
-            }
+            plan if plan.value_lengths().is_empty() => no(format!(
+                "values of {:?} bytes: the minimum must come first",
+                plan.value_lengths()
+            )),
             Plan { history: Some(_), kind, .. } if !kind.is_recordable() => no(format!(
                 "cannot record a history of {}; use put, get, get-serializable or mixed",
                 kind.name()
@@ -244,8 +247,10 @@ mod tests {
     /// An invalid plan is refused with a reason before any request.
     #[test]
     fn impossible_plans() {
-        let good =
-            Plan { endpoints: vec![ServerAddress::Tcp(([127, 0, 0, 1], 1).into())], ..Plan::default() };
+        let good = Plan {
+            endpoints: vec![ServerAddress::Tcp(([127, 0, 0, 1], 1).into())],
+            ..Plan::default()
+        };
         assert_eq!(good.check(), Ok(()));
         let wrong = |change: fn(&mut Plan)| {
             let mut plan = good.clone();

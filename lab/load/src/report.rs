@@ -31,7 +31,8 @@ pub struct Report {
 /// Appends a line with the percentiles and the maximum; nothing without measurements.
 pub(crate) fn latencies(out: &mut String, name: &str, meter: &Meter) {
     if meter.succeeded() > 0 {
-        let told = PERCENTILES.map(|percent| format!("p{percent} {}", short(meter.percentile(percent))));
+        let told =
+            PERCENTILES.map(|percent| format!("p{percent} {}", short(meter.percentile(percent))));
         let max = Duration::from_nanos(meter.latencies.max());
         let _ = writeln!(out, "  {name}: {}, max {}", told.join(", "), short(max));
     }
@@ -137,7 +138,12 @@ impl Report {
         let (plan, outcome, meter) = (&self.plan, &self.outcome, &self.outcome.meter);
         let mut out = format!("{}: {}\n", plan.kind.name(), self.about());
         let seconds = outcome.elapsed.as_secs_f64();
-        let _ = writeln!(out, "  {} in {seconds:.2} s: {}", meter.succeeded(), each_second(self.rate()));
+        let _ = writeln!(
+            out,
+            "  {} in {seconds:.2} s: {}",
+            meter.succeeded(),
+            each_second(self.rate())
+        );
         latencies(&mut out, "latency", meter);
         if let Some((reads, writes)) = self.reads_and_writes() {
             latencies(&mut out, "reads", &reads);
@@ -154,13 +160,19 @@ impl Report {
             );
         }
         if let Some(period) = plan.compact_every {
-            let _ = writeln!(out, "  compactions: {}, every {}", outcome.compactions.count, short(period));
+            let _ = writeln!(
+                out,
+                "  compactions: {}, every {}",
+                outcome.compactions.count,
+                short(period)
+            );
         }
         for (why, count) in &outcome.compactions.errors {
             let _ = writeln!(out, "  failed: {count} compactions x {why}");
         }
         failures(&mut out, "", meter, &outcome.lost);
-        // Requests in flight at the end are mentioned only if they waited far longer than any completed one.
+        // Requests in flight at the end are mentioned only if they waited far longer than any
+        // completed one.
         let waiting = outcome.waiting;
         if waiting.longest > 2 * Duration::from_nanos(meter.latencies.max()) {
             let (count, longest) = (waiting.count, short(waiting.longest));
@@ -222,7 +234,8 @@ impl Report {
         });
         if let Some((reads, writes)) = self.reads_and_writes() {
             for (name, meter) in [("reads", &reads), ("writes", writes)] {
-                json[name] = json!({ "succeeded": meter.succeeded(), "latency_us": percentiles(meter) });
+                json[name] =
+                    json!({ "succeeded": meter.succeeded(), "latency_us": percentiles(meter) });
             }
         }
         match plan.kind {
@@ -299,7 +312,11 @@ impl WatchReport {
         latencies(&mut out, "delivery", meter);
         costs(&mut out, self.used, meter.succeeded());
         if meter.dropped > 0 {
-            let _ = writeln!(out, "  dropped: {} puts were due while too many were pending", meter.dropped);
+            let _ = writeln!(
+                out,
+                "  dropped: {} puts were due while too many were pending",
+                meter.dropped
+            );
         }
         failures(&mut out, " puts", meter, &outcome.refused);
         if let Some(why) = &outcome.cut {

@@ -102,20 +102,26 @@ impl Results {
             for figure in measured {
                 let _ = write!(out, "| {row} | {} ({}) |", label(figure.figure), figure.unit);
                 for values in (0..self.contenders.len()).map(|at| figure.of(at)) {
-                    let (low, high) = values
-                        .iter()
-                        .fold((f64::MAX, f64::MIN), |(low, high), value| (low.min(*value), high.max(*value)));
+                    let (low, high) =
+                        values.iter().fold((f64::MAX, f64::MIN), |(low, high), value| {
+                            (low.min(*value), high.max(*value))
+                        });
                     let digits = usize::from(median(&values) < 100.0);
                     let _ = match values.is_empty() {
                         true => write!(out, " failed |"),
                         false => {
-                            write!(out, " {:.digits$} ({low:.digits$} to {high:.digits$}) |", median(&values))
+                            write!(
+                                out,
+                                " {:.digits$} ({low:.digits$} to {high:.digits$}) |",
+                                median(&values)
+                            )
                         }
                     };
                 }
                 let ratio = self.ratio(figure);
                 // No value to compare with.
-                let ratio = if ratio.is_finite() { format!("{ratio:.3}") } else { "–".to_owned() };
+                let ratio =
+                    if ratio.is_finite() { format!("{ratio:.3}") } else { "–".to_owned() };
                 let _ = writeln!(out, " {ratio} |");
             }
         }
@@ -129,11 +135,15 @@ impl Results {
     /// A Markdown table of Synod's figures divided by those of another build, turn by turn.
     fn paired_markdown(&self, build: usize) -> String {
         let name = &self.contenders[build];
-        let mut out =
-            format!("\n| row | figure | ratio to {name} | 95 % interval | pairs |\n|---|---|---|---|---|\n");
+        let mut out = format!(
+            "\n| row | figure | ratio to {name} | 95 % interval | pairs |\n|---|---|---|---|---|\n"
+        );
         for (row, measured) in &self.rows {
-            for (figure, pairs) in measured.iter().filter_map(|figure| Some((figure, figure.pairs(build)?))) {
-                let _ = writeln!(out, "| {row} | {} | {} |", label(figure.figure), pairs.markdown());
+            for (figure, pairs) in
+                measured.iter().filter_map(|figure| Some((figure, figure.pairs(build)?)))
+            {
+                let _ =
+                    writeln!(out, "| {row} | {} | {} |", label(figure.figure), pairs.markdown());
             }
         }
         out
@@ -180,12 +190,14 @@ impl Measured {
     /// Synod's values beside another server's, in the turns that both have completed.
     fn pairs(&self, at: usize) -> Option<Pairs> {
         Pairs::new(
-            self.values[0].iter().filter_map(|(turn, ours)| Some((*ours, *self.values[at].get(turn)?))),
+            self.values[0]
+                .iter()
+                .filter_map(|(turn, ours)| Some((*ours, *self.values[at].get(turn)?))),
         )
     }
 
-    /// Synod's median divided by the best of the other servers that count. Those that failed have NaN, which `min` and
-    /// `max` pass over.
+    /// Synod's median divided by the best of the other servers that count. Those that failed have
+    /// NaN, which `min` and `max` pass over.
     fn ratio(&self, counts: impl Fn(usize) -> bool) -> f64 {
         let others = (1..self.values.len()).filter(|at| counts(*at)).map(|at| median(&self.of(at)));
         let best = match self.better {
@@ -204,7 +216,8 @@ mod tests {
     #[test]
     fn other_builds_have_their_own_ratio() {
         let ratios = |servers: &[(&str, f64)]| {
-            let mut results = Results::new(servers.iter().map(|(name, _)| (*name).to_owned()).collect());
+            let mut results =
+                Results::new(servers.iter().map(|(name, _)| (*name).to_owned()).collect());
             for (at, &(_, value)) in servers.iter().enumerate() {
                 results.note(
                     "put",
@@ -225,7 +238,9 @@ mod tests {
     #[test]
     fn pairs_are_of_one_turn() {
         let mut results = Results::new(vec!["synod".into(), "other: before".into()]);
-        for (at, turn, value) in [(0, 0, 900.0), (0, 1, 20.0), (1, 1, 10.0), (0, 2, 80.0), (1, 2, 40.0)] {
+        for (at, turn, value) in
+            [(0, 0, 900.0), (0, 1, 20.0), (1, 1, 10.0), (0, 2, 80.0), (1, 2, 40.0)]
+        {
             results.note(
                 "put",
                 at,
@@ -233,7 +248,11 @@ mod tests {
                 vec![Figure { name: "rate", unit: "/s", better: Better::More, value }],
             );
         }
-        assert!(results.markdown().ends_with("| put | rate | 2.000 | – | 2 |\n"), "{}", results.markdown());
+        assert!(
+            results.markdown().ends_with("| put | rate | 2.000 | – | 2 |\n"),
+            "{}",
+            results.markdown()
+        );
 
         assert_eq!(results.json()["rows"][0].get("goal"), Some(&Value::Null));
         let paired = json!({ "other: before": { "median": 2.0, "interval": null, "pairs": 2 } });
@@ -243,13 +262,20 @@ mod tests {
     /// Ratios use the best etcd in either direction; a server without values has failed.
     #[test]
     fn ratios_and_failures() {
-        let mut results =
-            Results { contenders: vec!["ours".into(), "old".into(), "new".into()], ..Results::default() };
+        let mut results = Results {
+            contenders: vec!["ours".into(), "old".into(), "new".into()],
+            ..Results::default()
+        };
         let figure = |name, better, value| Figure { name, unit: "/s", better, value };
-        for (at, turn, rate, cpu) in
-            [(0, 0, 60.0, 2.0), (0, 1, 62.0, 2.0), (0, 2, 90.0, 2.0), (1, 0, 8.0, 10.0), (2, 0, 10.0, 40.0)]
-        {
-            let figures = vec![figure("rate", Better::More, rate), figure("cpu", Better::Less, cpu)];
+        for (at, turn, rate, cpu) in [
+            (0, 0, 60.0, 2.0),
+            (0, 1, 62.0, 2.0),
+            (0, 2, 90.0, 2.0),
+            (1, 0, 8.0, 10.0),
+            (2, 0, 10.0, 40.0),
+        ] {
+            let figures =
+                vec![figure("rate", Better::More, rate), figure("cpu", Better::Less, cpu)];
             results.note("put", at, turn, figures);
         }
         results.note("lost", 0, 0, vec![figure("errors", Better::Less, 0.0)]);
@@ -270,7 +296,9 @@ mod tests {
         assert!(table.contains(" 0.200 |\n"), "{table}");
         assert!(table.contains("| failed | 0.500 |\n"), "{table}");
         assert!(
-            table.contains("| lost | errors (/s) | 0.0 (0.0 to 0.0) | 0.0 (0.0 to 0.0) | failed | – |\n"),
+            table.contains(
+                "| lost | errors (/s) | 0.0 (0.0 to 0.0) | 0.0 (0.0 to 0.0) | failed | – |\n"
+            ),
             "{table}"
         );
         assert!(

@@ -8,7 +8,8 @@ use crate::plan::Kind;
 pub(crate) enum Experiment {
     /// A closed loop.
     Closed { kind: Kind, connections: usize, streams: usize, value_bytes: usize },
-    /// An open loop of puts at half of the best etcd's throughput; then the same while snapshots are read.
+    /// An open loop of puts at half of the best etcd's throughput; then the same while snapshots
+    /// are read.
     HalfRate,
     /// Memory, restart and a large range with this many keys.
     Keys(u64),
@@ -31,7 +32,8 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Whether it measures memory, or fills gigabytes: the stores of all servers are in memory at the same time.
+    /// Whether it measures memory, or fills gigabytes: the stores of all servers are in memory at
+    /// the same time.
     pub(crate) fn needs_new_cluster(&self) -> bool {
         matches!(
             self.experiment,
@@ -85,8 +87,16 @@ pub(crate) fn rows() -> Vec<Row> {
         row("tls: 10000 watchers", 3, Experiment::Watchers(10_000)),
     ];
     for members in [1, 5, 7, 9] {
-        rows.push(row(&format!("scale: put, {members} members"), members, closed(Kind::Put, 20, 50, 256)));
-        rows.push(row(&format!("scale: get, {members} members"), members, closed(Kind::Get, 20, 50, 256)));
+        rows.push(row(
+            &format!("scale: put, {members} members"),
+            members,
+            closed(Kind::Put, 20, 50, 256),
+        ));
+        rows.push(row(
+            &format!("scale: get, {members} members"),
+            members,
+            closed(Kind::Get, 20, 50, 256),
+        ));
     }
     for (connections, streams) in [(1, 10), (10, 10), (100, 100)] {
         let clients = connections * streams;
@@ -102,13 +112,25 @@ pub(crate) fn rows() -> Vec<Row> {
         ));
     }
     for (name, kind) in [("put", Kind::Put), ("get", Kind::Get)] {
-        rows.push(row(&format!("scale: {name}, 10000 connections"), 3, closed(kind, 10_000, 1, 256)));
+        rows.push(row(
+            &format!("scale: {name}, 10000 connections"),
+            3,
+            closed(kind, 10_000, 1, 256),
+        ));
     }
     // The last is just below the limit of a request, 1.5 MiB.
     for bytes in [16, 4096, 65_536, 1 << 20, 1_570_000] {
         let streams = if bytes > 100_000 { 1 } else { 10 };
-        rows.push(row(&format!("scale: put, values of {bytes}"), 3, closed(Kind::Put, 10, streams, bytes)));
-        rows.push(row(&format!("scale: get, values of {bytes}"), 3, closed(Kind::Get, 10, streams, bytes)));
+        rows.push(row(
+            &format!("scale: put, values of {bytes}"),
+            3,
+            closed(Kind::Put, 10, streams, bytes),
+        ));
+        rows.push(row(
+            &format!("scale: get, values of {bytes}"),
+            3,
+            closed(Kind::Get, 10, streams, bytes),
+        ));
     }
     for watchers in [1, 100, 1000] {
         rows.push(row(&format!("scale: {watchers} watchers"), 3, Experiment::Watchers(watchers)));

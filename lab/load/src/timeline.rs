@@ -1,8 +1,8 @@
 //! Results over time: successes, failures and latencies in equal slices of a run, for plots.
 //!
-//! A slice has the latencies of the requests that ended in it: a pause appears as a gap, followed by all requests that
-//! waited for its end. Bins of latencies, eight for each power of two, are finer than a plot's line and cheap to
-//! update.
+//! A slice has the latencies of the requests that ended in it: a pause appears as a gap, followed
+//! by all requests that waited for its end. Bins of latencies, eight for each power of two, are
+//! finer than a plot's line and cheap to update.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -50,8 +50,8 @@ impl Timeline {
     }
 
     fn at(&mut self, moment: Duration) -> &mut Slice {
-        let at =
-            (moment.as_nanos() as u64 / self.width.as_nanos() as u64).min(SLICES_MAX as u64 - 1) as usize;
+        let at = (moment.as_nanos() as u64 / self.width.as_nanos() as u64)
+            .min(SLICES_MAX as u64 - 1) as usize;
         if self.slices.len() <= at {
             self.slices.resize_with(at + 1, Slice::default);
         }
@@ -113,7 +113,8 @@ impl Slice {
     }
 }
 
-/// The bin of a latency: the exponent and the first three bits after the leading one, in units of 1024 ns.
+/// The bin of a latency: the exponent and the first three bits after the leading one, in units of
+/// 1024 ns.
 fn bin(latency: Duration) -> usize {
     let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
     let eighths = (nanos >> 7).max(BINS_EACH as u64);
@@ -133,7 +134,9 @@ mod tests {
     /// Every latency is restored with an accuracy of a tenth.
     #[test]
     fn bins_hold_what_is_put_in() {
-        for nanos in [2_000u64, 3_333, 70_000, 1_000_000, 123_456_789, 30_000_000_000, 500_000_000_000] {
+        for nanos in
+            [2_000u64, 3_333, 70_000, 1_000_000, 123_456_789, 30_000_000_000, 500_000_000_000]
+        {
             let (latency, mut timeline) =
                 (Duration::from_nanos(nanos), Timeline::new(Duration::from_secs(1)));
             timeline.well(Duration::ZERO, latency);
@@ -152,7 +155,8 @@ mod tests {
         let tenth = |count: u64| Duration::from_millis(100 * count);
         timeline.well(tenth(7), tenth(5));
         timeline.badly(tenth(3));
-        let told: Vec<_> = timeline.slices.iter().map(|slice| (slice.answered(), slice.failed)).collect();
+        let told: Vec<_> =
+            timeline.slices.iter().map(|slice| (slice.answered(), slice.failed)).collect();
         assert_eq!((told.len(), told[3], told[7]), (8, (0, 1), (1, 0)));
         assert_eq!(timeline.slices[3].percentile(50.0), None);
         timeline.badly(Duration::from_secs(1 << 40));

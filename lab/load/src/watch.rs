@@ -1,8 +1,8 @@
 //! The watch benchmark: events per second, and their latency.
 //!
-//! Each watcher has its own stream. A writer puts values that begin with the time at which they were sent, or were due
-//! at a fixed rate; the receiver of the event computes the difference. An event that has not arrived ten seconds after
-//! the last put counts as lost.
+//! Each watcher has its own stream. A writer puts values that begin with the time at which they
+//! were sent, or were due at a fixed rate; the receiver of the event computes the difference. An
+//! event that has not arrived ten seconds after the last put counts as lost.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -45,7 +45,8 @@ const WATCHERS_MAX: usize = 1_000_000;
 /// The parameters of a watch benchmark.
 #[derive(Clone, Debug)]
 pub struct WatchPlan {
-    /// The endpoints, used in turn by the watchers' connections; the writer uses the first reachable one.
+    /// The endpoints, used in turn by the watchers' connections; the writer uses the first
+    /// reachable one.
     pub endpoints: Vec<ServerAddress>,
     /// The number of watchers.
     pub watchers: usize,
@@ -74,7 +75,10 @@ impl WatchPlan {
     pub fn check(&self) -> Result<()> {
         ensure!(!self.endpoints.is_empty(), "no endpoint is given");
         let watchers = self.watchers;
-        ensure!((1..=WATCHERS_MAX).contains(&watchers), "{watchers} watchers: expected 1 to {WATCHERS_MAX}");
+        ensure!(
+            (1..=WATCHERS_MAX).contains(&watchers),
+            "{watchers} watchers: expected 1 to {WATCHERS_MAX}"
+        );
         ensure!(
             (1..=50_000).contains(&self.connections),
             "{} connections: expected 1 to 50000",
@@ -99,8 +103,8 @@ impl WatchPlan {
 /// The result of a watch benchmark.
 #[derive(Clone, Debug)]
 pub struct WatchOutcome {
-    /// Events: latency counts from when the put was sent, or was due, until the watcher received the event. Failed and
-    /// dropped requests are puts.
+    /// Events: latency counts from when the put was sent, or was due, until the watcher received
+    /// the event. Failed and dropped requests are puts.
     pub meter: Meter,
     /// The results over time.
     pub timeline: Timeline,
@@ -159,8 +163,8 @@ pub async fn run(plan: &WatchPlan) -> Result<WatchOutcome> {
     }
 }
 
-/// Runs a plan. `watching` is called about ten times a second and may end the run early. The result covers the time
-/// until then, or until a connection was lost.
+/// Runs a plan. `watching` is called about ten times a second and may end the run early. The result
+/// covers the time until then, or until a connection was lost.
 ///
 /// # Errors
 /// If the plan is invalid, no connection can be made, or not all watches could be created.
@@ -201,16 +205,24 @@ pub async fn follow(
             let created = |state: &State| state.created == plan.watchers;
             if !wait(&state, CREATING_PATIENCE, &mut watching, created).await {
                 let state = state.borrow();
-                let why =
-                    state.cut.clone().unwrap_or_else(|| format!("no progress for {CREATING_PATIENCE:?}"));
-                return Err(anyhow!("{} of {} watches were created: {why}", state.created, plan.watchers));
+                let why = state
+                    .cut
+                    .clone()
+                    .unwrap_or_else(|| format!("no progress for {CREATING_PATIENCE:?}"));
+                return Err(anyhow!(
+                    "{} of {} watches were created: {why}",
+                    state.created,
+                    plan.watchers
+                ));
             }
             let begin = Instant::now();
             state.borrow_mut().begin = Some(begin);
             let _ = watching(progress(&state.borrow()));
-            let writer = tokio::task::spawn_local(write(writer, plan.clone(), prefix, begin, state.clone()));
+            let writer =
+                tokio::task::spawn_local(write(writer, plan.clone(), prefix, begin, state.clone()));
             let written =
-                wait(&state, plan.puts.after + GRACE, &mut watching, |_| writer.is_finished()).await;
+                wait(&state, plan.puts.after + GRACE, &mut watching, |_| writer.is_finished())
+                    .await;
             writer.abort();
             let end = Instant::now().min(begin + plan.puts.after);
             if !written {
@@ -223,7 +235,8 @@ pub async fn follow(
             }
             let expected = state.borrow().puts * plan.watchers as u64;
             if written {
-                wait(&state, GRACE, &mut watching, |state| state.meter.succeeded() >= expected).await;
+                wait(&state, GRACE, &mut watching, |state| state.meter.succeeded() >= expected)
+                    .await;
             }
             let state = state.borrow();
             let mut meter = state.meter.clone();
@@ -248,7 +261,11 @@ pub async fn follow(
 }
 
 fn progress(state: &State) -> Progress {
-    Progress { created: state.created, has_begun: state.begin.is_some(), events: state.meter.succeeded() }
+    Progress {
+        created: state.created,
+        has_begun: state.begin.is_some(),
+        events: state.meter.succeeded(),
+    }
 }
 
 /// Waits for `done`; false after an interruption, a lost connection or a timeout.
@@ -281,7 +298,12 @@ async fn wait(
 }
 
 /// Runs the watchers of one connection.
-async fn listen(mut connection: Connection, watchers: usize, prefix: &str, state: &Shared) -> Result<()> {
+async fn listen(
+    mut connection: Connection,
+    watchers: usize,
+    prefix: &str,
+    state: &Shared,
+) -> Result<()> {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
         *last += 1;
@@ -291,8 +313,9 @@ async fn listen(mut connection: Connection, watchers: usize, prefix: &str, state
         range_end: end.into(),
         ..pb::WatchCreateRequest::default()
     };
-    let request =
-        pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
+    let request = pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+    };
     let ask = framed(Method::Watch, &request);
     let (mut begun, mut created) = (0, 0);
     poll_fn(|context| -> Poll<Result<()>> {
@@ -312,7 +335,8 @@ async fn listen(mut connection: Connection, watchers: usize, prefix: &str, state
                     Err(why) => refused = Some(why),
                 },
                 Received::Ended { failure, .. } => {
-                    refused = Some(failure.unwrap_or_else(|| "the server closed the stream".to_owned()));
+                    refused =
+                        Some(failure.unwrap_or_else(|| "the server closed the stream".to_owned()));
                 }
             })?;
             if let Some(why) = refused {
@@ -345,7 +369,9 @@ impl State {
             return Ok(false);
         }
         match pb::WatchResponse::decode(message) {
-            Ok(response) if response.canceled => Err(format!("it was cancelled: {}", response.cancel_reason)),
+            Ok(response) if response.canceled => {
+                Err(format!("it was cancelled: {}", response.cancel_reason))
+            }
             Ok(response) => {
                 self.created += usize::from(response.created);
                 Ok(response.created)
@@ -365,18 +391,28 @@ fn moments(message: &[u8]) -> impl Iterator<Item = u64> + '_ {
             if rest.starts_with(MARK) {
                 let digits = rest.get(MARK.len()..MARK.len() + 16)?;
                 rest = &rest[MARK.len() + 16..];
-                return std::str::from_utf8(digits).ok().and_then(|hex| u64::from_str_radix(hex, 16).ok());
+                return std::str::from_utf8(digits)
+                    .ok()
+                    .and_then(|hex| u64::from_str_radix(hex, 16).ok());
             }
             rest = &rest[1..];
         }
     })
 }
 
-/// Sends puts until the time is over, and awaits their responses; without a rate one after the other.
-async fn write(mut connection: Connection, plan: WatchPlan, prefix: String, begin: Instant, state: Shared) {
+/// Sends puts until the time is over, and awaits their responses; without a rate one after the
+/// other.
+async fn write(
+    mut connection: Connection,
+    plan: WatchPlan,
+    prefix: String,
+    begin: Instant,
+    state: Shared,
+) {
     let outcome = async {
         let mut alarm = Alarm::new()?;
-        poll_fn(|context| put(&mut connection, &plan, &prefix, begin, &state, &mut alarm, context)).await
+        poll_fn(|context| put(&mut connection, &plan, &prefix, begin, &state, &mut alarm, context))
+            .await
     };
     if let Err(error) = outcome.await {
         state.borrow_mut().cut.get_or_insert(format!("the writer lost its connection: {error:#}"));
@@ -400,8 +436,10 @@ fn put(
             return Poll::Ready(Ok(()));
         }
         loop {
-            let due =
-                plan.puts.rate.map_or(now, |rate| begin + Duration::from_secs_f64(state.begun as f64 / rate));
+            let due = plan
+                .puts
+                .rate
+                .map_or(now, |rate| begin + Duration::from_secs_f64(state.begun as f64 / rate));
             let under_way_max = if plan.puts.rate.is_some() { PUTS_MAX } else { 1 };
             if now >= end || connection.wire.under_way() >= under_way_max {
                 break;

@@ -1,7 +1,8 @@
 //! A gRPC client on one HTTP/2 connection, without a socket: bytes in, bytes out.
 //!
-//! Fields that all requests share are added to the server's HPACK table by the first request; the headers of later ones
-//! take six bytes and the deadline. The receive windows have the maximum size, so that flow control never delays the server.
+//! Fields that all requests share are added to the server's HPACK table by the first request; the
+//! headers of later ones take six bytes and the deadline. The receive windows have the maximum
+//! size, so that flow control never delays the server.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,7 +10,9 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use synod_http2::frame::{self, HEAD, Head, PAYLOAD_MAX, PREFACE, WINDOW, WINDOW_MAX, flag, kind, setting};
+use synod_http2::frame::{
+    self, HEAD, Head, PAYLOAD_MAX, PREFACE, WINDOW, WINDOW_MAX, flag, kind, setting,
+};
 use synod_http2::hpack::{Decoder, TABLE_SIZE, place, put_indexed, put_literal, put_remembered};
 
 use crate::plan::DEADLINE;
@@ -95,7 +98,8 @@ struct Meaning {
 impl Wire {
     pub(crate) fn new(authority: String) -> Wire {
         let mut out = BytesMut::from(&PREFACE[..]);
-        let settings = [(setting::ENABLE_PUSH, 0), (setting::INITIAL_WINDOW_SIZE, WINDOW_MAX as u32)];
+        let settings =
+            [(setting::ENABLE_PUSH, 0), (setting::INITIAL_WINDOW_SIZE, WINDOW_MAX as u32)];
         frame::put_settings(&mut out, &settings);
         frame::put_window_update(&mut out, 0, (WINDOW_MAX - WINDOW) as u32);
         Wire {
@@ -193,7 +197,8 @@ impl Wire {
         self.send(id, ask.framed.clone(), has_one_request);
     }
 
-    /// Appends a field that all requests share. `:path` has several values, so its entries are listed by value.
+    /// Appends a field that all requests share. `:path` has several values, so its entries are
+    /// listed by value.
     fn put_field(&mut self, name: &'static str, value: &str) {
         // Paths are constants of the method table, so they can be compared as text.
         let known = self.remembered.iter().position(|own| *own == name || *own == value);
@@ -236,7 +241,8 @@ impl Wire {
         }
     }
 
-    /// Sends waiting requests as far as the windows allow; a stream with an empty window does not block others.
+    /// Sends waiting requests as far as the windows allow; a stream with an empty window does not
+    /// block others.
     fn send_waiting(&mut self) {
         for _ in 0..self.waiting.len() {
             let Some((id, mut bytes, is_last)) = self.waiting.pop_front() else { return };
@@ -264,7 +270,8 @@ impl Wire {
     ) -> Result<(), String> {
         let mut arrived = arrived;
         if !self.rest.is_empty() {
-            // Only the frame that was cut off is put together; those after it are read where they are.
+            // Only the frame that was cut off is put together; those after it are read where they
+            // are.
             let mut cut = std::mem::take(&mut self.rest);
             let mut lengthen = |cut: &mut Vec<u8>, length: usize| {
                 let missing = length.saturating_sub(cut.len()).min(arrived.len());
@@ -344,11 +351,13 @@ impl Wire {
                 self.send_waiting();
             }
             kind::PING if !head.has(flag::ACK) => {
-                let payload = payload.try_into().map_err(|_| "a PING without eight bytes".to_owned())?;
+                let payload =
+                    payload.try_into().map_err(|_| "a PING without eight bytes".to_owned())?;
                 frame::put_ping(&mut self.out, payload, flag::ACK);
             }
             kind::WINDOW_UPDATE => {
-                let more = i64::from(payload.try_into().map(u32::from_be_bytes).unwrap_or_default());
+                let more =
+                    i64::from(payload.try_into().map(u32::from_be_bytes).unwrap_or_default());
                 if head.stream == 0 {
                     self.window += more;
                 } else if let Some(slot) = self.streams.get_mut(&head.stream) {
@@ -357,7 +366,8 @@ impl Wire {
                 self.send_waiting();
             }
             kind::GOAWAY => {
-                let word = String::from_utf8_lossy(payload.get(8..).unwrap_or_default()).into_owned();
+                let word =
+                    String::from_utf8_lossy(payload.get(8..).unwrap_or_default()).into_owned();
                 return Err(format!("the server closed the connection: {word}"));
             }
             _ => {}
@@ -386,7 +396,8 @@ impl Wire {
         if slot.wants == Wants::Messages {
             let mut used = 0;
             while let Some(prefix) = slot.held[used..].first_chunk::<5>() {
-                let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
+                let length =
+                    u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
                 let Some(message) = slot.held.get(used + 5..used + 5 + length) else { break };
                 received(Received::Message { message });
                 used += 5 + length;
@@ -430,7 +441,8 @@ impl Wire {
             return Ok(meaning.clone());
         }
         let mut fields = Vec::new();
-        let decoded = self.decoder.decode(block, 1 << 20, &mut fields).map_err(|error| error.to_string())?;
+        let decoded =
+            self.decoder.decode(block, 1 << 20, &mut fields).map_err(|error| error.to_string())?;
         let mut meaning = Meaning::default();
         for field in fields {
             let text = || String::from_utf8_lossy(&field.value).into_owned();
@@ -460,12 +472,17 @@ impl Wire {
         if slot.held.len() >= 5 {
             slot.held.drain(..5);
         }
-        received(Received::Ended { token: slot.token, failure, bytes: slot.bytes, message: slot.held });
+        received(Received::Ended {
+            token: slot.token,
+            failure,
+            bytes: slot.bytes,
+            message: slot.held,
+        });
     }
 }
 
-/// The value of `grpc-timeout`. Real clients send the time that is left, so it differs from call to call, and a server
-/// cannot recognize the header block of an earlier one.
+/// The value of `grpc-timeout`. Real clients send the time that is left, so it differs from call to
+/// call, and a server cannot recognize the header block of an earlier one.
 fn timeout(deadline: Duration, stream: u32) -> [u8; 9] {
     let (amount, unit) = match deadline.as_secs() {
         0..100 => (deadline.as_micros() as u32, b'u'),
@@ -496,8 +513,9 @@ mod tests {
         let mut wire = Wire::new("localhost:1".to_owned());
         wire.out.clear();
         let mut decoder = Decoder::default();
-        for (round, method) in
-            [Method::Put, Method::Range, Method::Put, Method::Txn, Method::Range].into_iter().enumerate()
+        for (round, method) in [Method::Put, Method::Range, Method::Put, Method::Txn, Method::Range]
+            .into_iter()
+            .enumerate()
         {
             wire.begin(&Ask { method, framed: Bytes::from_static(b"\0\0\0\0\0") }, 0, Wants::End);
             let head = Head::read(&wire.out).unwrap();
@@ -529,7 +547,11 @@ mod tests {
         let mut wire = Wire::new("a".to_owned());
         wire.next_stream = STREAM_LAST;
         assert!(wire.has_room());
-        wire.begin(&Ask { method: Method::Put, framed: Bytes::from_static(b"\0\0\0\0\0") }, 7, Wants::End);
+        wire.begin(
+            &Ask { method: Method::Put, framed: Bytes::from_static(b"\0\0\0\0\0") },
+            7,
+            Wants::End,
+        );
         assert!(!wire.has_room() && wire.is_used_up());
         assert_eq!(wire.tokens().collect::<Vec<_>>(), [7]);
     }

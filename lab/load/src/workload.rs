@@ -28,7 +28,8 @@ pub struct Workload {
     key_bytes: usize,
     /// The longest value; shorter ones are prefixes of it.
     value: Bytes,
-    /// Room for long requests, used again once they are sent: fresh memory for each would cost page faults.
+    /// Room for long requests, used again once they are sent: fresh memory for each would cost page
+    /// faults.
     room: BytesMut,
     lengths: RangeInclusive<usize>,
     choice: Picker,
@@ -56,8 +57,8 @@ enum Picker {
     Hot(u64),
 }
 
-/// A lease is revoked after this many further grants, or after four times the number of requests in flight: its own
-/// grant has completed by then.
+/// A lease is revoked after this many further grants, or after four times the number of requests in
+/// flight: its own grant has completed by then.
 const GRANTED_MAX: usize = 256;
 
 /// Requests from this length on share a buffer.
@@ -66,8 +67,8 @@ const LONG_BYTES: usize = 64 << 10;
 /// The percentage of requests to hot keys, if there are any.
 const HOT_PERCENT: u64 = 90;
 
-/// Draws from a Zipf distribution by rejection-inversion (Hörmann and Derflinger, 1996): no table for any number of
-/// keys.
+/// Draws from a Zipf distribution by rejection-inversion (Hörmann and Derflinger, 1996): no table
+/// for any number of keys.
 #[derive(Clone)]
 struct Zipf {
     exponent: f64,
@@ -103,7 +104,9 @@ impl Zipf {
             let area = self.high + rng.unit() * (self.low - self.high);
             let x = self.inverse(area);
             let rank = x.round().clamp(1.0, self.keys);
-            if rank - x <= self.shortcut || area >= self.area(rank + 0.5) - rank.powf(-self.exponent) {
+            if rank - x <= self.shortcut
+                || area >= self.area(rank + 0.5) - rank.powf(-self.exponent)
+            {
                 return rank as u64 - 1;
             }
         }
@@ -203,7 +206,11 @@ impl Workload {
                 let value = format!("{:<length$}", value.unwrap_or_default());
                 framed(
                     Method::Put,
-                    &pb::PutRequest { key: key.into(), value: value.into(), ..pb::PutRequest::default() },
+                    &pb::PutRequest {
+                        key: key.into(),
+                        value: value.into(),
+                        ..pb::PutRequest::default()
+                    },
                 )
             }
         }
@@ -250,7 +257,8 @@ impl Workload {
 
     fn get(&mut self, is_serializable: bool) -> Ask {
         let number = self.pick();
-        // Frequent requests are encoded by hand, because the generator competes with the server for CPU.
+        // Frequent requests are encoded by hand, because the generator competes with the server for
+        // CPU.
         let mut out = BytesMut::with_capacity(self.key_bytes + 16);
         out.put_bytes(0, 5);
         put_field(&mut out, 1, self.key_bytes);
@@ -376,7 +384,10 @@ mod tests {
         for rank in [1u32, 2, 10, 100] {
             let expected = 200_000.0 / harmonic / f64::from(rank);
             let seen = f64::from(counts[rank as usize - 1]);
-            assert!((seen - expected).abs() < 5.0 * expected.sqrt(), "rank {rank}: {seen}, not {expected}");
+            assert!(
+                (seen - expected).abs() < 5.0 * expected.sqrt(),
+                "rank {rank}: {seen}, not {expected}"
+            );
         }
     }
 
@@ -421,10 +432,12 @@ mod tests {
         assert!((8_850..9_170).contains(&hot), "{hot}");
     }
 
-    /// A lease is not revoked before its grant has completed, even with more streams than the usual distance.
+    /// A lease is not revoked before its grant has completed, even with more streams than the usual
+    /// distance.
     #[test]
     fn leases_outlast_many_streams() {
-        let mut workload = Workload::new(&Plan { kind: Kind::Lease, streams: 1000, ..Plan::default() }, 0);
+        let mut workload =
+            Workload::new(&Plan { kind: Kind::Lease, streams: 1000, ..Plan::default() }, 0);
         assert!((0..4000).all(|_| workload.ask().method == Method::LeaseGrant));
         assert_eq!(workload.ask().method, Method::LeaseRevoke);
     }
@@ -432,7 +445,8 @@ mod tests {
     /// With sequential keys, each connection covers all of them, from a different start.
     #[test]
     fn lanes_begin_apart() {
-        let plan = Plan { choice: Choice::Sequential, connections: 4, keys: 100, ..Plan::default() };
+        let plan =
+            Plan { choice: Choice::Sequential, connections: 4, keys: 100, ..Plan::default() };
         let first = |lane| Workload::new(&plan, lane).pick();
         assert_eq!([first(0), first(1), first(2), first(3)], [1, 26, 51, 76]);
     }

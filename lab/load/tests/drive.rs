@@ -1,4 +1,5 @@
-//! Runs against a minimal server that answers, stops responding or disconnects: every request is accounted for.
+//! Runs against a minimal server that answers, stops responding or disconnects: every request is
+//! accounted for.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -20,7 +21,8 @@ enum Mood {
     HangsUpAfter(u64),
 }
 
-/// Starts a server; returns its address and its count of requests. Its threads end with their connections.
+/// Starts a server; returns its address and its count of requests. Its threads end with their
+/// connections.
 fn server(mood: Mood) -> (ServerAddress, Arc<AtomicU64>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, seen) = (listener.local_addr().unwrap(), Arc::new(AtomicU64::new(0)));
@@ -88,17 +90,20 @@ fn outcome(plan: &Plan, watching: impl FnMut(&Shared)) -> anyhow::Result<Outcome
     runtime.block_on(run(plan, watching))
 }
 
-/// A run with a number of requests sends exactly this many, not also those in flight at the last response.
+/// A run with a number of requests sends exactly this many, not also those in flight at the last
+/// response.
 #[test]
 fn a_number_of_requests_is_kept() {
     let (address, seen) = server(Mood::Answers);
     let end = End { after: Duration::from_secs(60), requests: 1000 };
-    let outcome = outcome(&Plan { end, warmup: Duration::ZERO, ..plan(&[address]) }, |_| {}).unwrap();
+    let outcome =
+        outcome(&Plan { end, warmup: Duration::ZERO, ..plan(&[address]) }, |_| {}).unwrap();
     assert_eq!((outcome.meter.succeeded(), seen.load(Relaxed)), (1000, 1000));
     assert!(outcome.elapsed < end.after);
 }
 
-/// A server that stops responding does not prevent a run from ending, and the pause lowers its rate.
+/// A server that stops responding does not prevent a run from ending, and the pause lowers its
+/// rate.
 #[test]
 fn silence_is_part_of_the_time() {
     let (address, _) = server(Mood::SilentAfter(100));
@@ -120,13 +125,14 @@ fn silence_is_part_of_the_time() {
     assert!(stopped.meter.dropped > 0 && stopped.meter.failed() == 0);
 }
 
-/// An open loop accounts for each request due in the measured part and for none of the warm-up's: exactly rate times
-/// time.
+/// An open loop accounts for each request due in the measured part and for none of the warm-up's:
+/// exactly rate times time.
 #[test]
 fn an_open_loop_adds_up() {
     let due = 500;
     let adds_up = |mood, backlog_max| {
-        let plan = Plan { pace: Pace::Open { rate: 1000.0 }, backlog_max, ..plan(&[server(mood).0]) };
+        let plan =
+            Plan { pace: Pace::Open { rate: 1000.0 }, backlog_max, ..plan(&[server(mood).0]) };
         let outcome = outcome(&plan, |_| {}).unwrap();
         let meter = &outcome.meter;
         assert_eq!(meter.succeeded() + meter.failed() + meter.dropped, due, "{:?}", meter.errors);
@@ -162,11 +168,14 @@ fn dead_endpoints() {
     let outcome_of = |endpoints: &[ServerAddress]| outcome(&plan(endpoints), |_| {});
     let outcome = outcome_of(&[dead, alive]).unwrap();
     assert!(outcome.meter.succeeded() > 0 && outcome.connected == 3 && seen.load(Relaxed) > 0);
-    assert!(outcome.lost.keys().all(|why| why.contains(&dead.to_string())) && outcome.lost.len() == 1);
+    assert!(
+        outcome.lost.keys().all(|why| why.contains(&dead.to_string())) && outcome.lost.len() == 1
+    );
     assert!(format!("{:#}", outcome_of(&[dead]).unwrap_err()).contains(&dead.to_string()));
 }
 
-/// A server that does not speak HTTP/2 is given up at once instead of being retried for the whole run.
+/// A server that does not speak HTTP/2 is given up at once instead of being retried for the whole
+/// run.
 #[test]
 fn a_server_without_http2() {
     let (address, seen) = server(Mood::HangsUpAfter(0));

@@ -1,7 +1,7 @@
 //! The clients of a game: what they have requested, and which answers they have got.
 //!
-//! A script has no client objects. Its commands `submit`, `read` and `state NODE` are the requests, and its effects name
-//! the answers.
+//! A script has no client objects. Its commands `submit`, `read` and `state NODE` are the requests,
+//! and its effects name the answers.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +55,8 @@ pub(crate) enum RequestState {
 pub(crate) struct Clients {
     /// The latest requests, oldest first.
     pub(crate) requests: Vec<Request>,
-    /// The number of writes at each replica. The script's cluster numbers its commands in the same way.
+    /// The number of writes at each replica. The script's cluster numbers its commands in the same
+    /// way.
     writes: BTreeMap<NodeId, u64>,
     /// The number of linearizable reads at each replica.
     reads: BTreeMap<NodeId, u64>,
@@ -80,7 +81,9 @@ impl Clients {
             }
             _ => {}
         }
-        for request in self.requests.iter_mut().filter(|request| request.state == RequestState::Waiting) {
+        for request in
+            self.requests.iter_mut().filter(|request| request.state == RequestState::Waiting)
+        {
             request.state = request.state_after(effects);
             if request.state == RequestState::Answered && request.kind != RequestKind::Write {
                 request.value = visible_values(cluster, &request.node, order);
@@ -113,7 +116,11 @@ impl Clients {
             "read" => {
                 let number = self.reads.entry(id).or_default();
                 *number += 1;
-                self.requests.push(request(RequestKind::Read, String::new(), format!("read {number}")));
+                self.requests.push(request(
+                    RequestKind::Read,
+                    String::new(),
+                    format!("read {number}"),
+                ));
             }
             "state" if arguments.is_empty() => {
                 self.requests.push(request(RequestKind::LocalRead, String::new(), String::new()));
@@ -154,11 +161,13 @@ impl Request {
 
 /// What a read at this replica returns: the values that it has applied.
 ///
-/// With one order of all writes, `x=2` replaces an earlier `x=1`. Without one, the position in a replica's log does not
-/// say which of two writes wins, so the read shows both.
+/// With one order of all writes, `x=2` replaces an earlier `x=1`. Without one, the position in a
+/// replica's log does not say which of two writes wins, so the read shows both.
 fn visible_values<P: Protocol>(cluster: &Cluster<P>, node: &str, order: Order) -> String {
     let found = cluster.nodes.iter().find(|(id, _)| format!("{id:?}") == node);
-    let Some(replica) = found.and_then(|(_, node)| node.replica.as_ref()) else { return String::new() };
+    let Some(replica) = found.and_then(|(_, node)| node.replica.as_ref()) else {
+        return String::new();
+    };
     let mut values: Vec<String> = Vec::new();
     for (_, _, payload) in &replica.machine().applied {
         let value = String::from_utf8_lossy(payload).into_owned();
@@ -180,7 +189,8 @@ mod tests {
     use crate::frames::play;
     use crate::protocols::WHYS;
 
-    /// The value and the state of each request, after these commands in a cluster whose leader is n1.
+    /// The value and the state of each request, after these commands in a cluster whose leader is
+    /// n1.
     fn requests(commands: &str) -> Vec<(String, RequestState)> {
         let script = format!("cluster 3\ntimeout n1\nsettle\n{commands}");
         let mut played = play::<RaftFamily>(&script, 0, &WHYS);

@@ -1,7 +1,8 @@
 //! The course: lessons that are written for a student, and are read in order.
 //!
-//! A lesson is a [script](synod_sim::script) in `course/`. Each block of the script is one step of the lesson, and the
-//! block's comment is the text of that step. A comment that begins with one of these tags is not part of that text:
+//! A lesson is a [script](synod_sim::script) in `course/`. Each block of the script is one step of
+//! the lesson, and the block's comment is the text of that step. A comment that begins with one of
+//! these tags is not part of that text:
 //!
 //! | tag | meaning |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! The frames of a game: after each command of its script, what every replica has and what is in progress.
+//! The frames of a game: after each command of its script, what every replica has and what is in
+//! progress.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ use super::excerpt::short;
 use super::picture::{Cell, Picture, Shown, State};
 use super::whys::{Why, Whys};
 
-/// The inputs that a game's replicas may get altogether: a page must not keep its server busy for long.
+/// The inputs that a game's replicas may get altogether: a page must not keep its server busy for
+/// long.
 pub(crate) const INPUTS_MAX: u64 = 300_000;
 
 /// The commands of a game's script.
@@ -56,7 +58,8 @@ pub(crate) struct ScriptFailure {
     pub(crate) command: usize,
     /// What is wrong with it.
     pub(crate) problem: String,
-    /// Whether the command ran and violated a property. It then has a frame, unlike a command that was refused.
+    /// Whether the command ran and violated a property. It then has a frame, unlike a command that
+    /// was refused.
     pub(crate) is_violation: bool,
 }
 
@@ -114,7 +117,10 @@ impl Network {
             under_way: flights.len(),
             flights: flights.take(FLIGHTS_MAX).collect(),
             lost,
-            cut: cut.into_iter().map(|(from, to)| (format!("{from:?}"), format!("{to:?}"))).collect(),
+            cut: cut
+                .into_iter()
+                .map(|(from, to)| (format!("{from:?}"), format!("{to:?}")))
+                .collect(),
         }
     }
 }
@@ -239,7 +245,8 @@ pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> ScriptRes
     let mut played = ScriptResult { first: known + 1, frames: Vec::new(), error: None };
     if commands.len() > COMMANDS_MAX {
         let problem = format!("a game has at most {COMMANDS_MAX} commands");
-        played.error = Some(ScriptFailure { command: COMMANDS_MAX + 1, problem, is_violation: false });
+        played.error =
+            Some(ScriptFailure { command: COMMANDS_MAX + 1, problem, is_violation: false });
         return played;
     }
     if let Some(place) = commands.iter().position(|command| command.len() > COMMAND_MAX) {
@@ -327,7 +334,8 @@ fn node<S: Shown>(cluster: &Cluster<S::Protocol>, id: NodeId) -> Node {
     }
 }
 
-/// Draws a replica from what it says of itself, the records on its disk, and those that a crash would lose.
+/// Draws a replica from what it says of itself, the records on its disk, and those that a crash
+/// would lose.
 pub(super) fn draw<'a, S: Shown, M: Machine>(
     id: NodeId,
     replica: Option<&Replica<S::Protocol, M>>,
@@ -361,7 +369,11 @@ pub(super) fn draw<'a, S: Shown, M: Machine>(
         log: Log {
             base: picture.base,
             hidden: 0,
-            cells: picture.cells.into_values().map(|cell| Cell { text: short(&cell.text), ..cell }).collect(),
+            cells: picture
+                .cells
+                .into_values()
+                .map(|cell| Cell { text: short(&cell.text), ..cell })
+                .collect(),
         },
         applied: 0,
         timer: None,
@@ -382,7 +394,8 @@ fn role(role: Role) -> String {
 
 /// Marks entries that will be overwritten: another one was decided at that position.
 fn doom(nodes: &mut [Node], by_term: bool) {
-    let name = |cell: &Cell| (if by_term { cell.mark.clone() } else { String::new() }, cell.text.clone());
+    let name =
+        |cell: &Cell| (if by_term { cell.mark.clone() } else { String::new() }, cell.text.clone());
     let decided: BTreeMap<u64, (String, String)> = nodes
         .iter()
         .flat_map(|node| &node.log.cells)
@@ -412,13 +425,17 @@ mod tests {
     use super::*;
     use crate::protocols::{ROWS, WHYS};
 
-    /// The page shows the step that violates a property. It does not show a command that was refused.
+    /// The page shows the step that violates a property. It does not show a command that was
+    /// refused.
     #[test]
     fn a_violation_has_a_frame() {
         let start = "cluster 3\nrun 5s\npartition n1 / n2 n3\nrun 5s\nsubmit n2 x\nsettle";
         let violating = play::<RaftFamily>(&format!("{start}\nconverged\nstatus"), 0, &WHYS);
         let error = violating.error.expect("n1 lacks the command");
-        assert!(error.is_violation && error.problem.starts_with("convergence is violated: "), "{error:?}");
+        assert!(
+            error.is_violation && error.problem.starts_with("convergence is violated: "),
+            "{error:?}"
+        );
         assert_eq!((error.command, violating.frames.len()), (7, 7));
 
         let refused = play::<RaftFamily>(&format!("{start}\ncrash n9"), 0, &WHYS);
@@ -435,13 +452,17 @@ mod tests {
         played.frames.pop().expect("a frame")
     }
 
-    /// A replica sends nothing until its timer is at zero, and starts an election at that very moment.
+    /// A replica sends nothing until its timer is at zero, and starts an election at that very
+    /// moment.
     #[test]
     fn a_timer_shows_when_the_election_starts() {
         for protocol in ["raft", "multipaxos", "primary-backup"] {
             let start = "cluster 3\ntimeout n1\nrun 500ms\ncrash n1\ncrash n2\nsettle";
             let frame = last_frame(protocol, start);
-            assert!(frame.nodes[0].timer.is_none(), "{protocol}: a replica that is down has no timer");
+            assert!(
+                frame.nodes[0].timer.is_none(),
+                "{protocol}: a replica that is down has no timer"
+            );
             let left = frame.nodes[2].timer.expect("a follower has a timer").left;
 
             let before = last_frame(protocol, &format!("{start}\ntick {}us", left - 1));
@@ -463,7 +484,14 @@ mod tests {
 
     #[test]
     fn forging_needs_a_message_that_a_safety_rule_reads() {
-        let played = play::<RaftFamily>("cluster 3\ntimeout n1\nsettle\nsubmit n1 x\nforge", 0, &WHYS);
-        assert!(played.error.expect("only appends are in flight").problem.starts_with("nothing to forge"));
+        let played =
+            play::<RaftFamily>("cluster 3\ntimeout n1\nsettle\nsubmit n1 x\nforge", 0, &WHYS);
+        assert!(
+            played
+                .error
+                .expect("only appends are in flight")
+                .problem
+                .starts_with("nothing to forge")
+        );
     }
 }

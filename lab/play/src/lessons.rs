@@ -1,5 +1,5 @@
-//! The contents of the playground: the [course](crate::course), and then the traces under "More", which `lessons.txt`
-//! lists with a question each.
+//! The contents of the playground: the [course](crate::course), and then the traces under "More",
+//! which `lessons.txt` lists with a question each.
 
 use serde_json::{Value, json};
 use synod_sim::script::plain;
@@ -44,7 +44,9 @@ fn contents() -> Vec<(&'static str, Vec<Lesson>)> {
     for line in include_str!("lessons.txt").lines().filter(|line| !line.starts_with('#')) {
         if let Some(title) = line.strip_prefix("== ") {
             chapters.push((title, Vec::new()));
-        } else if let (Some(lesson), Some((_, lessons))) = (Lesson::parse(line), chapters.last_mut()) {
+        } else if let (Some(lesson), Some((_, lessons))) =
+            (Lesson::parse(line), chapters.last_mut())
+        {
             lessons.push(lesson);
         }
     }
@@ -84,15 +86,17 @@ mod tests {
     /// Every golden trace is one lesson, and every lesson has a script and a protocol.
     #[test]
     fn every_story_is_one_lesson() {
-        let lessons: Vec<Lesson> = contents().into_iter().flat_map(|(_, lessons)| lessons).collect();
+        let lessons: Vec<Lesson> =
+            contents().into_iter().flat_map(|(_, lessons)| lessons).collect();
         let listed: BTreeSet<&str> = lessons.iter().map(|lesson| lesson.story).collect();
         assert_eq!(listed.len(), lessons.len(), "a story is listed twice");
         let known: BTreeSet<&str> = GOLDEN.iter().chain(OWN).map(|(name, _)| *name).collect();
         assert_eq!(listed, known);
         let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../consensus/protocols/tests/golden");
         let folders = std::fs::read_dir(golden).expect("the golden traces");
-        let files =
-            folders.flat_map(|folder| std::fs::read_dir(folder.expect("a folder").path()).expect("traces"));
+        let files = folders.flat_map(|folder| {
+            std::fs::read_dir(folder.expect("a folder").path()).expect("traces")
+        });
         assert_eq!(files.count(), GOLDEN.len());
         for lesson in &lessons {
             assert!(ROWS.iter().any(|row| row.name == lesson.protocol()), "{}", lesson.story);
@@ -121,8 +125,8 @@ mod tests {
         }
     }
 
-    /// Every story can be played to its end, all that happens in it has a reason, and the page's hash is the one of
-    /// `synod simulate script`.
+    /// Every story can be played to its end, all that happens in it has a reason, and the page's
+    /// hash is the one of `synod simulate script`.
     #[test]
     fn every_story_can_be_played_and_explained() {
         let whys = Whys::parse(include_str!("whys.txt"));
@@ -136,8 +140,8 @@ mod tests {
             let last = played.frames.last().expect("a frame");
             assert_eq!(last.hash, format!("{hash:016x}"), "{}", lesson.story);
             for effect in played.frames.iter().flat_map(|frame| &frame.step.effects) {
-                let what =
-                    subject(effect).filter(|what| !["is", "holds", "applied"].contains(&what.as_str()));
+                let what = subject(effect)
+                    .filter(|what| !["is", "holds", "applied"].contains(&what.as_str()));
                 if let Some(what) = what.filter(|what| whys.of(row.name, what).is_none()) {
                     unexplained.insert(format!("{} {what}", row.name));
                 }

@@ -9,14 +9,15 @@ use synod_sim::family::Family;
 
 /// How the playground shows a protocol.
 pub(crate) trait Shown: Family {
-    /// The name of what [`Status::term`](synod_core::Status::term) counts; empty if that is nothing.
+    /// The name of what [`Status::term`](synod_core::Status::term) counts; empty if that is
+    /// nothing.
     const TERM: &'static str;
 
     /// The script of a new game: a cluster that works.
     const BEGINNING: &'static str;
 
-    /// Whether two entries of different terms at one position differ although their content is the same. In Paxos a
-    /// value keeps its identity from ballot to ballot.
+    /// Whether two entries of different terms at one position differ although their content is the
+    /// same. In Paxos a value keeps its identity from ballot to ballot.
     const TERMS_TELL_APART: bool = false;
 
     /// Draws one record, in the order of the disk.
@@ -109,8 +110,8 @@ impl Picture {
     }
 }
 
-/// The commands of a batch as a client typed them, or by their IDs if they are not text; an empty batch fills a gap
-/// or begins a term.
+/// The commands of a batch as a client typed them, or by their IDs if they are not text; an empty
+/// batch fills a gap or begins a term.
 #[must_use]
 pub(crate) fn batch_words(batch: &Batch) -> String {
     let word = |command: &Command| match std::str::from_utf8(&command.payload) {

@@ -29,7 +29,9 @@ impl Row {
             beginning: S::BEGINNING,
             play: play::<S>,
             #[cfg(test)]
-            replay: |text| synod_sim::script::replay_with_hash(text, synod_sim::script::Runner::of::<S>()),
+            replay: |text| {
+                synod_sim::script::replay_with_hash(text, synod_sim::script::Runner::of::<S>())
+            },
         }
     }
 }

@@ -1,4 +1,5 @@
-//! How the playground draws each protocol's log: which record puts what into which cell, and which is a promise.
+//! How the playground draws each protocol's log: which record puts what into which cell, and which
+//! is a promise.
 
 use synod_core::Index;
 use synod_protocols::ElectionTimer;
@@ -24,8 +25,7 @@ fn enter(picture: &mut Picture, at: Index, term: String, body: &Body) {
 }
 
 /// Five replicas, of which one leads when the first command comes.
-const FIVE_WITH_A_LEADER: &str =
-    "cluster 5 heartbeat=50ms election_timeout=200ms election_jitter=200ms\nrun 600ms\nsubmit n1 hello\n";
+const FIVE_WITH_A_LEADER: &str = "cluster 5 heartbeat=50ms election_timeout=200ms election_jitter=200ms\nrun 600ms\nsubmit n1 hello\n";
 
 impl Shown for Simulated<Raft> {
     const TERM: &'static str = "term";
@@ -61,7 +61,9 @@ impl Shown for Simulated<MultiPaxos> {
 
     fn draw(record: &multipaxos::Record, picture: &mut Picture) {
         match record {
-            multipaxos::Record::Promised(ballot) => picture.promise = format!("promised {ballot:?}"),
+            multipaxos::Record::Promised(ballot) => {
+                picture.promise = format!("promised {ballot:?}")
+            }
             multipaxos::Record::Accepted(pvalue) => {
                 let text = match &pvalue.value {
                     multipaxos::Value::Batch(batch) => batch_words(batch),
@@ -129,7 +131,9 @@ impl Shown for Simulated<Pbft> {
                 picture.put(at.0, "learned".to_owned(), words(proposal));
                 picture.decide(at.0);
             }
-            pbft::Record::Prepared { at, .. } => picture.promise = format!("prepared number {}", at.0),
+            pbft::Record::Prepared { at, .. } => {
+                picture.promise = format!("prepared number {}", at.0)
+            }
             pbft::Record::Decided { at, .. } => picture.decide(at.0),
             pbft::Record::Base(base) => picture.cover(base.point.at.0),
             pbft::Record::Life(_) | pbft::Record::NewView(_) | pbft::Record::Stable(_) => {}
@@ -179,7 +183,8 @@ impl Shown for Simulated<Causal> {
                     causal::Body::Members(members) => format!("{members:?}"),
                 };
                 picture.put(last + 1, format!("{:?}:{}", cast.origin, cast.number), text);
-                picture.promise = format!("has seen {:?} and {:?}:{}", cast.past, cast.origin, cast.number);
+                picture.promise =
+                    format!("has seen {:?} and {:?}:{}", cast.past, cast.origin, cast.number);
             }
         }
     }
@@ -192,7 +197,8 @@ impl Shown for Simulated<Pow> {
     fn draw(record: &pow::Record, picture: &mut Picture) {
         match record {
             pow::Record::Block(block) => {
-                let branch = (0..).find(|branch| !picture.cells.contains_key(&(block.height, *branch)));
+                let branch =
+                    (0..).find(|branch| !picture.cells.contains_key(&(block.height, *branch)));
                 let branch = branch.expect("there are fewer blocks than numbers");
                 let cell = Cell {
                     at: block.height,
@@ -216,17 +222,25 @@ impl Shown for Simulated<Pow> {
         let heights: Vec<u64> = picture.cells.keys().map(|(height, _)| *height).collect();
         for height in heights.into_iter().rev() {
             let mut at_height = picture.cells.range((height, 0)..(height + 1, 0));
-            let Some(((_, branch), _)) = at_height.find(|(_, cell)| cell.mark == wanted) else { continue };
+            let Some(((_, branch), _)) = at_height.find(|(_, cell)| cell.mark == wanted) else {
+                continue;
+            };
             let branch = *branch;
             wanted = picture.cells[&(height, branch)].after.clone();
             if branch > 0 {
                 let best = picture.cells.remove(&(height, branch));
                 let other = picture.cells.remove(&(height, 0));
                 for (cell, branch) in [(best, 0), (other, branch)] {
-                    picture.cells.extend(cell.map(|cell| ((height, branch), Cell { branch, ..cell })));
+                    picture
+                        .cells
+                        .extend(cell.map(|cell| ((height, branch), Cell { branch, ..cell })));
                 }
             }
         }
-        picture.cells.values_mut().filter(|cell| cell.branch > 0).for_each(|cell| cell.state = State::Doomed);
+        picture
+            .cells
+            .values_mut()
+            .filter(|cell| cell.branch > 0)
+            .for_each(|cell| cell.state = State::Doomed);
     }
 }

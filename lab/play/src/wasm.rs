@@ -1,4 +1,5 @@
-//! The exports of the WebAssembly module, for `page/offline.js`. Request and response pass through one buffer.
+//! The exports of the WebAssembly module, for `page/offline.js`. Request and response pass through
+//! one buffer.
 
 use std::cell::RefCell;
 
@@ -23,7 +24,8 @@ pub extern "C" fn buffer_length() -> usize {
     BUFFER.with_borrow(Vec::len)
 }
 
-/// Replaces the request in the buffer (a path, a line feed, a body) by its response, and returns the HTTP status.
+/// Replaces the request in the buffer (a path, a line feed, a body) by its response, and returns
+/// the HTTP status.
 #[cfg_attr(target_family = "wasm", unsafe(no_mangle))]
 pub extern "C" fn answer_request() -> u32 {
     let request = String::from_utf8(BUFFER.take()).unwrap_or_default();

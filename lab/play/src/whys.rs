@@ -20,8 +20,8 @@ pub(crate) struct Why {
 pub(crate) struct Whys(BTreeMap<(String, String), Why>);
 
 impl Whys {
-    /// Reads lines of the form `protocol what | sentence | place`; `*` stands for every protocol. Empty lines and
-    /// those that begin with `#` are skipped, and so is what has another form.
+    /// Reads lines of the form `protocol what | sentence | place`; `*` stands for every protocol.
+    /// Empty lines and those that begin with `#` are skipped, and so is what has another form.
     #[must_use]
     pub(crate) fn parse(text: &str) -> Whys {
         let mut whys = BTreeMap::new();
@@ -29,7 +29,8 @@ impl Whys {
             let parts: Vec<&str> = line.split(" | ").map(str::trim).collect();
             let [head, because, place] = parts[..] else { continue };
             let Some((protocol, what)) = head.split_once(' ') else { continue };
-            let why = Why { what: what.to_owned(), because: because.to_owned(), place: place.to_owned() };
+            let why =
+                Why { what: what.to_owned(), because: because.to_owned(), place: place.to_owned() };
             whys.insert((protocol.to_owned(), what.to_owned()), why);
         }
         Whys(whys)
@@ -47,7 +48,9 @@ impl Whys {
     pub(crate) fn of_step(&self, protocol: &str, command: &str, effects: &str) -> Vec<Why> {
         let mut found: Vec<Why> = Vec::new();
         let effects = effects.lines().filter_map(subject);
-        for what in std::iter::once(command.split(' ').next().unwrap_or_default().to_owned()).chain(effects) {
+        for what in
+            std::iter::once(command.split(' ').next().unwrap_or_default().to_owned()).chain(effects)
+        {
             if let Some(why) = self.of(protocol, &what).filter(|why| !found.contains(why)) {
                 found.push(why.clone());
             }
@@ -56,7 +59,8 @@ impl Whys {
     }
 }
 
-/// What an effect is about: the kind of a message that arrived, `records` and the kind of a record, or the verb.
+/// What an effect is about: the kind of a message that arrived, `records` and the kind of a record,
+/// or the verb.
 #[must_use]
 pub(crate) fn subject(effect: &str) -> Option<String> {
     let mut words = effect.split([' ', '(', '{']).filter(|word| !word.is_empty());

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose,
 };
 use synod_tls::Rules;
 use synod_tls::client::{ClientFiles, ClientSide};
@@ -52,7 +52,8 @@ impl Certificate {
         let mut leaf = CertificateParams::new([HOST.to_owned()])?;
         leaf.not_before = not_before;
         leaf.distinguished_name.push(DnType::CommonName, "rig");
-        // This group makes the holder an administrator of a Kubernetes API server in front of the cluster.
+        // This group makes the holder an administrator of a Kubernetes API server in front of the
+        // cluster.
         leaf.distinguished_name.push(DnType::OrganizationName, "system:masters");
         leaf.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -108,8 +109,9 @@ impl Security {
             flags.push("--peer-auto-tls".to_owned());
             client.trusts_everybody = true;
         }
-        let open =
-            |speaks| ClientFiles { rules: Rules { speaks, ..client.rules.clone() }, ..client.clone() }.open();
+        let open = |speaks| {
+            ClientFiles { rules: Rules { speaks, ..client.rules.clone() }, ..client.clone() }.open()
+        };
         let grpc = Arc::new(open(&["h2"])?);
         let http = open(&["http/1.1"])?.current();
         Ok(Some(Security { certificate, flags, grpc, http }))

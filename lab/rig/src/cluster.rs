@@ -1,4 +1,5 @@
-//! A cluster of Synod or etcd on loopback: its members' addresses and flags, its leader, and its partitions.
+//! A cluster of Synod or etcd on loopback: its members' addresses and flags, its leader, and its
+//! partitions.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -50,14 +51,15 @@ impl Builder {
         Builder { latency: Some(latency), ..self }
     }
 
-    /// Gives each [relayed](Builder::relayed) member a second peer URL, with a relay of its own. That network is cut
-    /// until the first [`Cluster::heal`] or other change of the cuts, so that all members begin on the first network.
-    /// Later cuts affect only the first network.
+    /// Gives each [relayed](Builder::relayed) member a second peer URL, with a relay of its own.
+    /// That network is cut until the first [`Cluster::heal`] or other change of the cuts, so that
+    /// all members begin on the first network. Later cuts affect only the first network.
     pub fn second_network(self) -> Builder {
         Builder { has_second_network: true, ..self }
     }
 
-    /// Keeps the members' data below this directory, which is not deleted, instead of a temporary one.
+    /// Keeps the members' data below this directory, which is not deleted, instead of a temporary
+    /// one.
     pub fn directory(self, directory: &Path) -> Builder {
         Builder { directory: Some(directory.to_owned()), ..self }
     }
@@ -85,7 +87,8 @@ impl Builder {
         };
         let logs = self.logs.unwrap_or_else(|| directory.clone());
         for path in [&directory, &logs] {
-            fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
+            fs::create_dir_all(path)
+                .with_context(|| format!("cannot create {}", path.display()))?;
         }
         let names: Vec<String> =
             (0..self.count).map(|number| format!("{}{number}", self.name_prefix)).collect();
@@ -137,7 +140,8 @@ fn temporary_directory() -> Result<TempDir> {
     directory.context("cannot create a temporary directory for the members' data; check TMPDIR")
 }
 
-/// Members, numbered from 0. Dropping the cluster kills them, and deletes its directory if that is temporary.
+/// Members, numbered from 0. Dropping the cluster kills them, and deletes its directory if that is
+/// temporary.
 pub struct Cluster {
     members: Mutex<Vec<Arc<Member>>>,
     /// Also those of replaced members, which the others may still dial.
@@ -261,8 +265,8 @@ impl Cluster {
         self.active().iter().try_for_each(|member| member.await_ready())
     }
 
-    /// The member that says that it is the leader; of several, the one with the highest term. Each may take `timeout` to
-    /// respond.
+    /// The member that says that it is the leader; of several, the one with the highest term. Each
+    /// may take `timeout` to respond.
     ///
     /// # Errors
     /// If no member says so.
@@ -310,7 +314,8 @@ impl Cluster {
         Ok(member)
     }
 
-    /// Kills a member, and gives its number to a new one with new ports, which is prepared as by [`Cluster::add_member`].
+    /// Kills a member, and gives its number to a new one with new ports, which is prepared as by
+    /// [`Cluster::add_member`].
     ///
     /// # Errors
     /// If there are no ports for it.
@@ -333,7 +338,8 @@ impl Cluster {
         };
         let mut peer_urls = vec![self.url(advertised)];
         if self.has_second_network {
-            let relay = self.network().add_relay(number + SECOND_NETWORK, peer).context(NO_PORTS)?;
+            let relay =
+                self.network().add_relay(number + SECOND_NETWORK, peer).context(NO_PORTS)?;
             peer_urls.push(self.url(relay));
         }
         if let Some(security) = &self.security {
@@ -399,7 +405,8 @@ impl Cluster {
         self.network.as_ref().expect("only a cluster with relays can be cut")
     }
 
-    /// Cuts these links between members, and heals all others. Clients reach every member regardless.
+    /// Cuts these links between members, and heals all others. Clients reach every member
+    /// regardless.
     ///
     /// # Panics
     /// Unless the cluster is [relayed](Builder::relayed); so do all methods below.

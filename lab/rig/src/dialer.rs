@@ -1,7 +1,8 @@
 //! Finds the process that opened a TCP connection on loopback, through `/proc`.
 //!
-//! A member has one peer URL, which all other members dial, so a relay must find out who is calling. The kernel knows
-//! this for every connection. The bytes do not always say it: etcd forwards lease renewals without naming the sender.
+//! A member has one peer URL, which all other members dial, so a relay must find out who is
+//! calling. The kernel knows this for every connection. The bytes do not always say it: etcd
+//! forwards lease renewals without naming the sender.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -28,13 +29,17 @@ impl Socket {
 
     /// Whether this process has the socket open.
     pub(crate) fn is_open_in(&self, pid: u32) -> bool {
-        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        descriptors.any(|descriptor| fs::read_link(descriptor.path()).is_ok_and(|link| link == self.0))
+        let mut descriptors =
+            fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        descriptors
+            .any(|descriptor| fs::read_link(descriptor.path()).is_ok_and(|link| link == self.0))
     }
 
-    /// Whether a descendant of this process has the socket open: the program may be a script that starts the server.
+    /// Whether a descendant of this process has the socket open: the program may be a script that
+    /// starts the server.
     pub(crate) fn is_open_below(&self, pid: u32) -> bool {
-        let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+        let children =
+            fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
         let mut children = children.split_whitespace().filter_map(|child| child.parse().ok());
         children.any(|child| self.is_open_in(child) || self.is_open_below(child))
     }

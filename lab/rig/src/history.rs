@@ -22,7 +22,8 @@ impl HistoryFile {
         Ok(HistoryFile { out: BufWriter::new(File::create(path)?), error: None })
     }
 
-    /// Writes the first line of a history in Synod's own format. `fields` is an object that names the model.
+    /// Writes the first line of a history in Synod's own format. `fields` is an object that names
+    /// the model.
     pub fn write_header(&mut self, fields: &Value) {
         let mut header = serde_json::json!({ "synod": "history", "version": 1 });
         for (name, value) in fields.as_object().into_iter().flatten() {

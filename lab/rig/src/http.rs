@@ -23,7 +23,8 @@ type Connection = BufReader<Box<dyn Stream>>;
 
 /// A client of one server. It connects when needed, and keeps the connection until an error.
 pub struct Client {
-    /// The limit on connecting, and on each read and write. A change applies from the next connection.
+    /// The limit on connecting, and on each read and write. A change applies from the next
+    /// connection.
     pub timeout: Duration,
     /// The headers of every request. They replace the defaults for `Host` and `Content-Type`.
     pub headers: Vec<(String, String)>,
@@ -58,7 +59,13 @@ impl Client {
     /// A client without TLS, with a timeout of 10 s.
     #[must_use]
     pub fn new(address: SocketAddr) -> Client {
-        Client { timeout: Duration::from_secs(10), headers: Vec::new(), address, tls: None, connection: None }
+        Client {
+            timeout: Duration::from_secs(10),
+            headers: Vec::new(),
+            address,
+            tls: None,
+            connection: None,
+        }
     }
 
     /// Sets [`Client::timeout`].
@@ -79,7 +86,8 @@ impl Client {
         self.address
     }
 
-    /// Connects ahead of a request, for a caller that must know whether the request can have been sent.
+    /// Connects ahead of a request, for a caller that must know whether the request can have been
+    /// sent.
     ///
     /// # Errors
     /// If the server is unreachable.
@@ -124,18 +132,25 @@ impl Client {
         let head = read_head(&mut connection)?;
         let has_body = method != "HEAD" && !matches!(head.status, 204 | 304);
         let framing = if has_body { head.framing()? } else { Framing::Length(0) };
-        Ok(Response { status: head.status, headers: head.headers, body: Body { connection, framing } })
+        Ok(Response {
+            status: head.status,
+            headers: head.headers,
+            body: Body { connection, framing },
+        })
     }
 
     /// Sends a request, and reads the whole response.
     ///
     /// # Errors
-    /// If the connection fails or times out, or the response is not HTTP. An error status is no error.
+    /// If the connection fails or times out, or the response is not HTTP. An error status is no
+    /// error.
     pub fn request(&mut self, method: &str, path: &str, body: &[u8]) -> io::Result<Response> {
         let mut response = self.send(method, path, body)?;
         let mut body = Vec::new();
         response.body.read_to_end(&mut body)?;
-        if response.body.framing != Framing::UntilClosed && response.header("connection") != Some("close") {
+        if response.body.framing != Framing::UntilClosed
+            && response.header("connection") != Some("close")
+        {
             self.connection = Some(response.body.connection);
         }
         Ok(Response { status: response.status, headers: response.headers, body })
@@ -170,7 +185,9 @@ impl Client {
     /// # Errors
     /// Why it failed.
     pub fn call(&mut self, path: &str, request: &Value) -> Result<Value, CallError> {
-        self.post(path, request.to_string()).map_err(|error| CallError::Lost(error.to_string()))?.json()
+        self.post(path, request.to_string())
+            .map_err(|error| CallError::Lost(error.to_string()))?
+            .json()
     }
 
     /// The value of one line of `/metrics`, by its name with its labels.
@@ -179,14 +196,19 @@ impl Client {
     /// As [`Client::request`].
     pub fn metric(&mut self, name: &str) -> io::Result<Option<f64>> {
         let page = self.get("/metrics")?.text();
-        Ok(page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok()))
+        Ok(page
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok()))
     }
 }
 
 impl<B> Response<B> {
     /// The first header with this name.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
+        self.headers
+            .iter()
+            .find(|(own, _)| own.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
     }
 
     fn framing(&self) -> io::Result<Framing> {
@@ -212,7 +234,8 @@ impl Response {
     /// # Errors
     /// If it is not JSON, or the status is not 200.
     pub fn json(&self) -> Result<Value, CallError> {
-        let value = serde_json::from_slice(&self.body).map_err(|error| CallError::Lost(error.to_string()))?;
+        let value = serde_json::from_slice(&self.body)
+            .map_err(|error| CallError::Lost(error.to_string()))?;
         if self.status == 200 { Ok(value) } else { Err(CallError::Refused(value)) }
     }
 }

@@ -1,7 +1,7 @@
 //! Clusters of real processes on loopback, with faults: kill, pause, cut and slow disk.
 //!
-//! The tests, the benchmarks and `synod test --cluster` start their members with it. No process survives a drop or the
-//! death of this one, and any number of clusters can run side by side.
+//! The tests, the benchmarks and `synod test --cluster` start their members with it. No process
+//! survives a drop or the death of this one, and any number of clusters can run side by side.
 //!
 //! | file | what |
 //! |---|---|

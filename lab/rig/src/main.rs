@@ -1,7 +1,9 @@
-//! `synod-rig`: one cluster on loopback for a script in any language. `bench/rig.py` is its client in Python.
+//! `synod-rig`: one cluster on loopback for a script in any language. `bench/rig.py` is its client
+//! in Python.
 //!
-//! Each line of standard input is a [`Command`] in JSON, and is answered with a line of JSON; a failure is `{"error": "..."}`.
-//! When the input closes, the members are killed and their temporary directory is deleted.
+//! Each line of standard input is a [`Command`] in JSON, and is answered with a line of JSON; a
+//! failure is `{"error": "..."}`. When the input closes, the members are killed and their temporary
+//! directory is deleted.
 //!
 //! ```text
 //! {"command": "create", "program": "target/release/synod", "members": 3}
@@ -26,10 +28,12 @@ use synod_rig::{Cluster, Latency, Member, Program, SlowDisk, Supervisor, Tls, in
 #[derive(Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case", deny_unknown_fields)]
 enum Command {
-    /// The first command. It starts nothing, and answers with each member's name, client port, peer URL, data directory and log file.
-    /// With TLS, `tls` has the files that a client needs: `cacert`, `cert` and `key`.
+    /// The first command. It starts nothing, and answers with each member's name, client port, peer
+    /// URL, data directory and log file. With TLS, `tls` has the files that a client needs:
+    /// `cacert`, `cert` and `key`.
     Create(Settings),
-    /// Starts a member and answers with its `pid`, without waiting until it serves. Another program and further flags stay in effect.
+    /// Starts a member and answers with its `pid`, without waiting until it serves. Another program
+    /// and further flags stay in effect.
     Start {
         member: usize,
         program: Option<PathBuf>,
@@ -160,7 +164,9 @@ impl Session {
             Command::Create(_) => bail!("the cluster exists already"),
             Command::Start { member, program, flags } => return self.start(member, program, flags),
             Command::Leader => return Ok(json!({"member": self.cluster.await_leader()?})),
-            Command::Running { member } => return Ok(json!({"running": is_running(&*self.member(member)?)})),
+            Command::Running { member } => {
+                return Ok(json!({"running": is_running(&*self.member(member)?)}));
+            }
             Command::Ready => self.cluster.await_ready()?,
             Command::Stop { member } => _ = self.member(member)?.terminate()?,
             Command::Kill { member } => _ = self.member(member)?.kill(),
@@ -184,7 +190,8 @@ impl Session {
 }
 
 fn identify(path: &Path) -> Result<Program> {
-    Program::identify(path)?.with_context(|| format!("{} is neither Synod nor etcd", path.display()))
+    Program::identify(path)?
+        .with_context(|| format!("{} is neither Synod nor etcd", path.display()))
 }
 
 /// Also notices a member that has exited by itself.
@@ -196,7 +203,9 @@ fn answer(session: &mut Option<Session>, line: &str) -> Result<Value> {
     let command = serde_json::from_str(line).context("invalid command")?;
     match (&session, command) {
         (Some(session), command) => session.execute(command),
-        (None, Command::Create(settings)) => Ok(session.insert(Session::create(settings)?).describe()),
+        (None, Command::Create(settings)) => {
+            Ok(session.insert(Session::create(settings)?).describe())
+        }
         (None, _) => bail!("the first command must be \"create\""),
     }
 }
@@ -218,8 +227,8 @@ fn main() -> Result<()> {
             Err(RecvTimeoutError::Timeout) => continue,
             Err(RecvTimeoutError::Disconnected) => break,
         };
-        let answer =
-            answer(&mut session, &line).unwrap_or_else(|error| json!({"error": format!("{error:#}")}));
+        let answer = answer(&mut session, &line)
+            .unwrap_or_else(|error| json!({"error": format!("{error:#}")}));
         writeln!(io::stdout(), "{answer}").context("write an answer")?;
     }
     Ok(())
@@ -262,11 +271,13 @@ mod tests {
 
     #[test]
     fn a_bad_command_is_an_error_and_no_panic() {
-        let error =
-            |mut session: Option<Session>, line| format!("{:#}", answer(&mut session, line).unwrap_err());
+        let error = |mut session: Option<Session>, line| {
+            format!("{:#}", answer(&mut session, line).unwrap_err())
+        };
         assert!(error(None, r#"{"command": "leader"}"#).contains("first command"));
         assert!(
-            error(None, r#"{"command": "create", "program": "sh", "members": 0}"#).contains("at least one")
+            error(None, r#"{"command": "create", "program": "sh", "members": 0}"#)
+                .contains("at least one")
         );
         for (line, expected) in [
             ("kill 0", "invalid command"),

@@ -1,7 +1,7 @@
 //! One member: a server that can be killed, paused and started again on the same ports and data.
 //!
-//! Starting it and its faults need only a [`Launch`], so they work for any program. Only the health and status probes
-//! use etcd's API.
+//! Starting it and its faults need only a [`Launch`], so they work for any program. Only the health
+//! and status probes use etcd's API.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,7 +1,8 @@
 //! The network between members: a TCP relay on loopback in front of each peer port.
 //!
-//! A cut link holds back its data, and the end of its connections, until it is healed. As in a real partition, neither
-//! side is notified. Unlike a real one, data flows again at once, without TCP's retransmission backoff.
+//! A cut link holds back its data, and the end of its connections, until it is healed. As in a real
+//! partition, neither side is notified. Unlike a real one, data flows again at once, without TCP's
+//! retransmission backoff.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -64,9 +65,15 @@ impl Network {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let (running, stopped) = oneshot::channel();
-        std::thread::Builder::new().name("relays".to_owned()).spawn(move || runtime.block_on(stopped))?;
-        let routes =
-            Routes { latency, cuts: watch::Sender::default(), pids: Mutex::default(), stalls: 0.into() };
+        std::thread::Builder::new()
+            .name("relays".to_owned())
+            .spawn(move || runtime.block_on(stopped))?;
+        let routes = Routes {
+            latency,
+            cuts: watch::Sender::default(),
+            pids: Mutex::default(),
+            stalls: 0.into(),
+        };
         Ok(Network { routes: Arc::new(routes), runtime: handle, _running: running })
     }
 
@@ -80,7 +87,9 @@ impl Network {
         self.runtime.spawn(async move {
             loop {
                 match listener.accept().await {
-                    Ok((caller, _)) => drop(tokio::spawn(serve(caller, member, port, routes.clone()))),
+                    Ok((caller, _)) => {
+                        drop(tokio::spawn(serve(caller, member, port, routes.clone())))
+                    }
                     // Usually out of file descriptors: the pause avoids a busy loop.
                     Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
                 }
@@ -108,8 +117,8 @@ impl Network {
 /// Fails early where no connection could be attributed to a member.
 fn check_proc() -> Result<()> {
     let listener = std::net::TcpListener::bind(ANY_PORT).context("cannot listen on 127.0.0.1")?;
-    let stream =
-        std::net::TcpStream::connect(listener.local_addr()?).context("cannot connect to 127.0.0.1")?;
+    let stream = std::net::TcpStream::connect(listener.local_addr()?)
+        .context("cannot connect to 127.0.0.1")?;
     let socket = Socket::find(stream.local_addr()?, listener.local_addr()?);
     ensure!(
         socket.is_some_and(|socket| socket.is_open_in(std::process::id())),
@@ -124,16 +133,25 @@ impl Routes {
         let socket = Socket::find(source, relay)?;
         let pids = self.pids.lock().clone();
         let direct = pids.iter().find(|(_, pid)| socket.is_open_in(**pid));
-        direct.or_else(|| pids.iter().find(|(_, pid)| socket.is_open_below(**pid))).map(|(member, _)| *member)
+        direct
+            .or_else(|| pids.iter().find(|(_, pid)| socket.is_open_below(**pid)))
+            .map(|(member, _)| *member)
     }
 }
 
 /// Serves one connection to the member `to`. One that no member of this cluster opened is closed.
-async fn serve(mut caller: TcpStream, to: usize, port: SocketAddr, routes: Arc<Routes>) -> io::Result<()> {
-    // First, because a member that is down is dialed often, and finding the dialer takes milliseconds.
+async fn serve(
+    mut caller: TcpStream,
+    to: usize,
+    port: SocketAddr,
+    routes: Arc<Routes>,
+) -> io::Result<()> {
+    // First, because a member that is down is dialed often, and finding the dialer takes
+    // milliseconds.
     let mut callee = TcpStream::connect(port).await?;
     let (source, relay, lookup) = (caller.peer_addr()?, caller.local_addr()?, routes.clone());
-    let Some(from) = tokio::task::spawn_blocking(move || lookup.dialer(source, relay)).await? else {
+    let Some(from) = tokio::task::spawn_blocking(move || lookup.dialer(source, relay)).await?
+    else {
         return Ok(());
     };
     caller.set_nodelay(true)?;
@@ -152,12 +170,22 @@ struct Chunk {
     due: Instant,
 }
 
-/// Copies one direction of a connection. It reads while earlier data is delayed, so that delays do not add up.
-async fn forward(from: ReadHalf<'_>, to: WriteHalf<'_>, link: Link, routes: &Routes) -> io::Result<()> {
-    // Without a delay there is no reason to read ahead: during a cut the data waits in the kernel's buffers.
+/// Copies one direction of a connection. It reads while earlier data is delayed, so that delays do
+/// not add up.
+async fn forward(
+    from: ReadHalf<'_>,
+    to: WriteHalf<'_>,
+    link: Link,
+    routes: &Routes,
+) -> io::Result<()> {
+    // Without a delay there is no reason to read ahead: during a cut the data waits in the kernel's
+    // buffers.
     let capacity = if routes.latency == Latency::default() { 1 } else { CHUNKS_IN_FLIGHT_MAX };
     let (sender, receiver) = mpsc::channel(capacity);
-    tokio::try_join!(read_chunks(from, sender, routes.latency), write_chunks(receiver, to, link, routes))?;
+    tokio::try_join!(
+        read_chunks(from, sender, routes.latency),
+        write_chunks(receiver, to, link, routes)
+    )?;
     Ok(())
 }
 
@@ -170,7 +198,8 @@ async fn read_chunks(
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let length = from.read(&mut buffer).await.unwrap_or(0);
-        let delay = rng.span(latency.delay.saturating_sub(latency.jitter), latency.delay + latency.jitter);
+        let delay =
+            rng.span(latency.delay.saturating_sub(latency.jitter), latency.delay + latency.jitter);
         let chunk = Chunk { bytes: buffer[..length].to_vec(), due: Instant::now() + delay };
         if chunks.send(chunk).await.is_err() || length == 0 {
             return Ok(());
@@ -218,7 +247,8 @@ mod tests {
     /// Both ends of a connection from this process to member 1, through its relay.
     fn connect(network: &Network) -> (TcpStream, TcpStream) {
         let port = Port::reserve().expect("a port");
-        let listener = TcpListener::bind(port.address()).expect("a member can bind its reserved port");
+        let listener =
+            TcpListener::bind(port.address()).expect("a member can bind its reserved port");
         let relay = network.add_relay(1, port.address()).expect("a relay");
         let caller = TcpStream::connect(relay).expect("it listens");
         (caller, listener.accept().expect("the relay connects").0)
@@ -239,7 +269,8 @@ mod tests {
     }
 
     fn await_stalls(network: &Network, count: u64) {
-        wait_for("a stall", || (network.stalls() == count).then_some(())).expect("the cut takes effect");
+        wait_for("a stall", || (network.stalls() == count).then_some(()))
+            .expect("the cut takes effect");
     }
 
     /// A cut holds back the data of one direction only, and healing delivers it.
@@ -275,8 +306,10 @@ mod tests {
     /// Data between members that are not cut off arrives late, and in order.
     #[test]
     fn other_links_are_only_delayed() {
-        let network =
-            network(Latency { delay: Duration::from_millis(150), jitter: Duration::from_millis(50) });
+        let network = network(Latency {
+            delay: Duration::from_millis(150),
+            jitter: Duration::from_millis(50),
+        });
         network.set_cuts([(0, 2), (2, 0), (1, 2), (2, 1)].into());
         let (mut caller, mut callee) = connect(&network);
         let sent = Instant::now();

@@ -1,7 +1,8 @@
 //! Ports on loopback that nothing else can take, not even while their server is down.
 //!
-//! A reserved port is bound with `SO_REUSEADDR`, but does not listen. Linux lets a server bind it as well, and chooses it
-//! neither for another reservation nor for an outgoing connection. Until the server listens, connections are refused.
+//! A reserved port is bound with `SO_REUSEADDR`, but does not listen. Linux lets a server bind it
+//! as well, and chooses it neither for another reservation nor for an outgoing connection. Until
+//! the server listens, connections are refused.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,8 +1,8 @@
 //! Child processes that cannot outlive this one, however it ends.
 //!
-//! Each child runs in its own process group, so that signals also reach what a wrapper script has started. The group's
-//! leader is a shell that waits on a pipe and kills the group when the pipe closes. That covers even SIGKILL of this
-//! process.
+//! Each child runs in its own process group, so that signals also reach what a wrapper script has
+//! started. The group's leader is a shell that waits on a pipe and kills the group when the pipe
+//! closes. That covers even SIGKILL of this process.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -89,7 +89,8 @@ impl Process {
         let file = File::options().create(true).append(true).open(log);
         let file = file.with_context(|| format!("cannot write {}", log.display()))?;
         command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
-        Process::spawn(command).with_context(|| format!("cannot run {}", command.get_program().display()))
+        Process::spawn(command)
+            .with_context(|| format!("cannot run {}", command.get_program().display()))
     }
 
     /// The child's process ID.
@@ -133,7 +134,8 @@ impl Process {
         self.signal_group(Signal::CONT);
     }
 
-    /// Signals the child's descendants, also those that have left its group. It finds them only on Linux.
+    /// Signals the child's descendants, also those that have left its group. It finds them only on
+    /// Linux.
     pub fn signal_descendants(&mut self, signal: Signal) {
         if self.exit_status().is_none() {
             let descendants = family::processes(self.id()).into_iter().skip(1);
@@ -155,7 +157,9 @@ impl Drop for Process {
         // The child may have left the group.
         _ = self.child.kill();
         _ = self.child.wait();
-        while matches!(waitpgid(Pid::from_child(&self.watchdog), WaitOptions::empty()), Ok(Some(_))) {}
+        while matches!(waitpgid(Pid::from_child(&self.watchdog), WaitOptions::empty()), Ok(Some(_)))
+        {
+        }
     }
 }
 

@@ -29,8 +29,14 @@ pub struct Program {
 
 impl Program {
     fn new(name: String, path: PathBuf, subcommand: Option<&'static str>) -> Program {
-        let program =
-            Program { name, path, subcommand, flags: Vec::new(), env: Environment::new(), needs_keys: false };
+        let program = Program {
+            name,
+            path,
+            subcommand,
+            flags: Vec::new(),
+            env: Environment::new(),
+            needs_keys: false,
+        };
         // They are meant for the user's own server, and could name its data directory or its peers.
         program.without_env("ETCD_")
     }
@@ -61,7 +67,8 @@ impl Program {
             return Ok(Some(Program { name: format!("synod {version}"), ..Program::synod(path) }));
         }
         let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
-        Ok(version.map(|version| Program::new(format!("etcd {}", version.trim()), path.to_owned(), None)))
+        Ok(version
+            .map(|version| Program::new(format!("etcd {}", version.trim()), path.to_owned(), None)))
     }
 
     /// Whether it is Synod, and not etcd.
@@ -101,12 +108,18 @@ impl Program {
         Program { needs_keys: true, ..self }
     }
 
-    /// Creates each member's data directory below `directory`, with its secret key and all public keys.
+    /// Creates each member's data directory below `directory`, with its secret key and all public
+    /// keys.
     pub(crate) fn create_keys(&self, names: &[String], directory: &Path) -> Result<()> {
         let keys = directory.join("keys");
-        let keygen = Command::new(&self.path).arg("keygen").args(names).arg("--into").arg(&keys).output();
+        let keygen =
+            Command::new(&self.path).arg("keygen").args(names).arg("--into").arg(&keys).output();
         let keygen = keygen.with_context(|| format!("cannot run {}", self.path.display()))?;
-        ensure!(keygen.status.success(), "cannot generate keys: {}", String::from_utf8_lossy(&keygen.stderr));
+        ensure!(
+            keygen.status.success(),
+            "cannot generate keys: {}",
+            String::from_utf8_lossy(&keygen.stderr)
+        );
         for name in names {
             let data = directory.join(name);
             fs::DirBuilder::new().mode(0o700).create(&data)?;

@@ -31,7 +31,9 @@ impl SlowDisk {
             .arg(format!("--trace={SYNCS}"))
             .arg(format!("--inject={SYNCS}:delay_enter={}us", delay.as_micros()));
         let mut tracer = Process::spawn_logged(&mut strace, log)?;
-        wait_for("strace to attach", || (is_traced(pid) || tracer.exit_status().is_some()).then_some(()))?;
+        wait_for("strace to attach", || {
+            (is_traced(pid) || tracer.exit_status().is_some()).then_some(())
+        })?;
         ensure!(
             tracer.exit_status().is_none(),
             "strace cannot attach (see kernel.yama.ptrace_scope): {}",
@@ -40,7 +42,8 @@ impl SlowDisk {
         Ok(SlowDisk { _tracer: tracer, trace })
     }
 
-    /// Whether the process has begun a sync since the fault did. Otherwise the fault has had no effect.
+    /// Whether the process has begun a sync since the fault did. Otherwise the fault has had no
+    /// effect.
     #[must_use]
     pub fn has_delayed_a_sync(&self) -> bool {
         fs::read_to_string(&self.trace).is_ok_and(|trace| trace.contains("sync("))

@@ -1,4 +1,5 @@
-//! Ctrl-C, and descendants that have left their process group: on Linux they are adopted, and killed at the end.
+//! Ctrl-C, and descendants that have left their process group: on Linux they are adopted, and
+//! killed at the end.
 //!
 //! Both concern the whole process, so a command installs the [`Supervisor`], and a test does not.
 
@@ -11,7 +12,8 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 static INTERRUPTED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Whether the user has asked to stop. A run checks this several times a second, and returns an error if so.
+/// Whether the user has asked to stop. A run checks this several times a second, and returns an
+/// error if so.
 pub fn interrupted() -> bool {
     INTERRUPTED.load(Ordering::Relaxed)
 }
@@ -29,7 +31,8 @@ impl Supervisor {
     /// If the system refuses them.
     pub fn install() -> anyhow::Result<Supervisor> {
         for signal in [SIGINT, SIGTERM, SIGHUP] {
-            signal_hook::flag::register(signal, Arc::clone(&INTERRUPTED)).context("cannot handle signals")?;
+            signal_hook::flag::register(signal, Arc::clone(&INTERRUPTED))
+                .context("cannot handle signals")?;
         }
         // If this fails, process groups still cover all but daemons.
         #[cfg(target_os = "linux")]
@@ -43,7 +46,9 @@ impl Drop for Supervisor {
         // The children of a killed process are adopted in turn.
         loop {
             let mut orphans = children();
-            orphans.retain(|pid| !self.inherited.contains(pid) && kill_process(*pid, Signal::KILL).is_ok());
+            orphans.retain(|pid| {
+                !self.inherited.contains(pid) && kill_process(*pid, Signal::KILL).is_ok()
+            });
             if orphans.is_empty() {
                 return;
             }

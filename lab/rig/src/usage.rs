@@ -1,4 +1,5 @@
-//! Resource usage of processes, from Linux's `/proc`. On other systems these functions return an error.
+//! Resource usage of processes, from Linux's `/proc`. On other systems these functions return an
+//! error.
 
 use std::fs;
 use std::time::Duration;

@@ -11,7 +11,8 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Repeats `attempt` until it returns a value. `what` completes the sentence "timed out waiting for".
+/// Repeats `attempt` until it returns a value. `what` completes the sentence "timed out waiting
+/// for".
 ///
 /// # Errors
 /// After [`WAIT_MAX`], or if the user has [`interrupted`] the program.

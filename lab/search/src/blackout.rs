@@ -1,8 +1,9 @@
 //! The check of durability: all members lose power, and some of them continue.
 //!
-//! A commit promises that no failure can undo it. The check tries the worst failure that the protocols tolerate. Every
-//! member restarts from its disk, and a candidate tries to win with some voters. If it wins, it replays its log and
-//! commits a new write. That write, or the leader's empty entry, lands on the position of any value that was lost.
+//! A commit promises that no failure can undo it. The check tries the worst failure that the
+//! protocols tolerate. Every member restarts from its disk, and a candidate tries to win with some
+//! voters. If it wins, it replays its log and commits a new write. That write, or the leader's
+//! empty entry, lands on the position of any value that was lost.
 
 use std::hash::{Hash as _, Hasher as _};
 
@@ -14,7 +15,8 @@ use crate::fingerprint::Fingerprint;
 use crate::oracle::Property;
 use crate::protocol::Searchable;
 
-/// Returns the fingerprint of all that a blackout leaves: the disks, and the values that must have survived.
+/// Returns the fingerprint of all that a blackout leaves: the disks, and the values that must have
+/// survived.
 pub(crate) fn fingerprint<P: Searchable>(cluster: &Cluster<P>) -> u64 {
     let mut hasher = Fingerprint::new(Time::ZERO, Lsn::ZERO);
     for id in cluster.ids() {

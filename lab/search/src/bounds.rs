@@ -22,20 +22,22 @@ pub struct Bounds {
 pub enum Deliveries {
     /// One message arrives, and its reply arrives or is lost.
     Single,
-    /// Two nodes exchange messages until neither has anything more to say. That leaves out the schedules in which a
-    /// follower catches up only in part, and so makes room for more members and more kinds of steps.
+    /// Two nodes exchange messages until neither has anything more to say. That leaves out the
+    /// schedules in which a follower catches up only in part, and so makes room for more members
+    /// and more kinds of steps.
     Bulk,
 }
 
-/// The number of steps of each kind that a schedule may still take. Deliveries and syncs are not limited.
+/// The number of steps of each kind that a schedule may still take. Deliveries and syncs are not
+/// limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Budget {
     /// Elections after a timeout, won or lost. The election of the first leader counts too.
     pub elections: u8,
     /// Elections that start early, because the failure detector suspects the leader.
     pub early_elections: u8,
-    /// Election timeouts that only start an election. Its messages are then delivered one by one like all others, so
-    /// that elections can overlap, and votes can be late or lost.
+    /// Election timeouts that only start an election. Its messages are then delivered one by one
+    /// like all others, so that elections can overlap, and votes can be late or lost.
     pub timeouts: u8,
     /// Transfers of leadership.
     pub transfers: u8,
@@ -59,7 +61,8 @@ pub struct Budget {
     pub crashes: u8,
     /// Times at which a link loses all its messages in flight, and then works again.
     pub losses: u8,
-    /// Messages that are set aside. Later messages overtake them, and they may arrive at any time or never.
+    /// Messages that are set aside. Later messages overtake them, and they may arrive at any time
+    /// or never.
     pub delays: u8,
 }
 

@@ -1,7 +1,7 @@
 //! The state of the searched cluster, and its small steps.
 //!
-//! Each small step does what one command of a script does (see `synod_sim::script`), and can write that command
-//! down. So replaying a schedule with a script attached produces the counter-example.
+//! Each small step does what one command of a script does (see `synod_sim::script`), and can write
+//! that command down. So replaying a schedule with a script attached produces the counter-example.
 
 use std::cell::RefCell;
 use std::fmt::{self, Write as _};
@@ -10,7 +10,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use synod_core::{
-    Change, Command, CommandId, Config, Hint, Index, Input, Lsn, Members, NodeId, ReadId, Status, Time,
+    Change, Command, CommandId, Config, Hint, Index, Input, Lsn, Members, NodeId, ReadId, Status,
+    Time,
 };
 
 use crate::bounds::Bounds;
@@ -19,13 +20,13 @@ use crate::member::Member;
 use crate::oracle::Oracle;
 use crate::protocol::Searchable;
 
-/// The timing of every search. Without jitter, all deadlines are multiples of the heartbeat, so that few different
-/// times occur. Without a margin for drift, a lease lasts as long as it safely can.
-const TIMING: &str =
-    "election_timeout=1s election_jitter=0s heartbeat=500ms clock_drift_max=0s disk_stuck_after=3600s";
+/// The timing of every search. Without jitter, all deadlines are multiples of the heartbeat, so
+/// that few different times occur. Without a margin for drift, a lease lasts as long as it safely
+/// can.
+const TIMING: &str = "election_timeout=1s election_jitter=0s heartbeat=500ms clock_drift_max=0s disk_stuck_after=3600s";
 
-/// The round trips that a leader gets to bring a follower up to date. The longest log of a search has about ten
-/// entries, so only a protocol that sends messages for ever reaches this limit.
+/// The round trips that a leader gets to bring a follower up to date. The longest log of a search
+/// has about ten entries, so only a protocol that sends messages for ever reaches this limit.
 pub(crate) const EXCHANGES_MAX: usize = 100;
 
 /// A cluster between two steps. A copy shares the members with the original until it changes them.
@@ -39,7 +40,8 @@ pub(crate) struct Cluster<P: Searchable> {
     delayed: Vec<Rc<Packet<P>>>,
     now: Time,
     pub(crate) oracle: Oracle<P>,
-    /// The number of messages, writes and reads so far. They only provide names, and are not in the fingerprint.
+    /// The number of messages, writes and reads so far. They only provide names, and are not in the
+    /// fingerprint.
     sent: u64,
     writes: u8,
     reads: u64,
@@ -89,7 +91,8 @@ impl<P: Searchable> Packet<P> {
 
 /// Starting and inspecting a cluster.
 impl<P: Searchable> Cluster<P> {
-    /// Starts a cluster without a leader. If there is a `script`, every step appends its command to it.
+    /// Starts a cluster without a leader. If there is a `script`, every step appends its command to
+    /// it.
     ///
     /// # Panics
     /// If the protocol has no such option, or no such mutant.
@@ -108,8 +111,13 @@ impl<P: Searchable> Cluster<P> {
         let settings = settings.join(" ");
         let mut options = P::Options::default();
         for setting in settings.split(' ') {
-            let (name, value) = setting.split_once('=').expect("an option is written as name=value");
-            assert!(P::set_option(&mut options, name, value), "{} has no option {setting}", P::NAME);
+            let (name, value) =
+                setting.split_once('=').expect("an option is written as name=value");
+            assert!(
+                P::set_option(&mut options, name, value),
+                "{} has no option {setting}",
+                P::NAME
+            );
         }
 
         let mut cluster = Cluster {
@@ -126,7 +134,12 @@ impl<P: Searchable> Cluster<P> {
         cluster.write_down(format_args!("cluster {} {settings}", bounds.voters));
         let founders = Members::of((1..=bounds.voters).map(NodeId));
         for id in founders.all() {
-            cluster.start(Config { id, members: founders.clone(), seed: 1, options: options.clone() });
+            cluster.start(Config {
+                id,
+                members: founders.clone(),
+                seed: 1,
+                options: options.clone(),
+            });
         }
         if bounds.has_spare {
             let id = NodeId(bounds.voters + 1);
@@ -192,7 +205,8 @@ impl<P: Searchable> Cluster<P> {
         hasher.finish()
     }
 
-    /// Appends a line to the script, if there is one. A script ends with the command that violates a property.
+    /// Appends a line to the script, if there is one. A script ends with the command that violates
+    /// a property.
     pub(crate) fn write_down(&self, line: fmt::Arguments<'_>) {
         if let Some(script) = &self.script
             && self.oracle.violation.is_none()
@@ -301,13 +315,17 @@ impl<P: Searchable> Cluster<P> {
     }
 
     fn receive(&mut self, packet: &Packet<P>) {
-        self.input(packet.to, Input::Message { from: packet.from, message: packet.message.clone() });
+        self.input(
+            packet.to,
+            Input::Message { from: packet.from, message: packet.message.clone() },
+        );
     }
 }
 
 /// The small steps of clocks and failure detectors.
 impl<P: Searchable> Cluster<P> {
-    /// Lets time pass until the member's deadline, which only that member notices. Returns false if it has none.
+    /// Lets time pass until the member's deadline, which only that member notices. Returns false if
+    /// it has none.
     pub(crate) fn time_out(&mut self, id: NodeId) -> bool {
         let Some(deadline) = self.member(id).replica().deadline() else { return false };
         self.write_down(format_args!("timeout {id:?}"));
@@ -328,7 +346,8 @@ impl<P: Searchable> Cluster<P> {
         self.now = self.now + ELECTION_TIMEOUT;
     }
 
-    /// Tells a member that its leader is gone, which may be false. Returns false if it follows no leader.
+    /// Tells a member that its leader is gone, which may be false. Returns false if it follows no
+    /// leader.
     pub(crate) fn suspect_leader(&mut self, id: NodeId) -> bool {
         let Status { leader: Some(leader), term, .. } = self.status(id) else { return false };
         if leader == id {
@@ -384,7 +403,8 @@ impl<P: Searchable> Cluster<P> {
         self.sync(id);
     }
 
-    /// Completes the member's writes, and the writes that follow from them, unless its disk is stalled.
+    /// Completes the member's writes, and the writes that follow from them, unless its disk is
+    /// stalled.
     fn sync(&mut self, id: NodeId) {
         while self.member(id).has_unsynced_records() && !self.member(id).is_stalled {
             self.write_down(format_args!("sync {id:?}"));

@@ -1,22 +1,24 @@
 //! An election as one large step: a candidate, and the nodes that hear from it.
 //!
-//! An election takes a dozen messages. Their order rarely matters, but their interleavings would be most of the
-//! search. So the search chooses only the candidate and the voters. The other nodes hear nothing.
+//! An election takes a dozen messages. Their order rarely matters, but their interleavings would be
+//! most of the search. So the search chooses only the candidate and the voters. The other nodes
+//! hear nothing.
 
 use synod_core::{NodeId, Role};
 
 use crate::cluster::{Cluster, Link};
 use crate::protocol::Searchable;
 
-/// How often a candidate's timer may expire in one election. A deposed leader needs one timeout to step down, one to
-/// learn the current term from a refusal, and one to win.
+/// How often a candidate's timer may expire in one election. A deposed leader needs one timeout to
+/// step down, one to learn the current term from a refusal, and one to win.
 const TIMEOUTS_MAX: usize = 3;
 
 /// Who takes part in an election.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
     pub(crate) candidate: NodeId,
-    /// The other nodes that get the candidate's requests, and whose answers arrive. They may well refuse.
+    /// The other nodes that get the candidate's requests, and whose answers arrive. They may well
+    /// refuse.
     pub(crate) voters: Vec<NodeId>,
 }
 
@@ -33,14 +35,17 @@ impl Election {
         elections
     }
 
-    /// Returns the elections of a new cluster. The candidate is `n1`, and only the number of its voters is chosen.
+    /// Returns the elections of a new cluster. The candidate is `n1`, and only the number of its
+    /// voters is chosen.
     pub(crate) fn first(founders: u64) -> Vec<Election> {
-        let up_to = |last: u64| Election { candidate: NodeId(1), voters: (2..=last).map(NodeId).collect() };
+        let up_to =
+            |last: u64| Election { candidate: NodeId(1), voters: (2..=last).map(NodeId).collect() };
         (1..=founders).map(up_to).collect()
     }
 
-    /// Lets the candidate's timer expire until it has won, or until it has tried often enough. Returns false if nothing
-    /// of interest has happened: the candidate has not even started a new term.
+    /// Lets the candidate's timer expire until it has won, or until it has tried often enough.
+    /// Returns false if nothing of interest has happened: the candidate has not even started a new
+    /// term.
     pub(crate) fn run_after_timeout<P: Searchable>(&self, cluster: &mut Cluster<P>) -> bool {
         cluster.lose_all();
         let mut has_started_term = false;
@@ -62,8 +67,8 @@ impl Election {
         has_started_term
     }
 
-    /// Starts the election at once, as the failure detector does when the candidate and its voters suspect the leader.
-    /// Returns false if the candidate follows no leader.
+    /// Starts the election at once, as the failure detector does when the candidate and its voters
+    /// suspect the leader. Returns false if the candidate follows no leader.
     pub(crate) fn run_early<P: Searchable>(&self, cluster: &mut Cluster<P>) -> bool {
         cluster.lose_all();
         if !cluster.suspect_leader(self.candidate) {
@@ -77,8 +82,9 @@ impl Election {
         true
     }
 
-    /// Carries the candidate's requests to the voters and their answers back, until it has won or stops asking. The
-    /// first messages of a new leader stay in flight. Returns whether the candidate got as far as asking for real votes.
+    /// Carries the candidate's requests to the voters and their answers back, until it has won or
+    /// stops asking. The first messages of a new leader stay in flight. Returns whether the
+    /// candidate got as far as asking for real votes.
     fn ask_voters<P: Searchable>(&self, cluster: &mut Cluster<P>) -> bool {
         let mut has_started_term = false;
         loop {
@@ -90,7 +96,8 @@ impl Election {
         }
     }
 
-    /// Delivers the candidate's messages to the voters, and then their answers. Returns false if there was no message.
+    /// Delivers the candidate's messages to the voters, and then their answers. Returns false if
+    /// there was no message.
     pub(crate) fn exchange<P: Searchable>(&self, cluster: &mut Cluster<P>) -> bool {
         let mut has_delivered = false;
         for to in cluster.ids() {

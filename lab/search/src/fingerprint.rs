@@ -1,8 +1,10 @@
-//! Fingerprints: states with the same fingerprint count as one state, which the search explores once.
+//! Fingerprints: states with the same fingerprint count as one state, which the search explores
+//! once.
 //!
-//! Two schedules often lead to the same logs, terms and votes, but at different times, and after a different number
-//! of writes to the disk. Only differences of those numbers matter to a protocol, so the fingerprint holds ages
-//! instead of times, and counts log records from the last durable one.
+//! Two schedules often lead to the same logs, terms and votes, but at different times, and after a
+//! different number of writes to the disk. Only differences of those numbers matter to a protocol,
+//! so the fingerprint holds ages instead of times, and counts log records from the last durable
+//! one.
 
 use std::hash::{BuildHasher as _, Hasher};
 use std::time::Duration;
@@ -10,7 +12,8 @@ use std::time::Duration;
 use foldhash::quality::{FixedState, FoldHasher};
 use synod_core::{Lsn, Time};
 
-/// The election timeout of every search. It is also the longest time that a lease or a voter's promise can last.
+/// The election timeout of every search. It is also the longest time that a lease or a voter's
+/// promise can last.
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A hasher that makes times and log sequence numbers relative.
@@ -21,14 +24,16 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Starts the fingerprint of something at the time `now`, on a disk whose last durable record is `durable`.
+    /// Starts the fingerprint of something at the time `now`, on a disk whose last durable record
+    /// is `durable`.
     pub(crate) fn new(now: Time, durable: Lsn) -> Fingerprint {
         Fingerprint { hasher: FixedState::default().build_hasher(), now, durable }
     }
 }
 
 impl Hasher for Fingerprint {
-    /// Receives a [`Time`]. All times that are an election timeout old, or older, count as the same.
+    /// Receives a [`Time`]. All times that are an election timeout old, or older, count as the
+    /// same.
     fn write_i64(&mut self, time: i64) {
         let oldest = -(ELECTION_TIMEOUT.as_nanos() as i64);
         let from_now = time - self.now.0.cast_signed();

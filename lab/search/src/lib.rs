@@ -1,9 +1,11 @@
-//! A bounded search over the schedules of the real Raft and Multi-Paxos. It is test code: no shipped program uses it.
+//! A bounded search over the schedules of the real Raft and Multi-Paxos. It is test code: no
+//! shipped program uses it.
 //!
-//! The simulator draws schedules at random, and so it almost never draws the few that defeat a subtle mistake, such
-//! as figure 8 of the Raft paper. This search tries *every* schedule of a small cluster, up to [`Bounds`] such as
-//! "three elections and one write". The protocols do no input or output, so the search can copy a replica, give each
-//! copy a different input, and skip the states that it has seen before.
+//! The simulator draws schedules at random, and so it almost never draws the few that defeat a
+//! subtle mistake, such as figure 8 of the Raft paper. This search tries *every* schedule of a
+//! small cluster, up to [`Bounds`] such as "three elections and one write". The protocols do no
+//! input or output, so the search can copy a replica, give each copy a different input, and skip
+//! the states that it has seen before.
 //!
 //! It checks four properties:
 //!
@@ -16,8 +18,8 @@
 //!
 //! A violation comes with a script that `synod simulate script` and the playground can play.
 //!
-//! A search that passes is not a proof. It says nothing about schedules beyond its bounds, or between its large
-//! steps. `docs/reference/search.md` lists the bounds, and what they leave out.
+//! A search that passes is not a proof. It says nothing about schedules beyond its bounds, or
+//! between its large steps. `docs/reference/search.md` lists the bounds, and what they leave out.
 //!
 //! Read the files in this order:
 //!

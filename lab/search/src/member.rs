@@ -16,14 +16,16 @@ use crate::protocol::Searchable;
 pub(crate) struct Member<P: Searchable> {
     config: Rc<Config<P::Options>>,
     replica: P,
-    /// Between two inputs, this holds the records that are not durable yet, and the messages that wait for them.
+    /// Between two inputs, this holds the records that are not durable yet, and the messages that
+    /// wait for them.
     output: Output<P>,
     disk: Rc<Disk<P>>,
     /// The last durable record since the replica started.
     durable: Lsn,
     /// Whether the disk has stopped completing writes.
     pub(crate) is_stalled: bool,
-    /// The last fingerprint and the time for which it holds. Most steps leave most members as they are.
+    /// The last fingerprint and the time for which it holds. Most steps leave most members as they
+    /// are.
     fingerprint: Cell<Option<(Time, u64)>>,
 }
 
@@ -96,7 +98,8 @@ impl<P: Searchable> Member<P> {
         self.step(now, Input::Durable(self.durable));
     }
 
-    /// Returns the effects of the inputs since the last flush, without the messages that still wait for the disk.
+    /// Returns the effects of the inputs since the last flush, without the messages that still wait
+    /// for the disk.
     pub(crate) fn flush(&mut self, now: Time) -> Effects<P> {
         self.fingerprint.set(None);
         self.replica.flush(now, &mut self.output);
@@ -104,7 +107,9 @@ impl<P: Searchable> Member<P> {
         let mut messages = Vec::new();
         for outbound in std::mem::take(&mut self.output.messages) {
             match outbound.condition {
-                SendCondition::Durable(lsn) if lsn > self.durable => self.output.messages.push(outbound),
+                SendCondition::Durable(lsn) if lsn > self.durable => {
+                    self.output.messages.push(outbound)
+                }
                 SendCondition::Snapshot => unreachable!("no member of a search takes a snapshot"),
                 _ => messages.push((outbound.to, outbound.message)),
             }
@@ -133,8 +138,8 @@ impl<P: Searchable> Member<P> {
         fingerprint
     }
 
-    /// Returns the fingerprint of the disk. Two disks count as the same if they restart the same replica, so a vote or
-    /// an entry that a later record has replaced makes no difference.
+    /// Returns the fingerprint of the disk. Two disks count as the same if they restart the same
+    /// replica, so a vote or an entry that a later record has replaced makes no difference.
     pub(crate) fn disk_fingerprint(&self) -> u64 {
         if let Some(fingerprint) = self.disk.fingerprint.get() {
             return fingerprint;

@@ -1,4 +1,5 @@
-//! The oracle sees what every member does, and checks election safety, agreement and linearizable reads.
+//! The oracle sees what every member does, and checks election safety, agreement and linearizable
+//! reads.
 //!
 //! It trusts nothing that a protocol says about itself, except which member leads in which term.
 
@@ -66,13 +67,19 @@ struct PendingRead {
     id: ReadId,
     /// The position of the last write that was committed when the read began.
     must_see: Index,
-    /// The read index, once the protocol has given one. The member serves the read when it has applied that far.
+    /// The read index, once the protocol has given one. The member serves the read when it has
+    /// applied that far.
     read_index: Option<Index>,
 }
 
 impl<P: Searchable> Oracle<P> {
     pub(crate) fn new() -> Oracle<P> {
-        Oracle { leaders: Rc::default(), committed: Rc::default(), reads: Vec::new(), violation: None }
+        Oracle {
+            leaders: Rc::default(),
+            committed: Rc::default(),
+            reads: Vec::new(),
+            violation: None,
+        }
     }
 
     pub(crate) fn report(&mut self, property: Property, detail: String) {
@@ -98,8 +105,14 @@ impl<P: Searchable> Oracle<P> {
         }
     }
 
-    /// Checks that nobody has applied another value at the position of this delivery. Returns that position.
-    pub(crate) fn on_delivery(&mut self, member: NodeId, applied: Index, delivery: Delivery) -> Index {
+    /// Checks that nobody has applied another value at the position of this delivery. Returns that
+    /// position.
+    pub(crate) fn on_delivery(
+        &mut self,
+        member: NodeId,
+        applied: Index,
+        delivery: Delivery,
+    ) -> Index {
         let (at, value) = match delivery {
             Delivery::Batch { at, batch } => (at, Value::Batch(batch)),
             Delivery::Members { at, members } => (at, Value::Members(Arc::new(members))),
@@ -116,7 +129,9 @@ impl<P: Searchable> Oracle<P> {
             Some(committed) => {
                 let new = in_words(&value);
                 let old = in_words(committed);
-                let detail = format!("{member:?} applies {new} at position {at}, where {old} was committed.");
+                let detail = format!(
+                    "{member:?} applies {new} at position {at}, where {old} was committed."
+                );
                 self.report(Property::Agreement, detail);
             }
         }

@@ -1,4 +1,5 @@
-//! The breadth-first search. It tries short schedules first, so a counter-example has as few large steps as possible.
+//! The breadth-first search. It tries short schedules first, so a counter-example has as few large
+//! steps as possible.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -82,8 +83,11 @@ struct Failure {
 
 impl<P: Searchable> Search<P> {
     fn run(&mut self, bounds: &Bounds, mutant: Option<&str>) -> Result<(), Failure> {
-        let start =
-            State { cluster: Cluster::new(bounds, mutant, None), budget: bounds.budget, schedule: None };
+        let start = State {
+            cluster: Cluster::new(bounds, mutant, None),
+            budget: bounds.budget,
+            schedule: None,
+        };
         // The founders differ only by name, so `n1` always makes the first move.
         for election in Election::first(bounds.voters) {
             self.try_step(&start, Step::Elect(election))?;
@@ -113,7 +117,8 @@ impl<P: Searchable> Search<P> {
         Ok(())
     }
 
-    /// Tries a blackout with each candidate and each set of voters. Many states have the same disks, and share the check.
+    /// Tries a blackout with each candidate and each set of voters. Many states have the same
+    /// disks, and share the check.
     fn check_durability(&mut self, state: &State<P>) -> Result<(), Failure> {
         let has_commits = !state.cluster.oracle.committed().is_empty();
         if has_commits && self.checked_disks.insert(blackout::fingerprint(&state.cluster)) {
@@ -141,7 +146,8 @@ impl<P: Searchable> State<P> {
     }
 }
 
-/// Takes a step. A failed assertion of the protocol becomes a violation, so that it comes with a script too.
+/// Takes a step. A failed assertion of the protocol becomes a violation, so that it comes with a
+/// script too.
 fn take_catching_panics<P: Searchable>(step: &Step, cluster: &mut Cluster<P>) -> bool {
     match catch_unwind(AssertUnwindSafe(|| step.take(cluster))) {
         Ok(applies) => applies,
@@ -164,8 +170,9 @@ fn script_of<P: Searchable>(bounds: &Bounds, mutant: Option<&str>, failure: &Fai
 
     let Violation { property, detail } = &failure.violation;
     let name = P::NAME;
-    let heading =
-        format!("# protocol: {name}\n# A schedule that violates the property \"{property}\".\n# {detail}\n");
+    let heading = format!(
+        "# protocol: {name}\n# A schedule that violates the property \"{property}\".\n# {detail}\n"
+    );
     let script = Rc::new(RefCell::new(heading));
     let mut cluster = Cluster::<P>::new(bounds, mutant, Some(script.clone()));
     for step in steps {

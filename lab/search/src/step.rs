@@ -1,7 +1,8 @@
 //! The large steps of a schedule, and which of them are possible in a state.
 //!
-//! By default, the messages on a link arrive in order until the link fails, a reply may be lost, and disks complete
-//! each write at once. Reordering, slow disks and crashes multiply the number of states, so each has its own budget.
+//! By default, the messages on a link arrive in order until the link fails, a reply may be lost,
+//! and disks complete each write at once. Reordering, slow disks and crashes multiply the number of
+//! states, so each has its own budget.
 
 use std::fmt;
 
@@ -107,7 +108,10 @@ impl Step {
                     steps.push(Step::Reconfigure(id, changes));
                 }
             }
-            if !member.is_leader() && budget.follower_reads > 0 && cluster.status(id).leader.is_some() {
+            if !member.is_leader()
+                && budget.follower_reads > 0
+                && cluster.status(id).leader.is_some()
+            {
                 steps.push(Step::ReadAtFollower(id));
             }
             if member.is_stalled {
@@ -120,12 +124,13 @@ impl Step {
         steps
     }
 
-    /// Returns the budget that is left after this step, or `None` if the budget does not allow the step.
+    /// Returns the budget that is left after this step, or `None` if the budget does not allow the
+    /// step.
     pub(crate) fn charge(&self, mut budget: Budget) -> Option<Budget> {
         let counter = match self {
-            Step::Delay(_) | Step::Deliver(_, Reply::Delayed) | Step::DeliverDelayed(_, Reply::Delayed) => {
-                &mut budget.delays
-            }
+            Step::Delay(_)
+            | Step::Deliver(_, Reply::Delayed)
+            | Step::DeliverDelayed(_, Reply::Delayed) => &mut budget.delays,
             Step::Deliver(..)
             | Step::DeliverAll(_)
             | Step::DeliverDelayed(..)
@@ -152,7 +157,8 @@ impl Step {
         Some(budget)
     }
 
-    /// Takes this step. Returns false if it turns out not to apply, so that the resulting state is of no interest.
+    /// Takes this step. Returns false if it turns out not to apply, so that the resulting state is
+    /// of no interest.
     pub(crate) fn take<P: Searchable>(&self, cluster: &mut Cluster<P>) -> bool {
         match self {
             Step::Deliver(link, reply) => {
@@ -197,10 +203,12 @@ impl Reply {
     }
 }
 
-/// Returns each change of one or two nodes: a voter is removed, and any other node is added as a voter.
+/// Returns each change of one or two nodes: a voter is removed, and any other node is added as a
+/// voter.
 fn membership_changes<P: Searchable>(cluster: &Cluster<P>, leader: NodeId) -> Vec<Vec<Change>> {
     let voters = cluster.status(leader).members.voters;
-    let change_of = |id: NodeId| if voters.contains(&id) { Change::Remove(id) } else { Change::AddVoter(id) };
+    let change_of =
+        |id: NodeId| if voters.contains(&id) { Change::Remove(id) } else { Change::AddVoter(id) };
     let mut changes = Vec::new();
     for first in cluster.ids() {
         changes.push(vec![change_of(first)]);
@@ -225,7 +233,9 @@ impl fmt::Display for Step {
             Step::Delay(Link { from, to }) => {
                 write!(f, "The next message from {from:?} to {to:?} is delayed.")
             }
-            Step::Lose(Link { from, to }) => write!(f, "The messages from {from:?} to {to:?} are lost."),
+            Step::Lose(Link { from, to }) => {
+                write!(f, "The messages from {from:?} to {to:?} are lost.")
+            }
             Step::Elect(election) => write!(f, "After a timeout, {election}."),
             Step::ElectEarly(election) => write!(f, "The leader is suspected, and {election}."),
             Step::Transfer { leader, successor } => {
@@ -240,7 +250,9 @@ impl fmt::Display for Step {
             Step::StallDisk(id) => write!(f, "The disk of {id:?} stops completing writes."),
             Step::ResumeDisk(id) => write!(f, "The disk of {id:?} completes its writes."),
             Step::Crash(id) => write!(f, "{id:?} crashes and restarts."),
-            Step::Blackout(election) => write!(f, "All members lose power and restart. Then {election}."),
+            Step::Blackout(election) => {
+                write!(f, "All members lose power and restart. Then {election}.")
+            }
         }
     }
 }

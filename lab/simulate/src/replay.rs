@@ -1,4 +1,5 @@
-//! Replays a script under the protocol with a given name. The runner of each protocol is compiled here, once.
+//! Replays a script under the protocol with a given name. The runner of each protocol is compiled
+//! here, once.
 
 use synod_sim::families::Simulated;
 use synod_sim::family::Family;

@@ -1,7 +1,8 @@
 //! The simulator of the store for each protocol, compiled once.
 //!
-//! Simulator, node and replica are generic over the protocol, and each crate that names them compiles them again. Only
-//! this file does. Its users choose a [`Simulator`], and cross the trait object once for each run or manual step.
+//! Simulator, node and replica are generic over the protocol, and each crate that names them
+//! compiles them again. Only this file does. Its users choose a [`Simulator`], and cross the trait
+//! object once for each run or manual step.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -21,7 +22,8 @@ use synod_sim::world::{Experiment, Observer};
 
 use crate::store::{Outcome, StoreSubject};
 
-/// The plan of a run. Its `options` are of the protocol's own type; [`RunOptions::options`] sets them by name.
+/// The plan of a run. Its `options` are of the protocol's own type; [`RunOptions::options`] sets
+/// them by name.
 pub type Plan = swarm::Plan<Box<dyn Any>>;
 
 /// A simulated cluster of the store, under manual control.
@@ -29,8 +31,8 @@ pub type World = Box<dyn Experiment<StoreSubject>>;
 
 /// The simulator of the store under one protocol.
 ///
-/// Methods with a [`Plan`] panic if another protocol has drawn it. Those with a [`RunOptionsError`] return it if the
-/// protocol does not support the options.
+/// Methods with a [`Plan`] panic if another protocol has drawn it. Those with a [`RunOptionsError`]
+/// return it if the protocol does not support the options.
 pub trait Simulator: Sync {
     /// The protocol's name on command lines.
     fn name(&self) -> &'static str;
@@ -57,13 +59,23 @@ pub trait Simulator: Sync {
     fn draw(&self, seed: u64, options: &RunOptions) -> Result<Plan, RunOptionsError>;
 
     /// Draws the plan of a long run: see [`swarm::long_life`].
-    fn draw_long(&self, seed: u64, duration: Duration, pace: Duration) -> Result<Plan, RunOptionsError>;
+    fn draw_long(
+        &self,
+        seed: u64,
+        duration: Duration,
+        pace: Duration,
+    ) -> Result<Plan, RunOptionsError>;
 
     /// Creates a cluster at time zero.
     fn world(&self, seed: u64, plan: Plan, recorder: Recorder) -> World;
 
     /// Runs one seed.
-    fn run(&self, seed: u64, options: &RunOptions, recorder: Recorder) -> Result<Outcome, RunOptionsError>;
+    fn run(
+        &self,
+        seed: u64,
+        options: &RunOptions,
+        recorder: Recorder,
+    ) -> Result<Outcome, RunOptionsError>;
 
     /// Runs many seeds: see [`sweep::campaign`].
     fn campaign(
@@ -127,7 +139,12 @@ impl<F: Family> Simulator for Of<F> {
         swarm::draw::<F, StoreSubject>(seed, options).map(boxed)
     }
 
-    fn draw_long(&self, seed: u64, duration: Duration, pace: Duration) -> Result<Plan, RunOptionsError> {
+    fn draw_long(
+        &self,
+        seed: u64,
+        duration: Duration,
+        pace: Duration,
+    ) -> Result<Plan, RunOptionsError> {
         swarm::long_life::<F, StoreSubject>(seed, duration, pace).map(boxed)
     }
 
@@ -136,7 +153,12 @@ impl<F: Family> Simulator for Of<F> {
         Box::new(synod_sim::world::World::<F, StoreSubject>::new(seed, plan, recorder))
     }
 
-    fn run(&self, seed: u64, options: &RunOptions, recorder: Recorder) -> Result<Outcome, RunOptionsError> {
+    fn run(
+        &self,
+        seed: u64,
+        options: &RunOptions,
+        recorder: Recorder,
+    ) -> Result<Outcome, RunOptionsError> {
         sweep::run::<F, StoreSubject>(&(), seed, options, recorder)
     }
 
@@ -162,7 +184,8 @@ impl<F: Family> Simulator for Of<F> {
     }
 }
 
-// Statics, to be read at run time only: a crate that evaluates one in a constant compiles all its methods again.
+// Statics, to be read at run time only: a crate that evaluates one in a constant compiles all its
+// methods again.
 
 /// Raft.
 pub static RAFT: &dyn Simulator = &Of::<families::RaftFamily>(PhantomData);
@@ -186,7 +209,10 @@ pub static POW: &dyn Simulator = &Of::<families::PowFamily>(PhantomData);
 pub fn find(name: &str) -> anyhow::Result<&'static dyn Simulator> {
     ALL.iter().copied().find(|simulator| simulator.name() == name).ok_or_else(|| {
         let names: Vec<&str> = ALL.iter().map(|simulator| simulator.name()).collect();
-        anyhow::anyhow!("there is no protocol `{name}` in the simulator; there are: {}", names.join(", "))
+        anyhow::anyhow!(
+            "there is no protocol `{name}` in the simulator; there are: {}",
+            names.join(", ")
+        )
     })
 }
 

@@ -1,5 +1,5 @@
-//! Runs a cluster over TLS, and then uses rustls as a program does that installs no provider. `check` builds it with
-//! each combination of features.
+//! Runs a cluster over TLS, and then uses rustls as a program does that installs no provider.
+//! `check` builds it with each combination of features.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -30,12 +30,15 @@ async fn cluster(secure: impl Fn(u64, Config) -> Config) -> Result<Vec<bool>, Bo
     let directory = tempfile::tempdir()?;
     // Not from `lab/rig`, which would enable a provider.
     let ports = (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    let addresses = ports.into_iter().map(|port| port.local_addr().map(|address| address.to_string()));
+    let addresses =
+        ports.into_iter().map(|port| port.local_addr().map(|address| address.to_string()));
     let founders: Vec<_> = (1..).zip(addresses.collect::<Result<Vec<_>, _>>()?).collect();
     let mut nodes = Vec::new();
     for id in 1..=3 {
         let config = Config::new(id, directory.path().join(id.to_string()), founders.clone());
-        nodes.push(Node::start(secure(id, config.request_timeout(Duration::from_secs(60))), Echo).await?);
+        nodes.push(
+            Node::start(secure(id, config.request_timeout(Duration::from_secs(60))), Echo).await?,
+        );
     }
     // Several TLS records.
     let text = "x".repeat(100_000);
@@ -51,7 +54,8 @@ async fn cluster(secure: impl Fn(u64, Config) -> Config) -> Result<Vec<bool>, Bo
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
-    let chains = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testdata/etcd/certificates/chains.json");
+    let chains =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../testdata/etcd/certificates/chains.json");
     let chains: serde_json::Value = serde_json::from_slice(&std::fs::read(chains)?)?;
     let directory = tempfile::tempdir()?;
     let file = |name: &str| {
@@ -63,7 +67,9 @@ async fn main() -> Result<(), BoxError> {
         ["member.pem", "member.key", "members.pem", "leaf-4.pem", "leaf-P-256.key"].map(file);
     // The third node has a certificate of another CA.
     let served = cluster(|id, config| match id {
-        3 => config.tls(&other_certificate, &other_key, &ca).request_timeout(Duration::from_secs(1)),
+        3 => {
+            config.tls(&other_certificate, &other_key, &ca).request_timeout(Duration::from_secs(1))
+        }
         _ => config.tls(&certificate, &key, &ca),
     })
     .await;

@@ -1,8 +1,8 @@
 //! The etcd v3 API as Rust types: messages, methods, and descriptors for reflection.
 //!
-//! The messages are generated from `proto/*.proto` when this crate is built. [`Method`] is the table of all RPCs: gRPC
-//! path, REST paths, and whether they stream. No service is generated: server and client dispatch all methods in one
-//! place each.
+//! The messages are generated from `proto/*.proto` when this crate is built. [`Method`] is the
+//! table of all RPCs: gRPC path, REST paths, and whether they stream. No service is generated:
+//! server and client dispatch all methods in one place each.
 
 mod method;
 
@@ -35,7 +35,8 @@ generated! {
     reflection = "grpc.reflection.v1.rs";
     /// The Election service.
     v3electionpb = "v3electionpb.rs";
-    /// Synod's own services: usage and quotas by key prefix, busy clients, and the signed answers of PBFT members to a proxy.
+    /// Synod's own services: usage and quotas by key prefix, busy clients, and the signed answers
+    /// of PBFT members to a proxy.
     synod = "synod.rs";
     /// The Lock service.
     v3lockpb = "v3lockpb.rs";

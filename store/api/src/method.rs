@@ -69,7 +69,8 @@ macro_rules! methods {
                 }
             }
 
-            /// The paths of the JSON gateway, the usual one first; empty if it does not offer the method.
+            /// The paths of the JSON gateway, the usual one first; empty if it does not offer the
+            /// method.
             #[must_use]
             pub fn rest(self) -> &'static [&'static str] {
                 match self {
@@ -182,9 +183,10 @@ impl Method {
     #[must_use]
     pub fn descriptor(self) -> MethodDescriptor {
         let service = descriptors().get_service_by_name(self.service());
-        let method =
-            service.and_then(|service| service.methods().find(|method| method.name() == self.name()));
-        method.expect("the table names only methods that the .proto files have: a test compares them")
+        let method = service
+            .and_then(|service| service.methods().find(|method| method.name() == self.name()));
+        method
+            .expect("the table names only methods that the .proto files have: a test compares them")
     }
 
     /// The descriptor of the request message.
@@ -217,7 +219,8 @@ mod tests {
                     .collect::<Vec<_>>()
             })
             .collect();
-        let listed: BTreeSet<String> = Method::ALL.iter().map(|method| method.path().to_owned()).collect();
+        let listed: BTreeSet<String> =
+            Method::ALL.iter().map(|method| method.path().to_owned()).collect();
         assert_eq!(listed, described);
         for (place, &method) in Method::ALL.iter().enumerate() {
             assert_eq!(method as usize, place);

@@ -1,7 +1,8 @@
-//! The leader's check that the bucket still has what it reports, and that no copy of the cluster writes there.
+//! The leader's check that the bucket still has what it reports, and that no copy of the cluster
+//! writes there.
 //!
-//! Each round compares the names and sizes of the whole chain, and reads a few objects. Providers charge for requests, so
-//! the pause after a round grows with its cost.
+//! Each round compares the names and sizes of the whole chain, and reads a few objects. Providers
+//! charge for requests, so the pause after a round grows with its cost.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -53,14 +54,19 @@ pub(crate) struct Audit<'a, S> {
 }
 
 impl<'a, S: Source> Audit<'a, S> {
-    pub(crate) fn new(tracker: &'a Tracker<'a, S>, bucket: &'a Bucket, chain: &'a RefCell<Chain>) -> Self {
+    pub(crate) fn new(
+        tracker: &'a Tracker<'a, S>,
+        bucket: &'a Bucket,
+        chain: &'a RefCell<Chain>,
+    ) -> Self {
         // Otherwise short leaderships would all read the same objects.
         let cursor = Cell::new(tracker.backup.host.random() as usize);
         let (cost, known, debt, passes) = Default::default();
         Audit { tracker, bucket, chain, cost, known, cursor, debt, passes }
     }
 
-    /// Waits for the next round without a finding. Returns the base, and a recent time of the bucket's clock.
+    /// Waits for the next round without a finding. Returns the base, and a recent time of the
+    /// bucket's clock.
     pub(crate) async fn passed(&self) -> (Object, Timestamp) {
         let mut passes = self.passes.subscribe();
         passes.changed().await.expect("the audit has the sender");
@@ -79,23 +85,32 @@ impl<'a, S: Source> Audit<'a, S> {
                 return outcome;
             }
             let cost = self.cost.take().max(PERIOD_COST);
-            self.debt.update(|it| it.saturating_sub(SCRUB_BYTES_MAX * u64::from(cost / PERIOD_COST)));
-            pause =
-                backup.record(Activity::Audit, outcome).map_or(period / 12, |()| period * cost / PERIOD_COST);
+            self.debt
+                .update(|it| it.saturating_sub(SCRUB_BYTES_MAX * u64::from(cost / PERIOD_COST)));
+            pause = backup
+                .record(Activity::Audit, outcome)
+                .map_or(period / 12, |()| period * cost / PERIOD_COST);
         }
     }
 
     async fn round(&self) -> Result<(), Error> {
         // Taken before the listing, which need not have what is uploaded meanwhile.
         let Some(base) = self.chain.borrow().base.clone() else { return Ok(()) };
-        let of_base =
-            base.files.iter().cloned().map(|(name, bytes)| File { owner: base.object, name, bytes });
-        let of_changes = |&(owner, bytes): &(Object, u64)| File { owner, name: owner.name(), bytes };
-        let files: Vec<_> = of_base.chain(self.chain.borrow().changes.iter().map(of_changes)).collect();
+        let of_base = base.files.iter().cloned().map(|(name, bytes)| File {
+            owner: base.object,
+            name,
+            bytes,
+        });
+        let of_changes =
+            |&(owner, bytes): &(Object, u64)| File { owner, name: owner.name(), bytes };
+        let files: Vec<_> =
+            of_base.chain(self.chain.borrow().changes.iter().map(of_changes)).collect();
 
-        let mut entries = self.paid(self.bucket.changes(catalog::floor(&base.object), None, QUIET).await?);
+        let mut entries =
+            self.paid(self.bucket.changes(catalog::floor(&base.object), None, QUIET).await?);
         if files.iter().any(|it| matches!(it.owner.kind, Kind::GroupedChanges { .. })) {
-            entries.extend(self.paid(self.bucket.grouped_changes(base.object.to.time, QUIET).await?));
+            entries
+                .extend(self.paid(self.bucket.grouped_changes(base.object.to.time, QUIET).await?));
         }
         self.check_writers(objects(&entries)).await?;
         let bucket_time = entries.iter().map(|it| it.modified).max().unwrap_or_default();
@@ -127,13 +142,19 @@ impl<'a, S: Source> Audit<'a, S> {
     /// A few sizes cost less than a listing.
     async fn list_base(&self, base: &Base) -> Result<Vec<Entry>, Error> {
         let (mut entries, others) = match base.files.len() > LISTING_COST as usize {
-            true => (self.paid(self.bucket.list(&base.object.directory()).await?), &base.files[..1]),
+            true => {
+                (self.paid(self.bucket.list(&base.object.directory()).await?), &base.files[..1])
+            }
             false => (Vec::new(), &base.files[..]),
         };
         for (name, _) in others {
             self.cost.update(|it| it + 1);
             let found = unless_lost(self.bucket.client.size(&self.bucket.full_name(name)).await)?;
-            entries.extend(found.map(|bytes| Entry { name: name.clone(), bytes, modified: Timestamp(0) }));
+            entries.extend(found.map(|bytes| Entry {
+                name: name.clone(),
+                bytes,
+                modified: Timestamp(0),
+            }));
         }
         Ok(entries)
     }
@@ -154,7 +175,8 @@ impl<'a, S: Source> Audit<'a, S> {
         let count = if Mutant::NoScrub.is_on() { 0 } else { SCRUB_OBJECTS_MAX.min(files.len()) };
         (0..count).take_while(|_| self.debt.get() < SCRUB_BYTES_MAX).map(|_| {
             // Backwards, because the chain may grow faster than it is read.
-            let place = self.cursor.get().checked_sub(1).map_or(files.len() - 1, |it| it % files.len());
+            let place =
+                self.cursor.get().checked_sub(1).map_or(files.len() - 1, |it| it % files.len());
             self.cursor.set(place);
             self.debt.update(|it| it + files[place].bytes);
             &files[place]
@@ -176,7 +198,8 @@ impl<'a, S: Source> Audit<'a, S> {
     }
 }
 
-/// Checks that these sorted objects are on this cluster's history. If not, the next session uses a new directory.
+/// Checks that these sorted objects are on this cluster's history. If not, the next session uses a
+/// new directory.
 pub(crate) async fn check_history(
     tracker: &Tracker<'_, impl Source>,
     bucket: &Bucket,
@@ -188,10 +211,14 @@ pub(crate) async fn check_history(
         let is_foreign = match backup.journal.has_passed(&tip.to) {
             Some(has_passed) => !has_passed,
             None => {
-                let head = unless_lost(bucket.get(&tip.name()).await)?.and_then(|it| it.metadata.head);
+                let head =
+                    unless_lost(bucket.get(&tip.name()).await)?.and_then(|it| it.metadata.head);
                 source.read(|store| {
                     tip.to.index > store.applied()
-                        || store.lineage().zip(head).is_some_and(|(own, theirs)| own.contradicts(&theirs))
+                        || store
+                            .lineage()
+                            .zip(head)
+                            .is_some_and(|(own, theirs)| own.contradicts(&theirs))
                 })
             }
         };

@@ -39,7 +39,11 @@ pub(crate) struct Base {
 
 impl Base {
     /// Reads its metadata, and checks it against a listing of the parts.
-    pub(crate) async fn read(bucket: &Bucket, object: Object, parts: &[Entry]) -> Result<Base, Error> {
+    pub(crate) async fn read(
+        bucket: &Bucket,
+        object: Object,
+        parts: &[Entry],
+    ) -> Result<Base, Error> {
         let envelope = bucket.get(&object.name()).await?;
         let mut files = vec![(object.name(), envelope.bytes)];
         for (number, name) in object.parts().enumerate() {
@@ -91,20 +95,30 @@ async fn upload_parts(
 ) -> Result<(u64, Vec<(String, u64)>), Error> {
     let ((sender, mut parts), (done, written)) =
         (mpsc::channel(backup.host.queue_capacity()), oneshot::channel());
-    let mut writer = PartWriter { bucket: bucket.clone(), base, buffer: Vec::new(), bytes: 0, sender };
+    let mut writer =
+        PartWriter { bucket: bucket.clone(), base, buffer: Vec::new(), bytes: 0, sender };
     backup.health.lock().base_bytes = Some(0);
     backup.host.spawn(Box::new(move || {
-        let _ = done.send(state.write_to(&mut writer).and_then(|()| writer.send()).map(|()| writer.bytes));
+        let _ = done
+            .send(state.write_to(&mut writer).and_then(|()| writer.send()).map(|()| writer.bytes));
     }))?;
     let uploads = stream::poll_fn(|context| parts.poll_recv(context))
         .map(|(name, part)| put(backup, bucket, name, part));
     let files = uploads.buffer_unordered(PARTS_MAX).try_collect().await?;
     let size = written.await.map_err(|_| Error::Panicked)?;
-    Ok((size.map_err(|error| Error::Other(format!("cannot read the store for a base: {error}")))?, files))
+    Ok((
+        size.map_err(|error| Error::Other(format!("cannot read the store for a base: {error}")))?,
+        files,
+    ))
 }
 
 /// Reports errors, but keeps trying: giving up would waste the parts that were uploaded.
-async fn put(backup: &Backup, bucket: &Bucket, name: String, sealed: Bytes) -> Result<(String, u64), Error> {
+async fn put(
+    backup: &Backup,
+    bucket: &Bucket,
+    name: String,
+    sealed: Bytes,
+) -> Result<(String, u64), Error> {
     let started = backup.host.uptime();
     loop {
         let outcome = bucket.put(&name, &sealed).await;
@@ -132,7 +146,8 @@ struct PartWriter {
 impl PartWriter {
     fn send(&mut self) -> io::Result<()> {
         let name = self.base.part(self.bytes / PART_BYTES as u64);
-        let sealed = self.bucket.seal(&name, &Metadata::default(), &self.buffer, Compression::Usual);
+        let sealed =
+            self.bucket.seal(&name, &Metadata::default(), &self.buffer, Compression::Usual);
         self.bytes += self.buffer.len() as u64;
         self.buffer.clear();
         self.sender.blocking_send((name, sealed)).map_err(|_| io::ErrorKind::BrokenPipe.into())
@@ -161,7 +176,8 @@ pub(crate) async fn download(
 ) -> Result<Store, Error> {
     bucket.body(base.name()).await?;
     let host = &bucket.client.host;
-    let ((sender, parts), (decoded, store)) = (mpsc::channel(host.queue_capacity()), oneshot::channel());
+    let ((sender, parts), (decoded, store)) =
+        (mpsc::channel(host.queue_capacity()), oneshot::channel());
     let source = Arc::new(PartReader(Mutex::new((parts, Bytes::new()))));
     let snapshot = SnapshotRef { at: base.to.index, bytes: base.base_bytes(), source };
     let (files, name) = (Files::scratch(scratch), bucket.full_name(&base.name()));
@@ -174,7 +190,8 @@ pub(crate) async fn download(
             false => Err(Error::damaged(&name, "it holds another state than its name says")),
         }
     };
-    // It starts when the queue is full or has all parts, so that a host without threads can run it inline.
+    // It starts when the queue is full or has all parts, so that a host without threads can run it
+    // inline.
     let mut decode = Some(move || drop(decoded.send(decode())));
     let mut start = || decode.take().map_or(Ok(()), |work| host.spawn(Box::new(work)));
     progress("reading the base", 0, base.base_bytes());

@@ -1,7 +1,8 @@
 //! Tells copies of a cluster apart that have written to one directory.
 //!
-//! A leader leaves its directory when it finds another history there, but until its next audit both write. A deposed
-//! leader also leaves objects without a successor; the difference is whether the newest history has passed through them.
+//! A leader leaves its directory when it finds another history there, but until its next audit both
+//! write. A deposed leader also leaves objects without a successor; the difference is whether the
+//! newest history has passed through them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,7 +16,8 @@ use crate::journal::Batch;
 use crate::names::{Kind, Object};
 use crate::{Catalog, Error, Position};
 
-/// Without a lineage, an older state that was reached so much later than the newest one is on another history.
+/// Without a lineage, an older state that was reached so much later than the newest one is on
+/// another history.
 const LATE: Duration = Duration::from_secs(60);
 
 /// One of several histories in a directory.
@@ -56,7 +58,8 @@ impl Catalog {
     /// All objects that lead to `tip`, oldest first.
     fn ancestors(&self, tip: Object) -> BTreeSet<Object> {
         // A marker begins where it ends, so its predecessors are all objects that end there.
-        let (mut found, mut pending) = (BTreeSet::new(), vec![Object { kind: Kind::Marker, ..tip }]);
+        let (mut found, mut pending) =
+            (BTreeSet::new(), vec![Object { kind: Kind::Marker, ..tip }]);
         while let Some(object) = pending.pop() {
             pending.extend(predecessors(&self.objects, &object).filter(|it| found.insert(*it)));
         }
@@ -72,7 +75,11 @@ impl Catalog {
         let Some(newest) = self.reachable().pop() else { return Ok(Vec::new()) };
         let branches = self.branches_beside(newest).await?;
         // The longest history may have its base outside of what was listed.
-        match self.objects.last().filter(|last| branches.is_empty() && last.to.index > newest.to.index) {
+        match self
+            .objects
+            .last()
+            .filter(|last| branches.is_empty() && last.to.index > newest.to.index)
+        {
             Some(last) => self.branches_beside(*last).await,
             None => Ok(branches),
         }
@@ -92,7 +99,12 @@ impl Catalog {
         Ok(branches)
     }
 
-    async fn is_foreign(&self, tip: Object, newest: Object, main: &BTreeSet<Object>) -> Result<bool, Error> {
+    async fn is_foreign(
+        &self,
+        tip: Object,
+        newest: Object,
+        main: &BTreeSet<Object>,
+    ) -> Result<bool, Error> {
         let mut later = main.iter().skip_while(|it| it.to.index < tip.to.index);
         let next = later.clone().next().unwrap_or(&newest);
         if next.to.index == tip.to.index {
@@ -100,7 +112,9 @@ impl Catalog {
         }
         if next.start().index < tip.to.index {
             match self.bucket.body(next.name()).await {
-                Ok(body) => return Ok(!Batch::all(body).flatten().any(|it| it.end.matches(&tip.to))),
+                Ok(body) => {
+                    return Ok(!Batch::all(body).flatten().any(|it| it.end.matches(&tip.to)));
+                }
                 Err(Error::Key(_)) => {}
                 failure => _ = unless_lost(failure)?,
             }
@@ -109,7 +123,9 @@ impl Catalog {
         Ok(match unless_lost(self.bucket.get(&tip.name()).await)?.map(|it| it.metadata.head) {
             Some(Some(head)) => Lineage::from(lineage).contradicts(&head),
             Some(None) => {
-                lineage.is_none() && tip.run > newest.run && tip.to.time.minus(LATE) > newest.to.time
+                lineage.is_none()
+                    && tip.run > newest.run
+                    && tip.to.time.minus(LATE) > newest.to.time
             }
             None => false,
         })

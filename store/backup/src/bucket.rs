@@ -25,7 +25,11 @@ impl Bucket {
     ///
     /// # Errors
     /// If the URL cannot be listed, or has no such backup.
-    pub async fn all(client: &Client, key: Option<&Key>, wanted: &str) -> Result<Vec<Bucket>, Error> {
+    pub async fn all(
+        client: &Client,
+        key: Option<&Key>,
+        wanted: &str,
+    ) -> Result<Vec<Bucket>, Error> {
         let mut names = client.directories().await?;
         let is_id = |id: &str| id.len() == 16 && u64::from_str_radix(id, 16).is_ok();
         names.retain(|name| name.split_once('-').is_some_and(|(a, b)| is_id(a) && is_id(b)));
@@ -64,7 +68,13 @@ impl Bucket {
         format!("{}/{name}", self.cluster)
     }
 
-    pub(crate) fn seal(&self, name: &str, metadata: &Metadata, body: &[u8], level: Compression) -> Bytes {
+    pub(crate) fn seal(
+        &self,
+        name: &str,
+        metadata: &Metadata,
+        body: &[u8],
+        level: Compression,
+    ) -> Bytes {
         envelope::seal(&self.full_name(name), metadata, body, self.key.as_ref(), level)
     }
 
@@ -87,10 +97,14 @@ impl Bucket {
     pub(crate) async fn head(&self) -> Result<(Head, Links), Error> {
         let envelope = self.get(HEAD).await?;
         let head = Head::decode_all(envelope.open(None)?);
-        Ok((head.map_err(|why| Error::damaged(&self.full_name(HEAD), why))?, envelope.metadata.links))
+        Ok((
+            head.map_err(|why| Error::damaged(&self.full_name(HEAD), why))?,
+            envelope.metadata.links,
+        ))
     }
 
-    /// Compares the size of an object in a listing with the one that was uploaded, if that is known.
+    /// Compares the size of an object in a listing with the one that was uploaded, if that is
+    /// known.
     pub(crate) fn check_size(
         &self,
         name: &str,
@@ -99,8 +113,12 @@ impl Bucket {
     ) -> Result<u64, Error> {
         match found {
             None => Err(Error::Missing(self.full_name(name))),
-            Some(bytes) if uploaded.map_or(bytes >= envelope::EMPTY_BYTES, |it| it == bytes) => Ok(bytes),
-            Some(bytes) => Err(Error::damaged(&self.full_name(name), format!("it has {bytes} bytes"))),
+            Some(bytes) if uploaded.map_or(bytes >= envelope::EMPTY_BYTES, |it| it == bytes) => {
+                Ok(bytes)
+            }
+            Some(bytes) => {
+                Err(Error::damaged(&self.full_name(name), format!("it has {bytes} bytes")))
+            }
         }
     }
 
@@ -121,7 +139,8 @@ impl Bucket {
     ) -> Result<Vec<Entry>, Error> {
         let mut entries: Vec<Entry> = Vec::new();
         loop {
-            let mut page = self.page(directory, entries.last().map_or(after, |last| &last.name)).await?;
+            let mut page =
+                self.page(directory, entries.last().map_or(after, |last| &last.name)).await?;
             page.retain(|entry| before.is_none_or(|end| *entry.name < *end));
             let is_last = page.len() < PAGE_ENTRIES;
             entries.append(&mut page);
@@ -159,13 +178,22 @@ impl Bucket {
         from: Timestamp,
         progress: Progress<'_>,
     ) -> Result<Vec<Entry>, Error> {
-        self.between(CHANGES, &names::before_group(from), Some(&names::by_index(Index::ZERO)), progress).await
+        self.between(
+            CHANGES,
+            &names::before_group(from),
+            Some(&names::by_index(Index::ZERO)),
+            progress,
+        )
+        .await
     }
 
     /// The bases and the retention's horizons, both oldest first.
     pub(crate) async fn bases(&self) -> Result<(Vec<Object>, Vec<Index>), Error> {
         let entries = self.list(BASES).await?;
-        Ok((objects(&entries), entries.iter().filter_map(|it| names::parse_horizon(&it.name)).collect()))
+        Ok((
+            objects(&entries),
+            entries.iter().filter_map(|it| names::parse_horizon(&it.name)).collect(),
+        ))
     }
 
     pub(crate) async fn delete(&self, names: impl Iterator<Item = String>) -> Result<(), Error> {

@@ -1,4 +1,5 @@
-//! What a backup holds: its objects, those that are lost, and the states that can be reached from a base.
+//! What a backup holds: its objects, those that are lost, and the states that can be reached from a
+//! base.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ use crate::{Bucket, Error, Position, Progress, Timestamp};
 const DOWNLOADS_MAX: u64 = 16;
 /// Bytes of a backup's changes that are downloaded at a time, unless one object is larger.
 const DOWNLOAD_BYTES_MAX: u64 = 64 << 20;
-/// A listing begins so many batches before its base, to see a copy of the cluster that branched off just before it.
+/// A listing begins so many batches before its base, to see a copy of the cluster that branched off
+/// just before it.
 const MARGIN: u64 = 100;
 
 /// The index from which the changes for this base are listed.
@@ -24,8 +26,8 @@ pub(crate) fn floor(base: &Object) -> Index {
     Index(base.to.index.0.saturating_sub(MARGIN))
 }
 
-/// How much of a backup is listed: from the last base that is early enough, or `spare` such bases before it, to the second
-/// base after it.
+/// How much of a backup is listed: from the last base that is early enough, or `spare` such bases
+/// before it, to the second base after it.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope<'a> {
     /// Takes a base, and the one before it.
@@ -85,28 +87,34 @@ impl Catalog {
         scope: Scope<'_>,
         progress: Progress<'_>,
     ) -> Result<Catalog, Error> {
-        // The head comes first, and bases before their parts: what they refer to is then in the later listing.
+        // The head comes first, and bases before their parts: what they refer to is then in the
+        // later listing.
         let (head, bases) = tokio::join!(bucket.head(), bucket.bases());
         let mut objects = bases?.0;
-        let early = objects.windows(2).take_while(|it| (scope.is_early)(&it[1].to, &it[0].to)).count();
+        let early =
+            objects.windows(2).take_while(|it| (scope.is_early)(&it[1].to, &it[0].to)).count();
         let first = early.checked_sub(scope.spare).and_then(|place| objects.get(place)).copied();
         // After a jump of a clock, a time may be anywhere.
         let is_bounded = scope.spare != usize::MAX && objects.is_sorted_by_key(|it| it.to.time);
         let end = objects.get(early + 2).filter(|_| is_bounded).map(|it| it.to.index);
         objects.retain(|it| end.is_none_or(|end| it.to.index <= end));
         let (floor, since) = first.map(|it| (floor(&it), it.to.time)).unwrap_or_default();
-        let (grouped, changes) =
-            tokio::join!(bucket.grouped_changes(since, progress), bucket.changes(floor, end, progress));
+        let (grouped, changes) = tokio::join!(
+            bucket.grouped_changes(since, progress),
+            bucket.changes(floor, end, progress)
+        );
         let (mut entries, changes) = (grouped?, changes?);
         let is_format_1 = changes.is_empty() && !entries.is_empty();
         // Those changes are listed from the base on, without the margin.
-        let floor = first.filter(|_| head.is_ok() || !entries.is_empty()).map_or(floor, |it| it.to.index);
+        let floor =
+            first.filter(|_| head.is_ok() || !entries.is_empty()).map_or(floor, |it| it.to.index);
         entries.extend(changes);
         let sizes: BTreeMap<_, _> =
             entries.iter().filter_map(|it| Some((Object::parse(&it.name)?, it.bytes))).collect();
         // A later run at a lower index may be that of an older copy of the cluster.
-        objects
-            .retain(|it| first.is_none_or(|first| *it >= first || it.run > first.run && it.to.time > since));
+        objects.retain(|it| {
+            first.is_none_or(|first| *it >= first || it.run > first.run && it.to.time > since)
+        });
         objects.extend(sizes.keys());
         objects.sort_unstable();
         let mut catalog = Catalog {
@@ -144,7 +152,8 @@ impl Catalog {
         self.sizes.get(changes).copied().unwrap_or(0)
     }
 
-    /// Whether an object has a name in the bucket. The marker that stands for the head of format 1 has none.
+    /// Whether an object has a name in the bucket. The marker that stands for the head of format 1
+    /// has none.
     fn is_stored(&self, object: &Object) -> bool {
         object.is_base() || self.sizes.contains_key(object)
     }
@@ -160,7 +169,8 @@ impl Catalog {
         let directory = if let [only] = bases[..] { only.directory() } else { PARTS.to_owned() };
         let (bucket, parts) = (&self.bucket.clone(), &self.bucket.list(&directory).await?);
         self.bytes += parts.iter().map(|it| it.bytes).sum::<u64>();
-        let reads = stream::iter(bases).map(|it| async move { (it, Base::read(bucket, it, parts).await) });
+        let reads =
+            stream::iter(bases).map(|it| async move { (it, Base::read(bucket, it, parts).await) });
         for (object, outcome) in reads.buffered(DOWNLOADS_MAX as usize).collect::<Vec<_>>().await {
             match outcome {
                 Ok(base) => {
@@ -175,13 +185,15 @@ impl Catalog {
         Ok(())
     }
 
-    /// Reads the last object, those that are too short, and those without a predecessor, whose links name the lost one.
+    /// Reads the last object, those that are too short, and those without a predecessor, whose
+    /// links name the lost one.
     async fn find_missing(&mut self) -> Result<(), Error> {
         let last = self.objects.last().copied();
         let is_suspect = |it: &Object| {
             Some(*it) == last
                 || self.bucket.check_size("", Some(self.size(it)), None).is_err()
-                || it.start().index >= self.floor && predecessors(&self.objects, it).next().is_none()
+                || it.start().index >= self.floor
+                    && predecessors(&self.objects, it).next().is_none()
         };
         for object in self.sizes.keys().copied().filter(is_suspect).collect::<Vec<_>>() {
             match self.bucket.get(&object.name()).await {
@@ -195,13 +207,17 @@ impl Catalog {
         Ok(())
     }
 
-    /// Looks for linked objects that the listing did not have: they are lost, or were written meanwhile.
+    /// Looks for linked objects that the listing did not have: they are lost, or were written
+    /// meanwhile.
     async fn follow(&mut self, links: Links) -> Result<(), Error> {
         let mut pending = vec![links.changes, links.base];
         while let Some(link) = pending.pop() {
-            let is_new =
-                |it: &Object| !self.losses.contains_key(it) && self.objects.binary_search(it).is_err();
-            let Some(object) = link.filter(|it| it.to.index >= self.floor && is_new(it)) else { continue };
+            let is_new = |it: &Object| {
+                !self.losses.contains_key(it) && self.objects.binary_search(it).is_err()
+            };
+            let Some(object) = link.filter(|it| it.to.index >= self.floor && is_new(it)) else {
+                continue;
+            };
             match self.bucket.get(&object.name()).await {
                 Ok(_) if object.is_base() => {}
                 Ok(envelope) => {
@@ -224,7 +240,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// What the retention has deleted, even while it was being read, is no loss. Nor are changes that were uploaded again.
+    /// What the retention has deleted, even while it was being read, is no loss. Nor are changes
+    /// that were uploaded again.
     async fn forget_expired(&mut self) -> Result<(), Error> {
         if self.losses.is_empty() {
             return Ok(());
@@ -232,25 +249,30 @@ impl Catalog {
         let (bases, horizons) = self.bucket.bases().await?;
         let time = match unless_lost(self.bucket.head().await)? {
             Some((head, _)) => head.horizon,
-            None => {
-                bases.first().filter(|_| self.head_loss.is_some()).map(|it| it.to.time).unwrap_or_default()
-            }
+            None => bases
+                .first()
+                .filter(|_| self.head_loss.is_some())
+                .map(|it| it.to.time)
+                .unwrap_or_default(),
         };
         let oldest = bases.iter().find(|it| it.to.time >= time);
-        let is_kept =
-            |it: &Object| Some(&it.to.index) >= horizons.last() && (it.to.time >= time || Some(it) >= oldest);
+        let is_kept = |it: &Object| {
+            Some(&it.to.index) >= horizons.last() && (it.to.time >= time || Some(it) >= oldest)
+        };
         self.objects.retain(|it| is_kept(it) || !self.losses.contains_key(it));
         let ranges = self.ranges();
         let is_replaced = |it: &Object| {
-            let covers =
-                |range: &Range| range.from.index <= it.start().index && it.to.index <= range.to.index;
+            let covers = |range: &Range| {
+                range.from.index <= it.start().index && it.to.index <= range.to.index
+            };
             !it.is_base() && !self.sizes.contains_key(it) && ranges.iter().any(covers)
         };
         self.losses.retain(|it, _| is_kept(it) && !is_replaced(it));
         Ok(())
     }
 
-    /// Reads and checks every object. Returns how many are intact, but written with another key or with none.
+    /// Reads and checks every object. Returns how many are intact, but written with another key or
+    /// with none.
     ///
     /// # Errors
     /// If the bucket fails, or the key is not that of the newest objects.
@@ -263,8 +285,8 @@ impl Catalog {
             objects.iter().copied().flat_map(of).take(OBJECTS_MAX)
         };
         let (total, mut done, mut unopened) = (names().count() as u64, 0, 0);
-        let reads =
-            stream::iter(names()).map(|(object, name)| async move { (object, bucket.get(&name).await) });
+        let reads = stream::iter(names())
+            .map(|(object, name)| async move { (object, bucket.get(&name).await) });
         let mut reads = reads.buffered(self.downloads(&objects));
         while let Some((object, envelope)) = reads.next().await {
             if let Ok(envelope) = &envelope {
@@ -293,7 +315,11 @@ impl Catalog {
                 _ => format!("{error} (the changes from revision {from} to {to})"),
             }
         };
-        self.head_loss.iter().map(ToString::to_string).chain(self.losses.iter().map(describe)).collect()
+        self.head_loss
+            .iter()
+            .map(ToString::to_string)
+            .chain(self.losses.iter().map(describe))
+            .collect()
     }
 
     /// Whether one of the lost objects is still in the bucket.
@@ -302,12 +328,16 @@ impl Catalog {
         self.losses.values().any(|error| matches!(error, Error::Damaged { .. }))
     }
 
-    /// A line about changes after the last range, if any: they follow a loss, or their base is not complete.
+    /// A line about changes after the last range, if any: they follow a loss, or their base is not
+    /// complete.
     #[must_use]
     pub fn stranded(&self) -> Option<String> {
         let end = self.reachable().last().map(|it| it.to.index);
-        let last =
-            self.objects.last().max(self.losses.keys().next_back()).filter(|it| Some(it.to.index) > end)?;
+        let last = self
+            .objects
+            .last()
+            .max(self.losses.keys().next_back())
+            .filter(|it| Some(it.to.index) > end)?;
         Some(format!(
             "later changes, up to revision {}, are not connected to a complete base",
             last.to.revision
@@ -317,8 +347,10 @@ impl Catalog {
     /// The intact bases, and the changes that follow them without a break; oldest first.
     pub(crate) fn reachable(&self) -> Vec<Object> {
         let mut reachable = Vec::new();
-        for object in
-            self.objects.iter().filter(|it| it.kind != Kind::Marker && !self.losses.contains_key(it))
+        for object in self
+            .objects
+            .iter()
+            .filter(|it| it.kind != Kind::Marker && !self.losses.contains_key(it))
         {
             if object.is_base() || predecessors(&reachable, object).next().is_some() {
                 reachable.push(*object);
@@ -364,5 +396,9 @@ pub(crate) fn predecessors<'a>(
 ) -> impl Iterator<Item = Object> + use<'a> {
     let start = (object.start(), object.run);
     let before = &sorted[..sorted.partition_point(|it| (it.to, it.run) <= start)];
-    before.iter().rev().copied().take_while(move |it| (it.to, it.run) == start && it.kind != Kind::Marker)
+    before
+        .iter()
+        .rev()
+        .copied()
+        .take_while(move |it| (it.to, it.run) == start && it.kind != Kind::Marker)
 }

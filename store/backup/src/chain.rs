@@ -1,4 +1,5 @@
-//! The objects that a restore of the newest state needs, as the leader knows them, and when a new base is due.
+//! The objects that a restore of the newest state needs, as the leader knows them, and when a new
+//! base is due.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -42,7 +43,11 @@ impl Chain {
     }
 
     pub(crate) fn push(&mut self, changes: Object, stored_bytes: u64, body_bytes: u64) {
-        assert_eq!((changes.run, changes.start()), (self.run, self.tip), "changes continue the chain");
+        assert_eq!(
+            (changes.run, changes.start()),
+            (self.run, self.tip),
+            "changes continue the chain"
+        );
         (self.tip, self.links.changes) = (changes.to, Some(changes));
         self.changes.push_back((changes, stored_bytes));
         self.replay_bytes += body_bytes + REQUEST_BYTES;
@@ -61,7 +66,8 @@ impl Chain {
     pub(crate) fn is_base_due(&self, age: Duration, options: &Options) -> bool {
         let Some(base) = &self.base else { return true };
         let (at, bytes) = (base.object.to, base.object.base_bytes());
-        // Release 0.2 does not list later changes. A base that it cannot read keeps it from restoring an old state.
+        // Release 0.2 does not list later changes. A base that it cannot read keeps it from
+        // restoring an old state.
         let Some(born) = base.metadata.age() else { return at != self.tip };
         let age = age.saturating_sub(born);
         let is_old = match at.revision == self.tip.revision {
@@ -69,6 +75,8 @@ impl Chain {
             false => age >= BASE_AGE_MAX.min(options.retention / 2),
         };
         let affordable = options.interval * INTERVALS_PER_PART * base.files.len() as u32;
-        is_old || (self.replay_bytes > bytes.max(REPLAY_BYTES_MIN) && age >= BASE_AGE_MIN.max(affordable))
+        is_old
+            || (self.replay_bytes > bytes.max(REPLAY_BYTES_MIN)
+                && age >= BASE_AGE_MIN.max(affordable))
     }
 }

@@ -1,8 +1,9 @@
 //! Requests over a bad link: retries, hedging, and downloads that resume.
 //!
-//! An upload shows no progress, so a lost reply looks like a slow link. A late request is therefore not cancelled: a
-//! second attempt starts beside it, and the first success counts. A failed attempt does not cancel the others, because a
-//! bucket may refuse one attempt just because another is in progress. Every request is idempotent.
+//! An upload shows no progress, so a lost reply looks like a slow link. A late request is therefore
+//! not cancelled: a second attempt starts beside it, and the first success counts. A failed attempt
+//! does not cancel the others, because a bucket may refuse one attempt just because another is in
+//! progress. Every request is idempotent.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// How long a request to the backup's bucket may take, in addition to its bytes at 64 kbit/s.
 const REPLY_MAX: Duration = Duration::from_secs(20);
 const SLOWEST_BYTES_PER_SECOND: u64 = 8_000;
-/// How long a download from the backup's bucket may stall before it is resumed on another connection.
+/// How long a download from the backup's bucket may stall before it is resumed on another
+/// connection.
 const STALL_MAX: Duration = Duration::from_secs(8);
 /// A request is hedged after this time, in addition to the time for its bytes.
 const HEDGE_AFTER: Duration = Duration::from_secs(2);
@@ -59,7 +61,8 @@ impl Link {
     fn hedge_after(&self, bytes: u64) -> Duration {
         let slow = Duration::from_secs(bytes / SLOW_BYTES_PER_SECOND);
         let similar = self.uploads[usize::from(bytes >= LARGE_BYTES)].or(self.uploads[0]);
-        let expected = similar.map(|(size, took)| took.mul_f64((bytes as f64 / size as f64).max(1.0)));
+        let expected =
+            similar.map(|(size, took)| took.mul_f64((bytes as f64 / size as f64).max(1.0)));
         HEDGE_AFTER + expected.map_or(slow, |it| slow.min(it * 4))
     }
 }
@@ -68,7 +71,13 @@ impl Client {
     /// A client that retries for minutes.
     #[must_use]
     pub fn new(storage: Arc<dyn Storage>, host: Arc<dyn Host>) -> Client {
-        Client { storage, host, link: Arc::default(), retry_for: RETRY_MAX, on_retry: Arc::new(|_| {}) }
+        Client {
+            storage,
+            host,
+            link: Arc::default(),
+            retry_for: RETRY_MAX,
+            on_retry: Arc::new(|_| {}),
+        }
     }
 
     /// Reports errors that are retried, one in a few seconds.
@@ -89,8 +98,13 @@ impl Client {
         Client { retry_for, ..self }
     }
 
-    /// Sends a request, and further attempts beside it while it is late. Fails when all attempts have failed.
-    async fn hedged<'a, T>(&self, bytes: u64, send: impl Fn() -> Response<'a, T>) -> Result<T, Error> {
+    /// Sends a request, and further attempts beside it while it is late. Fails when all attempts
+    /// have failed.
+    async fn hedged<'a, T>(
+        &self,
+        bytes: u64,
+        send: impl Fn() -> Response<'a, T>,
+    ) -> Result<T, Error> {
         let limit = REPLY_MAX + Duration::from_secs(bytes / SLOWEST_BYTES_PER_SECOND);
         let in_flight_max = if bytes < LARGE_BYTES { 4 } else { 2 };
         let started = self.host.uptime();
@@ -101,19 +115,26 @@ impl Client {
             match timeout(&*self.host, HEDGE_AFTER / 2, in_flight.next()).await.flatten() {
                 None => {}
                 Some(Ok(reply)) => return Ok(reply),
-                // That an object is missing or damaged is an answer, which the other attempts would only repeat.
+                // That an object is missing or damaged is an answer, which the other attempts would
+                // only repeat.
                 Some(Err(error)) if error.is_loss() => return Err(error),
-                // A permanent error may be no more than a conflict with another attempt, so a retry comes first.
-                Some(Err(error)) if in_flight.is_empty() => return Err(transient_error.unwrap_or(error)),
+                // A permanent error may be no more than a conflict with another attempt, so a retry
+                // comes first.
+                Some(Err(error)) if in_flight.is_empty() => {
+                    return Err(transient_error.unwrap_or(error));
+                }
                 Some(Err(error)) if error.is_transient() => transient_error = Some(error),
                 Some(Err(_)) => {}
             }
             let waited = self.host.uptime() - started;
             if waited >= limit {
                 self.link.lock().uploads = [None; 2];
-                return Err(Error::Unavailable(format!("the bucket did not reply within {limit:?}")));
+                return Err(Error::Unavailable(format!(
+                    "the bucket did not reply within {limit:?}"
+                )));
             }
-            // The delay doubles with each hedge, also with a failed one: the bucket may be overloaded.
+            // The delay doubles with each hedge, also with a failed one: the bucket may be
+            // overloaded.
             let due = self.link.lock().hedge_after(bytes) * (1 << hedges);
             if in_flight.len() < in_flight_max && waited >= due {
                 in_flight.push(send());
@@ -122,7 +143,10 @@ impl Client {
         }
     }
 
-    async fn retried<T>(&self, mut attempt: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
+    async fn retried<T>(
+        &self,
+        mut attempt: impl AsyncFnMut() -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let (started, mut pause) = (self.host.uptime(), Duration::from_millis(100));
         loop {
             let outcome = attempt().await;
@@ -162,8 +186,9 @@ impl Client {
         }
     }
 
-    /// The hedge of an upload. A write-once bucket refuses it if the first attempt has arrived and only its reply was
-    /// lost. Finding the object then saves waiting for that reply until the time limit.
+    /// The hedge of an upload. A write-once bucket refuses it if the first attempt has arrived and
+    /// only its reply was lost. Finding the object then saves waiting for that reply until the time
+    /// limit.
     fn put_again<'a>(&'a self, name: &'a str, sealed: &'a Bytes) -> Response<'a, ()> {
         Box::pin(async move {
             let outcome = self.storage.put(name, sealed.clone()).await;
@@ -188,7 +213,10 @@ impl Client {
             {
                 received.extend_from_slice(&chunk?);
                 if received.len() as u64 > OBJECT_BYTES_MAX {
-                    return Err(Error::damaged(name, format!("it has more than {OBJECT_BYTES_MAX} bytes")));
+                    return Err(Error::damaged(
+                        name,
+                        format!("it has more than {OBJECT_BYTES_MAX} bytes"),
+                    ));
                 }
             }
             Ok(())
@@ -202,7 +230,8 @@ impl Client {
     }
 
     pub(crate) async fn list(&self, directory: &str, after: &str) -> Result<Vec<Entry>, Error> {
-        self.retried(async || self.hedged(BULK_BYTES, || self.storage.list(directory, after)).await).await
+        self.retried(async || self.hedged(BULK_BYTES, || self.storage.list(directory, after)).await)
+            .await
     }
 
     pub(crate) async fn directories(&self) -> Result<Vec<String>, Error> {

@@ -25,7 +25,8 @@ impl DirectoryName {
         Ok(names.iter().filter_map(|name| DirectoryName::parse(name)).collect())
     }
 
-    /// The directory to which the cluster with this ID and this state uploads. `None` until a leader has chosen one.
+    /// The directory to which the cluster with this ID and this state uploads. `None` until a
+    /// leader has chosen one.
     #[must_use]
     pub fn of(cluster: u64, store: &Store) -> Option<DirectoryName> {
         Some(DirectoryName { cluster, backup: ledger::id(store)? })

@@ -1,10 +1,11 @@
-//! The bytes of every object: a readable header, a compressed and optionally encrypted body, and a checksum.
+//! The bytes of every object: a readable header, a compressed and optionally encrypted body, and a
+//! checksum.
 //!
 //! ```text
 //! magic 4 · format 1 · key ID · metadata · length of the body · body [· tag 16 · nonce 12] · CRC-32C 4
 //! ```
-//! The checksum and the tag also cover the object's name, so one object cannot stand in for another. The metadata
-//! of format 1 are only the links.
+//! The checksum and the tag also cover the object's name, so one object cannot stand in for
+//! another. The metadata of format 1 are only the links.
 
 use std::time::Duration;
 
@@ -90,7 +91,8 @@ pub(crate) fn seal(
     level: Compression,
 ) -> Bytes {
     let (id, length) = (key.map(|key| key.id), body.len() as u64);
-    let mut out = [MAGIC, &[FORMAT], &id.to_bytes(), &metadata.to_bytes(), &length.to_bytes()].concat();
+    let mut out =
+        [MAGIC, &[FORMAT], &id.to_bytes(), &metadata.to_bytes(), &length.to_bytes()].concat();
     let start = out.len();
     // With room for tag, nonce and checksum.
     out.reserve(zstd::zstd_safe::compress_bound(body.len()) + 32);
@@ -135,12 +137,14 @@ impl Envelope {
         }
         match bytes.strip_prefix(MAGIC) {
             Some([1..=FORMAT, ..]) => {}
-            Some([_, ..]) => return Err(Error::Other(format!("{name} needs a newer release of Synod"))),
+            Some([_, ..]) => {
+                return Err(Error::Other(format!("{name} needs a newer release of Synod")));
+            }
             _ => return Err(Error::damaged(&name, "it is not a backup object")),
         }
         let mut reader = Reader::new(bytes.slice(MAGIC.len() + 1..));
-        let (key, metadata, body_bytes) =
-            read_header(bytes[MAGIC.len()], &mut reader).map_err(|why| Error::damaged(&name, why))?;
+        let (key, metadata, body_bytes) = read_header(bytes[MAGIC.len()], &mut reader)
+            .map_err(|why| Error::damaged(&name, why))?;
         let body = bytes.split_off(bytes.len() - reader.remaining());
         Ok(Envelope { name, key, metadata, bytes: size, body_bytes, front: bytes, body })
     }
@@ -156,7 +160,9 @@ impl Envelope {
                 key.id
             ),
             // Anyone with access to the bucket could have written it.
-            (None, Some(_)) => "the backup is not encrypted; if that is expected, omit --key-file".to_owned(),
+            (None, Some(_)) => {
+                "the backup is not encrypted; if that is expected, omit --key-file".to_owned()
+            }
         };
         Err(Error::Key(mismatch))
     }
@@ -167,7 +173,9 @@ impl Envelope {
         let (covered, mut sealed) =
             (Aad::from([self.name.as_bytes(), &self.front].concat()), sealed.to_vec());
         self.decompress(
-            key.cipher.open_in_place(Nonce::from(nonce), covered, &mut sealed).map_err(|_| forged())?,
+            key.cipher
+                .open_in_place(Nonce::from(nonce), covered, &mut sealed)
+                .map_err(|_| forged())?,
         )
     }
 
@@ -181,7 +189,8 @@ impl Envelope {
 mod tests {
     use super::*;
 
-    /// An encrypted object hides its body, and opens neither changed nor renamed, even with a matching checksum.
+    /// An encrypted object hides its body, and opens neither changed nor renamed, even with a
+    /// matching checksum.
     #[test]
     fn forgeries_are_refused() {
         let key = Key::parse(&[7; 32]);

@@ -14,14 +14,23 @@ use crate::{Key, Location, Position, RestorePoint, Timestamp};
 /// Reads any bytes as a name, a time, a URL, a key, and an object with a valid checksum.
 pub fn object(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    let _ = (Object::parse(&text), text.parse::<Timestamp>(), text.parse::<Location>(), Key::parse(bytes));
+    let _ = (
+        Object::parse(&text),
+        text.parse::<Timestamp>(),
+        text.parse::<Location>(),
+        Key::parse(bytes),
+    );
     let _ = (names::parse_horizon(&text), names::parse_part(&text), Checkpoint::parse(&text));
     let _ = (RestorePoint::parse(&text), crate::system::connection_string(&text));
     let envelope = Envelope::parse(String::new(), [bytes, &checksum("", bytes)].concat().into());
-    let body = envelope.and_then(|it| it.open(None).or_else(|_| it.open(Key::parse(&[0; 32]).as_ref())));
+    let body =
+        envelope.and_then(|it| it.open(None).or_else(|_| it.open(Key::parse(&[0; 32]).as_ref())));
     let body = body.unwrap_or_else(|_| Bytes::copy_from_slice(bytes));
     let _ = Head::decode_all(body.clone());
-    Batch::all(body.clone()).flatten().flat_map(|it| it.commands).for_each(|(it, _)| _ = Checkpoint::of(&it));
+    Batch::all(body.clone())
+        .flatten()
+        .flat_map(|it| it.commands)
+        .for_each(|(it, _)| _ = Checkpoint::of(&it));
     let mut replay = Replay {
         store: Store::new(),
         time: Timestamp(0),

@@ -88,12 +88,14 @@ impl Health {
     /// `complete_at` is the time at which that was the newest state, if it is known.
     pub(crate) fn set_restorable(&mut self, revision: u64, complete_at: Option<Duration>) {
         self.record(Activity::Repair, Ok(()));
-        (self.revision, self.lag) = (revision, complete_at.map(|at| (at, Duration::ZERO)).or(self.lag));
+        (self.revision, self.lag) =
+            (revision, complete_at.map(|at| (at, Duration::ZERO)).or(self.lag));
     }
 
     pub(crate) fn set_lost(&mut self, error: &Error) {
         (self.revision, self.losses, self.gaps) = (0, self.losses + 1, self.gaps + 1);
-        self.errors[Activity::Repair as usize] = Some(Error::Other(format!("{error}; uploading a new base")));
+        self.errors[Activity::Repair as usize] =
+            Some(Error::Other(format!("{error}; uploading a new base")));
     }
 
     pub(crate) fn end_session(&mut self, error: Error) {
@@ -110,7 +112,9 @@ impl Health {
     pub(crate) fn record<T>(&mut self, activity: Activity, outcome: Result<T, Error>) -> Option<T> {
         let last = &mut self.errors[activity as usize];
         match (&last, &outcome) {
-            (None, Err(error)) => tracing::warn!(?activity, %error, "the backup is failing; retrying"),
+            (None, Err(error)) => {
+                tracing::warn!(?activity, %error, "the backup is failing; retrying")
+            }
             (Some(_), Ok(_)) => tracing::info!(?activity, "the backup works again"),
             _ => {}
         }
@@ -133,6 +137,7 @@ impl fmt::Display for Health {
             }
             None => write!(f, "ok, at revision {revision}, cluster {cluster}"),
         }?;
-        self.base_bytes.map_or(Ok(()), |bytes| write!(f, "; {} MiB of a new base uploaded", bytes >> 20))
+        self.base_bytes
+            .map_or(Ok(()), |bytes| write!(f, "; {} MiB of a new base uploaded", bytes >> 20))
     }
 }

@@ -1,4 +1,5 @@
-//! What the backup needs from outside: clocks and threads, an object store, and a member of a cluster.
+//! What the backup needs from outside: clocks and threads, an object store, and a member of a
+//! cluster.
 
 use std::time::Duration;
 
@@ -25,12 +26,17 @@ pub trait Host: Send + Sync {
     /// # Errors
     /// If no thread can be started.
     fn spawn(&self, work: Box<dyn FnOnce() + Send>) -> Result<(), Error>;
-    /// The capacity of a queue to or from such work. A host that runs it inline needs room for a whole base.
+    /// The capacity of a queue to or from such work. A host that runs it inline needs room for a
+    /// whole base.
     fn queue_capacity(&self) -> usize;
 }
 
 /// Returns `None` if `work` takes longer than `limit`.
-pub(crate) async fn timeout<T>(host: &dyn Host, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn timeout<T>(
+    host: &dyn Host,
+    limit: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
     tokio::select! {
         biased;
         outcome = work => Some(outcome),
@@ -57,7 +63,8 @@ pub type Response<'a, T> = LocalBoxFuture<'a, Result<T, Error>>;
 /// The bytes of an object, as they arrive.
 pub type Download = LocalBoxStream<'static, Result<Bytes, Error>>;
 
-/// An object store. Names are relative to the backup URL. A call is one attempt, and may never return.
+/// An object store. Names are relative to the backup URL. A call is one attempt, and may never
+/// return.
 pub trait Storage: Send + Sync {
     /// Writes an object atomically.
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Response<'a, ()>;
@@ -65,7 +72,8 @@ pub trait Storage: Send + Sync {
     fn get<'a>(&'a self, name: &'a str, offset: u64) -> Response<'a, Download>;
     /// The size of an object.
     fn size<'a>(&'a self, name: &'a str) -> Response<'a, u64>;
-    /// The objects below a directory whose names follow `after`, in order: all, or at least [`PAGE_ENTRIES`].
+    /// The objects below a directory whose names follow `after`, in order: all, or at least
+    /// [`PAGE_ENTRIES`].
     fn list<'a>(&'a self, directory: &'a str, after: &'a str) -> Response<'a, Vec<Entry>>;
     /// The top-level directories.
     fn directories(&self) -> Response<'_, Vec<String>>;

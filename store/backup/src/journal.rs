@@ -1,8 +1,8 @@
 //! The commands that a member applied last, in bounded memory.
 //!
-//! Followers keep a journal too, so that a new leader can upload what its predecessor did not. Recording never waits for
-//! the bucket: a full journal drops its oldest commands. Its bytes are also the body of an object of changes: the commands
-//! of each batch, then the position after it.
+//! Followers keep a journal too, so that a new leader can upload what its predecessor did not.
+//! Recording never waits for the bucket: a full journal drops its oldest commands. Its bytes are
+//! also the body of an object of changes: the commands of each batch, then the position after it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,7 +22,8 @@ use crate::host::Host;
 use crate::mutants::Mutant;
 use crate::{Position, Timestamp};
 
-/// Memory for changes that wait for the backup's bucket; beyond it, the backup continues with a new base.
+/// Memory for changes that wait for the backup's bucket; beyond it, the backup continues with a new
+/// base.
 pub const JOURNAL_BYTES_MAX: usize = 128 << 20;
 /// A follower keeps more than a quarter of the limit only for so long: enough for an election.
 const FAILOVER: Duration = Duration::from_secs(5);
@@ -84,7 +85,13 @@ impl Journal {
     }
 
     /// Applies a command to the store, and records it.
-    pub fn apply(&self, store: &mut Store, at: Index, command: &Command, audience: Audience) -> Reply {
+    pub fn apply(
+        &self,
+        store: &mut Store,
+        at: Index,
+        command: &Command,
+        audience: Audience,
+    ) -> Reply {
         let mut recent = self.0.lock();
         if at != store.applied() {
             recent.end_batch(store);
@@ -118,7 +125,8 @@ impl Journal {
     /// Whether so much waits for its upload that followers will soon drop it.
     pub(crate) fn is_filling(&self) -> bool {
         let recent = self.0.lock();
-        let waiting = recent.chunks.iter().rev().take_while(|chunk| Some(chunk.to.index) > recent.uploaded);
+        let waiting =
+            recent.chunks.iter().rev().take_while(|chunk| Some(chunk.to.index) > recent.uploaded);
         waiting.map(|chunk| chunk.bytes.len()).sum::<usize>() > recent.bytes_max / 8
     }
 
@@ -127,9 +135,13 @@ impl Journal {
         let chunk = {
             let mut recent = self.0.lock();
             recent.cut();
-            recent.chunks.get(recent.chunks.partition_point(|chunk| chunk.to.index < position.index))?.clone()
+            recent
+                .chunks
+                .get(recent.chunks.partition_point(|chunk| chunk.to.index < position.index))?
+                .clone()
         };
-        let mut states = Batch::all(chunk.bytes).flatten().map(|batch| batch.end).chain([chunk.from]);
+        let mut states =
+            Batch::all(chunk.bytes).flatten().map(|batch| batch.end).chain([chunk.from]);
         (chunk.from.index <= position.index).then(|| states.any(|it| it.matches(position)))
     }
 
@@ -150,9 +162,14 @@ impl Journal {
         self.0.lock().uploaded = uploaded;
     }
 
-    /// Fills `body` with the batches after `from`, at most up to the cut `until`, and returns their end. `None` if the
-    /// journal has not passed through `from`.
-    pub(crate) fn read(&self, from: &Position, until: &Position, body: &mut Vec<u8>) -> Option<Cut> {
+    /// Fills `body` with the batches after `from`, at most up to the cut `until`, and returns their
+    /// end. `None` if the journal has not passed through `from`.
+    pub(crate) fn read(
+        &self,
+        from: &Position,
+        until: &Position,
+        body: &mut Vec<u8>,
+    ) -> Option<Cut> {
         // An object ends with the chunk that passes a quarter of the journal.
         let (mut bytes, bytes_max) = (0, self.0.lock().bytes_max / 4);
         let fits = |chunk: &&Chunk| {
@@ -259,16 +276,26 @@ impl Batch {
         loop {
             match from.u8("entry")? {
                 tag @ (END | LATE_END) => {
-                    return Ok(Batch { commands, end: Position::decode(from)?, is_time_exact: tag == END });
+                    return Ok(Batch {
+                        commands,
+                        end: Position::decode(from)?,
+                        is_time_exact: tag == END,
+                    });
                 }
                 tag @ (COMMAND | WRITE) => {
                     // The number only routes the reply.
-                    let id =
-                        CommandId { origin: NodeId(u64::from_le_bytes(from.array("origin")?)), number: 0 };
+                    let id = CommandId {
+                        origin: NodeId(u64::from_le_bytes(from.array("origin")?)),
+                        number: 0,
+                    };
                     commands.push((Command { id, payload: from.bytes("command")? }, tag == WRITE));
                 }
                 tag => {
-                    return Err(WireError::Invalid { what: "entry", value: tag.into(), allowed: "0 to 3" });
+                    return Err(WireError::Invalid {
+                        what: "entry",
+                        value: tag.into(),
+                        allowed: "0 to 3",
+                    });
                 }
             }
         }

@@ -20,7 +20,8 @@ pub struct Key {
     pub(crate) cipher: Arc<RandomizedNonceKey>,
     /// A public fingerprint, which distinguishes a wrong key from damage.
     pub(crate) id: u64,
-    /// Whether its 32 bytes are all printable: a password, which is easier to guess than random bytes.
+    /// Whether its 32 bytes are all printable: a password, which is easier to guess than random
+    /// bytes.
     pub is_text: bool,
 }
 
@@ -35,11 +36,14 @@ impl Key {
     ///
     /// # Errors
     /// What is wrong with the file, without its content.
-    #[expect(clippy::disallowed_methods, reason = "only real hosts call it, before the backup starts")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "only real hosts call it, before the backup starts"
+    )]
     pub fn read(path: &Path) -> Result<Key, String> {
         let mut bytes = Vec::new();
-        let read =
-            std::fs::File::open(path).and_then(|it| it.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
+        let read = std::fs::File::open(path)
+            .and_then(|it| it.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| format!("cannot read the key: {error}"))?;
         Key::parse(&bytes).ok_or_else(|| {
             "expected a key of 32 bytes: in hexadecimal, in base64, or raw; create one with `openssl rand -hex 32`"
@@ -51,17 +55,22 @@ impl Key {
     #[must_use]
     pub fn parse(file: &[u8]) -> Option<Key> {
         let text = text_of(file);
-        let nibbles: Option<Vec<u8>> = text.chars().map(|digit| Some(digit.to_digit(16)? as u8)).collect();
+        let nibbles: Option<Vec<u8>> =
+            text.chars().map(|digit| Some(digit.to_digit(16)? as u8)).collect();
         let hex = nibbles.filter(|it| it.len() == 2 * KEY_BYTES);
         let hex = hex.map(|it| it.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect());
-        let base64 = STANDARD_NO_PAD.decode(text.trim_end_matches('=').replace('-', "+").replace('_', "/"));
+        let base64 =
+            STANDARD_NO_PAD.decode(text.trim_end_matches('=').replace('-', "+").replace('_', "/"));
         let forms = [Some(file.to_vec()), hex, base64.ok(), Some(file.trim_ascii_end().to_vec())];
         let secret = forms.into_iter().flatten().find(|it| it.len() == KEY_BYTES)?;
-        let derive =
-            |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), purpose.as_bytes());
-        let cipher = RandomizedNonceKey::new(&AES_256_GCM, derive("synod backup cipher").as_ref()).ok()?;
+        let derive = |purpose: &str| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), purpose.as_bytes())
+        };
+        let cipher =
+            RandomizedNonceKey::new(&AES_256_GCM, derive("synod backup cipher").as_ref()).ok()?;
         let id = u64::from_be_bytes(*derive("synod backup key id").as_ref().first_chunk()?);
-        let is_text = secret.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
+        let is_text =
+            secret.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
         Some(Key { cipher: Arc::new(cipher), id, is_text })
     }
 }
@@ -90,10 +99,15 @@ mod tests {
         let (hex, base64) = ("fb".repeat(32), STANDARD_NO_PAD.encode([0xfb; 32]));
         let expected = Some(id(&[0xfb; 32]).unwrap());
         let windows = format!("\u{feff}{}\r\n\r\n", hex.to_uppercase());
-        for text in [&hex, &windows, &format!(" {base64}=\n"), &base64.replace('+', "-").replace('/', "_")] {
+        for text in
+            [&hex, &windows, &format!(" {base64}=\n"), &base64.replace('+', "-").replace('/', "_")]
+        {
             assert_eq!(id(text.as_bytes()), expected, "{text}");
         }
-        assert_eq!(id(&windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()), expected);
+        assert_eq!(
+            id(&windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()),
+            expected
+        );
         for text in ["", "password\n", &hex[1..]] {
             assert_eq!(id(text.as_bytes()), None);
         }

@@ -1,7 +1,8 @@
-//! What the cluster itself stores about its backup, so that it survives leader changes, restarts and a lost bucket.
+//! What the cluster itself stores about its backup, so that it survives leader changes, restarts
+//! and a lost bucket.
 //!
-//! Each entry is replicated as the name of a removed member: every release stores that, none lists it, and a restored
-//! cluster drops it.
+//! Each entry is replicated as the name of a removed member: every release stores that, none lists
+//! it, and a restored cluster drops it.
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use synod_kv::op::{MemberAttributes, Op};
 
 use crate::Timestamp;
 
-/// An ID's key in the table of members is this plus the applied index. The highest one counts, so a former leader's
-/// delayed proposal changes nothing.
+/// An ID's key in the table of members is this plus the applied index. The highest one counts, so a
+/// former leader's delayed proposal changes nothing.
 const ID_KEYS: u64 = u64::MAX << 48;
 const ID_PREFIX: &str = "backup=";
 const ENCRYPTION_KEY: u64 = u64::MAX - 1;
@@ -31,7 +32,8 @@ pub(crate) fn id(store: &Store) -> Option<u64> {
 
 pub(crate) fn set_id(store: &Store, id: u64) -> Op {
     // Release 0.2 counts entries without a command too, so its key may be ahead.
-    let last = store.members().range(ID_KEYS..ENCRYPTION_KEY).next_back().map_or(0, |(key, _)| *key);
+    let last =
+        store.members().range(ID_KEYS..ENCRYPTION_KEY).next_back().map_or(0, |(key, _)| *key);
     set((ID_KEYS | store.applied().0).max(last + 1), format!("{ID_PREFIX}{id}"))
 }
 
@@ -70,7 +72,9 @@ impl Checkpoint {
     /// The checkpoint that a command sets, if any.
     pub(crate) fn of(command: &Command) -> Option<Checkpoint> {
         match Op::decode_all(command.payload.clone()).ok()? {
-            Op::MemberPublish { node: CHECKPOINT_KEY, attributes } => Checkpoint::parse(&attributes.name),
+            Op::MemberPublish { node: CHECKPOINT_KEY, attributes } => {
+                Checkpoint::parse(&attributes.name)
+            }
             _ => None,
         }
     }
@@ -88,7 +92,8 @@ impl Checkpoint {
     }
 
     pub(crate) fn op(&self) -> Op {
-        let Checkpoint { time: Timestamp(time), index: Index(index), lag, age, hole: Index(hole) } = self;
+        let Checkpoint { time: Timestamp(time), index: Index(index), lag, age, hole: Index(hole) } =
+            self;
         let (lag, age) = (lag.as_millis(), age.as_millis());
         set(CHECKPOINT_KEY, format!("{CHECKPOINT_PREFIX}{time},{index},{lag},{age},{hole}"))
     }
@@ -100,11 +105,13 @@ mod tests {
 
     use super::*;
 
-    /// The entries have the keys and names of release 0.3, so that a leader of either release continues the backup.
+    /// The entries have the keys and names of release 0.3, so that a leader of either release
+    /// continues the backup.
     #[test]
     fn entries_never_change() {
         let id_entry = set(0xffff_0000_0000_0000, "backup=77".to_owned());
-        let encryption_entry = set(0xffff_ffff_ffff_fffe, "backup-encrypted=s3://bucket/a".to_owned());
+        let encryption_entry =
+            set(0xffff_ffff_ffff_fffe, "backup-encrypted=s3://bucket/a".to_owned());
         let checkpoint_entry = set(0xffff_ffff_ffff_ffff, "backup-checkpoint=1,2,3,4,5".to_owned());
         let checkpoint = Checkpoint {
             time: Timestamp(1),

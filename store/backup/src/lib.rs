@@ -1,7 +1,8 @@
 //! Continuous backup to an object store, and restore to any revision or time.
 //!
-//! A backup is the store's snapshots (*bases*) and the committed commands between them (*changes*). The store is
-//! deterministic, so a replay also restores what makes no revision: leases, users, alarms and compactions.
+//! A backup is the store's snapshots (*bases*) and the committed commands between them (*changes*).
+//! The store is deterministic, so a replay also restores what makes no revision: leases, users,
+//! alarms and compactions.
 //!
 //! | part | modules |
 //! |---|---|
@@ -11,8 +12,8 @@
 //! | the format | `names`, `envelope`, `key` |
 //! | requests | `bucket`, `client` |
 //!
-//! All of that is deterministic, and reaches the outside through the traits of [`host`]. `system` implements them with
-//! threads and `object_store`, and the simulator with a queue of events.
+//! All of that is deterministic, and reaches the outside through the traits of [`host`]. `system`
+//! implements them with threads and `object_store`, and the simulator with a queue of events.
 
 mod audit;
 mod base;

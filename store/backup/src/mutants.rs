@@ -1,7 +1,9 @@
-//! The backup with one rule left out; see [`synod_core::thread_mutants!`]. Most are faults of release 0.2.
+//! The backup with one rule left out; see [`synod_core::thread_mutants!`]. Most are faults of
+//! release 0.2.
 
 synod_core::thread_mutants! {
-    /// Restore: the newest state is that of the run that began last, even if a deposed leader began it.
+    /// Restore: the newest state is that of the run that began last, even if a deposed leader began
+    /// it.
     NewestByRun,
     /// Uploader: what was uploaded counts as restorable, and is never listed again.
     NoAudit,

@@ -1,4 +1,5 @@
-//! Positions in a cluster's history, and the names of objects. A listing alone shows what can be restored.
+//! Positions in a cluster's history, and the names of objects. A listing alone shows what can be
+//! restored.
 //!
 //! ```text
 //! CLUSTER/changes/INDEX_RUN_FROM_TO  the commands between two positions; INDEX has two levels of directories
@@ -7,7 +8,8 @@
 //! CLUSTER/bases/RUN_AT_NONCE_BYTES   written after the last part
 //! CLUSTER/bases/horizon-INDEX        earlier objects have expired
 //! ```
-//! Format 1, which is only read, has `changes/GROUP/RUN_FROM_TO`, and `head` instead of markers and horizons.
+//! Format 1, which is only read, has `changes/GROUP/RUN_FROM_TO`, and `head` instead of markers and
+//! horizons.
 
 use synod_core::{Index, wire_enum, wire_struct};
 use synod_kv::Store;
@@ -55,7 +57,9 @@ impl Position {
     }
 
     pub(crate) fn parse(name: &str) -> Option<Position> {
-        let [time, index, revision, digest] = name.split('-').collect::<Vec<_>>()[..] else { return None };
+        let [time, index, revision, digest] = name.split('-').collect::<Vec<_>>()[..] else {
+            return None;
+        };
         Some(Position {
             index: Index(index.parse().ok()?),
             time: Timestamp(time.parse().ok()?),
@@ -65,7 +69,8 @@ impl Position {
     }
 }
 
-/// A base, a sequence of changes, or a marker. Objects sort by log index, which no clock and no deposed leader affects.
+/// A base, a sequence of changes, or a marker. Objects sort by log index, which no clock and no
+/// deposed leader affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Object {
     /// The state that it leads to.
@@ -113,8 +118,12 @@ impl Object {
         let (run, to) = (self.run, self.to.name());
         match self.kind {
             Kind::Marker => format!("{}_{run}_{to}", by_index(self.to.index)),
-            Kind::Changes { from } => format!("{}_{run}_{}_{to}", by_index(self.to.index), from.name()),
-            Kind::GroupedChanges { from } => format!("{}/{run}_{}_{to}", group(self.to.time), from.name()),
+            Kind::Changes { from } => {
+                format!("{}_{run}_{}_{to}", by_index(self.to.index), from.name())
+            }
+            Kind::GroupedChanges { from } => {
+                format!("{}/{run}_{}_{to}", group(self.to.time), from.name())
+            }
             Kind::Base { nonce, bytes } => format!("{BASES}/{run}_{to}_{nonce}_{bytes}"),
         }
     }
@@ -122,15 +131,20 @@ impl Object {
     pub(crate) fn parse(name: &str) -> Option<Object> {
         let (run, to, kind) = match name.split(['/', '_']).collect::<Vec<_>>()[..] {
             [CHANGES, _, _, _, run, to] => (run, to, Kind::Marker),
-            [CHANGES, _, _, _, run, from, to] => (run, to, Kind::Changes { from: Position::parse(from)? }),
-            [CHANGES, _, run, from, to] => (run, to, Kind::GroupedChanges { from: Position::parse(from)? }),
+            [CHANGES, _, _, _, run, from, to] => {
+                (run, to, Kind::Changes { from: Position::parse(from)? })
+            }
+            [CHANGES, _, run, from, to] => {
+                (run, to, Kind::GroupedChanges { from: Position::parse(from)? })
+            }
             [BASES, run, to, nonce, bytes] => {
                 (run, to, Kind::Base { nonce: nonce.parse().ok()?, bytes: bytes.parse().ok()? })
             }
             _ => return None,
         };
         let object = Object { run: run.parse().ok()?, to: Position::parse(to)?, kind };
-        let ascends = object.is_base() || kind == Kind::Marker || object.start().index < object.to.index;
+        let ascends =
+            object.is_base() || kind == Kind::Marker || object.start().index < object.to.index;
         (ascends && object.name() == name).then_some(object)
     }
 
@@ -155,9 +169,15 @@ impl Object {
     }
 }
 
-/// The start of the names of changes that end at this index. These names sort by index, and after those of format 1.
+/// The start of the names of changes that end at this index. These names sort by index, and after
+/// those of format 1.
 pub(crate) fn by_index(Index(index): Index) -> String {
-    format!("{CHANGES}/i{:08}/{:04}/{:04}", index / 100_000_000, index / 10_000 % 10_000, index % 10_000)
+    format!(
+        "{CHANGES}/i{:08}/{:04}/{:04}",
+        index / 100_000_000,
+        index / 10_000 % 10_000,
+        index % 10_000
+    )
 }
 
 pub(crate) fn horizon(index: Index) -> String {
@@ -178,12 +198,14 @@ fn group(time: Timestamp) -> String {
     format!("{CHANGES}/{:013}", time.0 - time.0 % GROUP_MS)
 }
 
-/// A name just before that directory. SeaweedFS would skip the directory if a listing started after its own name.
+/// A name just before that directory. SeaweedFS would skip the directory if a listing started after
+/// its own name.
 pub(crate) fn before_group(time: Timestamp) -> String {
     format!("{CHANGES}/{:013}", (time.0 - time.0 % GROUP_MS).saturating_sub(1))
 }
 
-/// The body of format 1's `head`, which is never encrypted. It may lag behind the changes in its tip's group.
+/// The body of format 1's `head`, which is never encrypted. It may lag behind the changes in its
+/// tip's group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) run: u64,

@@ -1,4 +1,5 @@
-//! Applies recorded commands to a store. After every batch its digest is compared with the one that the cluster had.
+//! Applies recorded commands to a store. After every batch its digest is compared with the one that
+//! the cluster had.
 
 use std::ops::ControlFlow;
 
@@ -23,7 +24,12 @@ pub(crate) struct Replay {
 
 impl Replay {
     /// Applies the body of the object `name`, which ends at `to`; breaks at the target.
-    pub(crate) fn apply(&mut self, name: &str, body: Bytes, to: Position) -> Result<ControlFlow<()>, Error> {
+    pub(crate) fn apply(
+        &mut self,
+        name: &str,
+        body: Bytes,
+        to: Position,
+    ) -> Result<ControlFlow<()>, Error> {
         let (store, mut reader) = (&mut self.store, Reader::new(body));
         while store.applied() < to.index.min(self.index) {
             let Batch { commands, end, is_time_exact } =
@@ -40,7 +46,9 @@ impl Replay {
                     return Err(Error::Other(format!("{name} needs a newer release of Synod")));
                 }
                 if Store::is_unreadable(&reply) {
-                    return Err(Error::Other("a temporary file cannot be read; check the disk".to_owned()));
+                    return Err(Error::Other(
+                        "a temporary file cannot be read; check the disk".to_owned(),
+                    ));
                 }
                 self.time = end.time;
                 if *is_write {
@@ -55,7 +63,10 @@ impl Replay {
                 let _ = store.files().map(|files| files.sweep());
             }
             if !Position::of(store, end.time).matches(&end) {
-                return Err(Error::damaged(name, "its commands lead to another state than the cluster had"));
+                return Err(Error::damaged(
+                    name,
+                    "its commands lead to another state than the cluster had",
+                ));
             }
         }
         Ok(ControlFlow::Continue(()))

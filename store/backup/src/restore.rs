@@ -1,7 +1,7 @@
 //! Rebuilds the store at a revision or a time: the nearest base, then the commands after it.
 //!
-//! Only that part of the backup is listed at first. A lost object is bypassed where an older base or another leader's copy
-//! allows it; the result is never older than what was asked for.
+//! Only that part of the backup is listed at first. A lost object is bypassed where an older base
+//! or another leader's copy allows it; the result is never older than what was asked for.
 
 use std::fmt;
 use std::path::Path;
@@ -21,7 +21,8 @@ use crate::{Bucket, Catalog, Error, Position, Progress, Timestamp, base};
 pub enum Target {
     /// The newest one that was uploaded.
     Newest,
-    /// The last one with this revision: with the leases, users and compactions before the next revision.
+    /// The last one with this revision: with the leases, users and compactions before the next
+    /// revision.
     Revision(u64),
     /// The one at this time.
     Time(Timestamp),
@@ -120,13 +121,20 @@ impl Restore<'_> {
     /// # Errors
     /// As [`Restore::choose`], and if the key is wrong.
     pub async fn run(self, scratch: &Path) -> Result<Restored, Error> {
-        self.widening(async |catalog| catalog.restore(self.target, scratch, self.progress).await).await
+        self.widening(async |catalog| catalog.restore(self.target, scratch, self.progress).await)
+            .await
     }
 
-    /// Lists from the nearest base on; if that is not enough, from the one before it, and then everything.
-    async fn widening<T>(self, attempt: impl AsyncFn(&mut Catalog) -> Result<T, Error>) -> Result<T, Error> {
-        let mut scope =
-            Scope { is_early: &|base, previous| self.target.is_at_or_after(base, previous), spare: 0 };
+    /// Lists from the nearest base on; if that is not enough, from the one before it, and then
+    /// everything.
+    async fn widening<T>(
+        self,
+        attempt: impl AsyncFn(&mut Catalog) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut scope = Scope {
+            is_early: &|base, previous| self.target.is_at_or_after(base, previous),
+            spare: 0,
+        };
         // A base with a wrong time shows only beside its neighbours.
         scope.spare = usize::from(matches!(self.target, Target::Time(_)));
         loop {
@@ -161,7 +169,9 @@ impl Catalog {
         };
         let mut warnings = self.problems();
         if !is_time_exact && matches!(target, Target::Revision(_)) {
-            warnings.push(format!("the commit time of {target} is unknown; it was at or before {time}"));
+            warnings.push(format!(
+                "the commit time of {target} is unknown; it was at or before {time}"
+            ));
         }
         if let Target::Time(at) = target {
             // A replayed batch has a later time than its commit.
@@ -184,14 +194,16 @@ impl Catalog {
             Target::Newest if self.stranded().is_some() && !Mutant::IgnoresStranded.is_on() => None,
             Target::Newest => reachable.last().map(end_of),
             Target::Revision(revision) => {
-                let last =
-                    reachable.iter().rfind(|it| (it.start().revision..=it.to.revision).contains(&revision));
+                let last = reachable
+                    .iter()
+                    .rfind(|it| (it.start().revision..=it.to.revision).contains(&revision));
                 last.map(|it| (*it, Position { revision, ..it.to }))
             }
             Target::Time(at) => self.at_time(at).await?,
         };
         let (last, Position { index, revision, .. }) = found.ok_or_else(|| self.refusal(target))?;
-        let branches = if Mutant::IgnoresBranches.is_on() { Vec::new() } else { self.branches().await? };
+        let branches =
+            if Mutant::IgnoresBranches.is_on() { Vec::new() } else { self.branches().await? };
         if branches.iter().any(|branch| index >= branch.common) {
             let lines: String = branches.iter().map(|branch| format!("\n  {branch}")).collect();
             return Err(Error::Unrestorable(format!(
@@ -214,7 +226,9 @@ impl Catalog {
             ));
         }
         lines.push(match ranges.last().map(|range| range.to.revision) {
-            Some(last) => format!("the newest restorable revision is {last}: use --revision {last}"),
+            Some(last) => {
+                format!("the newest restorable revision is {last}: use --revision {last}")
+            }
             None => "the backup has no complete base".to_owned(),
         });
         Error::Unrestorable(lines.join("\n  "))
@@ -228,13 +242,16 @@ impl Catalog {
         progress: Progress<'_>,
     ) -> Result<Replay, (Object, Error)> {
         let (bucket, base, changes) = (&self.bucket, path[0], &path[1..]);
-        let store = base::download(bucket, base, scratch, progress).await.map_err(|error| (base, error))?;
+        let store =
+            base::download(bucket, base, scratch, progress).await.map_err(|error| (base, error))?;
         let mut replay = Replay { store, time: base.to.time, is_time_exact: true, index, revision };
-        let reads = stream::iter(changes).map(|it| async move { (*it, bucket.get(&it.name()).await) });
+        let reads =
+            stream::iter(changes).map(|it| async move { (*it, bucket.get(&it.name()).await) });
         let mut reads = reads.buffered(self.downloads(changes)).enumerate();
         while let Some((done, (object, envelope))) = reads.next().await {
             let body = envelope.and_then(|it| it.open(bucket.key.as_ref()));
-            let flow = body.and_then(|body| replay.apply(&bucket.full_name(&object.name()), body, object.to));
+            let flow = body
+                .and_then(|body| replay.apply(&bucket.full_name(&object.name()), body, object.to));
             if flow.map_err(|error| (object, error))?.is_break() {
                 break;
             }
@@ -261,7 +278,8 @@ mod tests {
     /// A restore point has the text that founders of release 0.3 send and read.
     #[test]
     fn the_text_of_a_restore_point_never_changes() {
-        let text = "2 9 bases/1798541990919_1798541990916-9-2-b62a2aa39de97e97_17696894011786098562_312";
+        let text =
+            "2 9 bases/1798541990919_1798541990916-9-2-b62a2aa39de97e97_17696894011786098562_312";
         let point = RestorePoint::parse(text).expect("a restore point");
         assert_eq!(point.revision, 2);
         assert_eq!(point.index, Index(9));

@@ -1,7 +1,8 @@
 //! Deletes what no restore within the retention period needs.
 //!
-//! The *horizon* is the index of a whole base from before the period, and never later than the current base. Only older
-//! objects are deleted, so the newest state stays restorable however old it is.
+//! The *horizon* is the index of a whole base from before the period, and never later than the
+//! current base. Only older objects are deleted, so the newest state stays restorable however old
+//! it is.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,8 +36,9 @@ pub(crate) async fn run(
     let (bases, mut horizons) = bucket.bases().await?;
     let last = horizons.last().copied().unwrap_or_default();
     let mut old = Vec::new();
-    let is_candidate =
-        |it: &&Object| it.to.index > last && **it <= current && it.to.time <= clocks.wall.minus(period);
+    let is_candidate = |it: &&Object| {
+        it.to.index > last && **it <= current && it.to.time <= clocks.wall.minus(period)
+    };
     for base in bases.iter().skip(1).filter(is_candidate) {
         let Some(envelope) = unless_lost(bucket.get(&base.name()).await)? else { continue };
         let age = clocks.age.saturating_sub(envelope.metadata.age().unwrap_or_default());
@@ -55,7 +57,8 @@ pub(crate) async fn run(
     assert!(horizon <= current.to.index, "the newest state never expires");
     let name = names::horizon(horizon);
     let notice = bucket.seal(&name, &Metadata::default(), &[], Compression::Fast);
-    // Readers learn first that the objects are not lost. But a full bucket needs the deletions first.
+    // Readers learn first that the objects are not lost. But a full bucket needs the deletions
+    // first.
     let is_announced = horizon <= last || bucket.put(&name, &notice).await.is_ok();
     prune(bucket, &bases, horizon, current).await?;
     if !is_announced {
@@ -65,7 +68,8 @@ pub(crate) async fn run(
     bucket.delete(horizons.into_iter().map(names::horizon)).await
 }
 
-/// Whether a base is whole, and later changes need no older one: a deposed leader's base may lie beside the chain.
+/// Whether a base is whole, and later changes need no older one: a deposed leader's base may lie
+/// beside the chain.
 async fn can_cut_at(bucket: &Bucket, base: Object) -> Result<bool, Error> {
     let parts = bucket.list(&base.directory()).await?;
     let Some(found) = unless_lost(Base::read(bucket, base, &parts).await)? else {
@@ -79,8 +83,14 @@ async fn can_cut_at(bucket: &Bucket, base: Object) -> Result<bool, Error> {
     Ok(objects(&later).iter().filter(spans).all(|it| (it.run, it.start()) == (base.run, base.to)))
 }
 
-/// Deletes the objects before the horizon, and the parts of bases that were abandoned before the `current` one.
-async fn prune(bucket: &Bucket, bases: &[Object], horizon: Index, current: Object) -> Result<(), Error> {
+/// Deletes the objects before the horizon, and the parts of bases that were abandoned before the
+/// `current` one.
+async fn prune(
+    bucket: &Bucket,
+    bases: &[Object],
+    horizon: Index,
+    current: Object,
+) -> Result<(), Error> {
     let (expired, kept) = bases.split_at(bases.partition_point(|it| it.to.index < horizon));
     bucket.delete(expired.iter().map(Object::name)).await?;
     let kept: BTreeSet<String> = kept.iter().map(Object::directory).collect();
@@ -88,7 +98,9 @@ async fn prune(bucket: &Bucket, bases: &[Object], horizon: Index, current: Objec
         names::parse_part(name)
             .is_some_and(|(directory, at)| at.index < current.to.index && !kept.contains(directory))
     };
-    bucket.delete(bucket.list(PARTS).await?.into_iter().map(|it| it.name).filter(is_unused)).await?;
+    bucket
+        .delete(bucket.list(PARTS).await?.into_iter().map(|it| it.name).filter(is_unused))
+        .await?;
     let mut after = String::new();
     loop {
         let mut page = bucket.page(CHANGES, &after).await?;

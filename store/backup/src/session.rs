@@ -1,8 +1,9 @@
-//! What one leader uploads to one directory: changes at a fixed interval, and beside them bases, audits and the retention.
+//! What one leader uploads to one directory: changes at a fixed interval, and beside them bases,
+//! audits and the retention.
 //!
-//! No lock and no conditional write is needed, and no object is replaced. Only committed commands are uploaded, an
-//! object's name states its content, and the log index decides what is newest. So a deposed leader can only add a second
-//! copy of the same history.
+//! No lock and no conditional write is needed, and no object is replaced. Only committed commands
+//! are uploaded, an object's name states its content, and the log index decides what is newest. So
+//! a deposed leader can only add a second copy of the same history.
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering::Relaxed;
@@ -79,7 +80,8 @@ impl<'a, S: Source> Session<'a, S> {
         if catalog.stranded().is_some() {
             catalog = Catalog::read_scope(&session.bucket, Scope::newest(1), QUIET).await?;
         }
-        if catalog.is_encrypted && !source.read(|it| ledger::is_encrypted(it, &backup.options.url)) {
+        if catalog.is_encrypted && !source.read(|it| ledger::is_encrypted(it, &backup.options.url))
+        {
             source.commit(ledger::set_encrypted(&backup.options.url)).await?;
         }
         // Also applies what the last leader has uploaded.
@@ -91,7 +93,8 @@ impl<'a, S: Source> Session<'a, S> {
     /// Takes over the newest chain; returns why it cannot be continued.
     fn adopt(&self, catalog: &Catalog) -> Result<(), &'static str> {
         let mut chain = self.chain.borrow_mut();
-        let path = catalog.reachable().last().and_then(|last| catalog.path_to(last)).unwrap_or_default();
+        let path =
+            catalog.reachable().last().and_then(|last| catalog.path_to(last)).unwrap_or_default();
         let Some((base, changes)) = path.split_first() else {
             chain.run = catalog.objects.iter().map(|it| it.run).max().unwrap_or(0);
             return Err("the bucket has no complete base");
@@ -99,7 +102,10 @@ impl<'a, S: Source> Session<'a, S> {
         *chain = Chain::new(base.run, base.to);
         changes.iter().for_each(|it| chain.push(*it, catalog.size(it), catalog.size(it)));
         if catalog.losses.keys().any(|lost| lost.to.index > chain.tip.index) {
-            tracing::error!(problems = catalog.problems().join("; "), "the backup has lost an object");
+            tracing::error!(
+                problems = catalog.problems().join("; "),
+                "the backup has lost an object"
+            );
             self.backup.health.lock().losses += 1;
         }
         let base = &catalog.bases[base];
@@ -146,7 +152,8 @@ impl<'a, S: Source> Session<'a, S> {
             self.check_ledger()?;
             let started = host.uptime();
             self.backup.record(Activity::Changes, self.step(started).await);
-            let due = self.uploaded_at.get().map(|at| at + options.interval).filter(|due| *due > started);
+            let due =
+                self.uploaded_at.get().map(|at| at + options.interval).filter(|due| *due > started);
             let next = due.unwrap_or(started + options.interval).min(started + POLL_MAX);
             timeout(&**host, next.saturating_sub(host.uptime()), ending.changed()).await;
         }
@@ -161,7 +168,8 @@ impl<'a, S: Source> Session<'a, S> {
 
     async fn step(&self, started: Duration) -> Result<(), Error> {
         let Backup { options, journal, health, .. } = self.backup;
-        let (cut, pause) = (journal.cut(), self.uploaded_at.get().map_or(Duration::MAX, |at| started - at));
+        let (cut, pause) =
+            (journal.cut(), self.uploaded_at.get().map_or(Duration::MAX, |at| started - at));
         let is_idle = cut.at.index <= self.chain.borrow().tip.index;
         if !is_idle && (pause >= options.interval || journal.is_filling()) {
             self.upload_changes(cut).await?;
@@ -169,11 +177,17 @@ impl<'a, S: Source> Session<'a, S> {
         }
         if let Some(reason) = self.broken.get() {
             // A bucket that is slower than the writes would otherwise never get a whole base.
-            return if self.is_base_in_progress.get() { Ok(()) } else { self.begin_run(reason).await };
+            return if self.is_base_in_progress.get() {
+                Ok(())
+            } else {
+                self.begin_run(reason).await
+            };
         }
         let tip = self.chain.borrow().tip;
         if self.chain.borrow().base.is_some() || Mutant::ReportsWithoutBase.is_on() {
-            health.lock().set_restorable(tip.revision, (tip.index >= cut.at.index).then_some(started));
+            health
+                .lock()
+                .set_restorable(tip.revision, (tip.index >= cut.at.index).then_some(started));
         }
         if is_idle && self.needs_marker.get() && pause >= options.interval + MARKER_AFTER {
             self.upload_marker(cut).await?;
@@ -198,11 +212,13 @@ impl<'a, S: Source> Session<'a, S> {
                 break;
             }
             let Some(Cut { at: to, head }) = journal.read(&from, &until.at, &mut body) else {
-                self.broken.set(Some("this member does not have the changes since the last upload"));
+                self.broken
+                    .set(Some("this member does not have the changes since the last upload"));
                 break;
             };
             let changes = Object { run, to, kind: Kind::Changes { from } };
-            let bytes = self.put(changes, &Metadata { links, head, ..Metadata::default() }, &body).await?;
+            let bytes =
+                self.put(changes, &Metadata { links, head, ..Metadata::default() }, &body).await?;
             self.chain.borrow_mut().push(changes, bytes, body.len() as u64);
             self.needs_marker.set(to.revision != from.revision);
         }
@@ -223,8 +239,10 @@ impl<'a, S: Source> Session<'a, S> {
     async fn put(&self, object: Object, metadata: &Metadata, body: &[u8]) -> Result<u64, Error> {
         self.check_ledger()?;
         let name = object.name();
-        let bytes =
-            self.bucket.put(&name, &self.bucket.seal(&name, metadata, body, Compression::Fast)).await?;
+        let bytes = self
+            .bucket
+            .put(&name, &self.bucket.seal(&name, metadata, body, Compression::Fast))
+            .await?;
         self.backup.health.lock().uploaded_bytes += bytes;
         Ok(bytes)
     }
@@ -250,12 +268,18 @@ impl<'a, S: Source> Session<'a, S> {
                 false => self.freeze().await?,
             };
         let run = self.backup.host.now().0.max(last_run + 1);
-        // Until the base is complete, this shows a restore that the older ones are not the newest state.
+        // Until the base is complete, this shows a restore that the older ones are not the newest
+        // state.
         let marker = Object { run, to: cut.at, kind: Kind::Marker };
         self.put(marker, &Metadata { head: cut.head, ..Metadata::default() }, &[]).await?;
         if last_run != 0 {
             let (after, before) = (last.revision, cut.at.revision);
-            tracing::warn!(reason, after, before, "the backup has a gap; continuing with a new base");
+            tracing::warn!(
+                reason,
+                after,
+                before,
+                "the backup has a gap; continuing with a new base"
+            );
             self.backup.health.lock().gaps += 1;
         }
         // The old chain is no longer audited.
@@ -270,7 +294,11 @@ impl<'a, S: Source> Session<'a, S> {
     fn begin_base(&self, state: FrozenStore, cut: Cut, metadata: Metadata) {
         let Chain { run, tip, links, .. } = *self.chain.borrow();
         assert!(tip.matches(&cut.at), "a base is the state at the tip");
-        let base = Object { run, to: tip, kind: Kind::Base { nonce: self.backup.host.random(), bytes: 0 } };
+        let base = Object {
+            run,
+            to: tip,
+            kind: Kind::Base { nonce: self.backup.host.random(), bytes: 0 },
+        };
         let age_ms = Some(self.tracker.age().as_millis() as u64);
         self.frozen.set(Some((state, base, Metadata { links, age_ms, ..metadata })));
         self.is_base_in_progress.set(true);
@@ -280,12 +308,18 @@ impl<'a, S: Source> Session<'a, S> {
     async fn upload_bases(&self) -> Result<(), Error> {
         loop {
             self.base_wanted.notified().await;
-            let (state, base, metadata) = self.frozen.take().expect("a state comes with the notification");
+            let (state, base, metadata) =
+                self.frozen.take().expect("a state comes with the notification");
             let outcome = base::upload(self.backup, &self.bucket, base, metadata, state).await;
             match self.backup.record(Activity::Base, outcome) {
                 Some(base) if base.object.to.index >= self.tracker.hole.get() => {
                     let (revision, bytes) = (base.object.to.revision, base.stored_bytes());
-                    tracing::info!(cluster = self.bucket.cluster, revision, bytes, "uploaded a backup base");
+                    tracing::info!(
+                        cluster = self.bucket.cluster,
+                        revision,
+                        bytes,
+                        "uploaded a backup base"
+                    );
                     let mut chain = self.chain.borrow_mut();
                     chain.set_base(base);
                     self.backup.health.lock().set_restorable(chain.tip.revision, None);
@@ -307,7 +341,8 @@ impl<'a, S: Source> Session<'a, S> {
         }
         loop {
             let (current, bucket_time) = audit.passed().await;
-            let clocks = retention::Clocks { wall: host.now().min(bucket_time), age: self.tracker.age() };
+            let clocks =
+                retention::Clocks { wall: host.now().min(bucket_time), age: self.tracker.age() };
             let outcome = retention::run(&self.bucket, current, clocks, options.retention).await;
             if self.backup.record(Activity::Retention, outcome).is_some() {
                 host.sleep(RETENTION_INTERVAL_MAX.min(options.retention / 8)).await;
@@ -326,5 +361,7 @@ async fn register(backup: &Backup, source: &impl Source) -> Result<u64, Error> {
         source.commit(source.read(|store| ledger::set_id(store, backup.host.random()))).await?;
         backup.needs_new_id.store(false, Relaxed);
     }
-    source.read(ledger::id).ok_or_else(|| Error::Other("the cluster has refused a backup ID".to_owned()))
+    source
+        .read(ledger::id)
+        .ok_or_else(|| Error::Other("the cluster has refused a backup ID".to_owned()))
 }

@@ -30,7 +30,12 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        Options { url: String::new(), interval: Duration::from_secs(1), retention: Duration::MAX, key: None }
+        Options {
+            url: String::new(),
+            interval: Duration::from_secs(1),
+            retention: Duration::MAX,
+            key: None,
+        }
     }
 }
 
@@ -46,7 +51,8 @@ pub struct Backup {
 }
 
 impl Backup {
-    /// A backup that begins at the state of `store`. If `storage` is an error, it reports that and uploads nothing.
+    /// A backup that begins at the state of `store`. If `storage` is an error, it reports that and
+    /// uploads nothing.
     #[must_use]
     pub fn new(
         options: Options,

@@ -29,13 +29,21 @@ impl Timestamp {
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = i64::try_from(self.0).ok().and_then(DateTime::from_timestamp_millis);
-        f.write_str(&time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(SecondsFormat::Millis, true))
+        f.write_str(
+            &time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(SecondsFormat::Millis, true),
+        )
     }
 }
 
 /// RFC 3339 and its relatives, in upper case, and the output of `date -u`.
-const FORMATS: [&str; 6] =
-    ["%FT%T%.f %#z", "%F %T%.f %#z", "%FT%R %#z", "%F %R %#z", "%Y%m%dT%H%M%S%#z", "%a %b %e %T %#z %Y"];
+const FORMATS: [&str; 6] = [
+    "%FT%T%.f %#z",
+    "%F %T%.f %#z",
+    "%FT%R %#z",
+    "%F %R %#z",
+    "%Y%m%dT%H%M%S%#z",
+    "%a %b %e %T %#z %Y",
+];
 
 fn with_zone(text: &str) -> Option<Timestamp> {
     let plain = text.to_uppercase().replace(',', ".").replace("+0000 UTC", "Z");
@@ -51,8 +59,10 @@ impl FromStr for Timestamp {
     fn from_str(text: &str) -> Result<Timestamp, String> {
         let text = text.trim();
         // Ten digits, so that a date such as 20260301 is not read as seconds.
-        let seconds = text.trim_start_matches('@').parse::<f64>().ok().filter(|it| (1e9..1e10).contains(it));
-        let time = seconds.map(|seconds| Timestamp((seconds * 1e3) as u64)).or_else(|| with_zone(text));
+        let seconds =
+            text.trim_start_matches('@').parse::<f64>().ok().filter(|it| (1e9..1e10).contains(it));
+        let time =
+            seconds.map(|seconds| Timestamp((seconds * 1e3) as u64)).or_else(|| with_zone(text));
         time.ok_or_else(|| match with_zone(&format!("{text}Z")) {
             Some(_) => "the time zone is missing: add Z for UTC, or an offset such as +02:00".to_owned(),
             None => "expected a date, a time and a zone (2026-03-01T14:30:00Z), seconds since 1970, or an age (10m ago)"
@@ -84,7 +94,8 @@ mod tests {
             assert_eq!(text.parse(), Ok(Timestamp(1_772_375_400_000)), "{text}");
         }
         assert!("2026-03-01 14:30".parse::<Timestamp>().unwrap_err().contains("zone is missing"));
-        for text in ["", "01/03/2026 14:30Z", "20260301", "2026-03-01", "2026-02-30T00:00Z", "NaN"] {
+        for text in ["", "01/03/2026 14:30Z", "20260301", "2026-03-01", "2026-02-30T00:00Z", "NaN"]
+        {
             assert!(text.parse::<Timestamp>().is_err(), "{text}");
         }
     }

@@ -1,7 +1,7 @@
 //! Finds the last batch that was committed at a given time, or says why that is unknown.
 //!
-//! The time of a batch is exact if the leader has recorded it. From a follower or a replay it is only an upper bound, and
-//! the checkpoints among the commands narrow it down.
+//! The time of a batch is exact if the leader has recorded it. From a follower or a replay it is
+//! only an upper bound, and the checkpoints among the commands narrow it down.
 
 use std::time::Duration;
 
@@ -35,10 +35,13 @@ impl Search {
     /// Returns whether the upper bound is found.
     fn add(&mut self, object: Object, batch: &Batch) -> bool {
         let others = batch.commands.iter().filter(|(_, is_write)| !is_write);
-        for Checkpoint { index, time, .. } in others.filter_map(|(command, _)| Checkpoint::of(command)) {
+        for Checkpoint { index, time, .. } in
+            others.filter_map(|(command, _)| Checkpoint::of(command))
+        {
             self.committed(index, time);
             if time >= self.at {
-                self.candidates.truncate(self.candidates.partition_point(|(_, it)| it.index <= index).max(1));
+                self.candidates
+                    .truncate(self.candidates.partition_point(|(_, it)| it.index <= index).max(1));
                 return true;
             }
         }
@@ -52,20 +55,28 @@ impl Search {
 }
 
 impl Catalog {
-    /// The state at a time, and an object that holds it. `None` if the backup does not cover that time.
+    /// The state at a time, and an object that holds it. `None` if the backup does not cover that
+    /// time.
     pub(crate) async fn at_time(&self, at: Timestamp) -> Result<Option<(Object, Position)>, Error> {
         let line = self.line();
-        let unknown = |why| Error::Unrestorable(format!("the state at {at} cannot be restored: {why}"));
+        let unknown =
+            |why| Error::Unrestorable(format!("the state at {at} cannot be restored: {why}"));
         let spans = |place: &usize| (line[*place].start().time..line[*place].to.time).contains(&at);
         let spanning: Vec<usize> = (0..line.len()).filter(spans).collect();
         let plausible: Vec<usize> =
             spanning.iter().copied().filter(|place| !is_jump(&line, *place)).collect();
-        let is_past_end = self.objects.iter().all(|it| it.to.time <= at) && self.stranded().is_none();
+        let is_past_end =
+            self.objects.iter().all(|it| it.to.time <= at) && self.stranded().is_none();
         let first = match plausible[..] {
             [] if spanning.is_empty() => {
-                return Ok(line.iter().rfind(|it| is_past_end || it.to.time == at).map(|it| (*it, it.to)));
+                return Ok(line
+                    .iter()
+                    .rfind(|it| is_past_end || it.to.time == at)
+                    .map(|it| (*it, it.to)));
             }
-            [first, ..] if is_one_moment(&line[first..=plausible[plausible.len() - 1]], at) => first,
+            [first, ..] if is_one_moment(&line[first..=plausible[plausible.len() - 1]], at) => {
+                first
+            }
             _ => {
                 return Err(unknown(
                     "a leader's clock was wrong around that time; choose a revision".to_owned(),
@@ -79,8 +90,8 @@ impl Catalog {
                 return Ok(None);
             }
             for batch in Batch::all(self.bucket.body(object.name()).await?) {
-                let batch =
-                    batch.map_err(|why| Error::damaged(&self.bucket.full_name(&object.name()), why))?;
+                let batch = batch
+                    .map_err(|why| Error::damaged(&self.bucket.full_name(&object.name()), why))?;
                 if batch.end.index > end && search.add(*object, &batch) {
                     break 'objects;
                 }
@@ -102,7 +113,8 @@ impl Catalog {
         )))
     }
 
-    /// Reachable objects that cover every restorable state, without the second copies of deposed leaders.
+    /// Reachable objects that cover every restorable state, without the second copies of deposed
+    /// leaders.
     fn line(&self) -> Vec<Object> {
         let (reachable, mut line) = (self.reachable(), Vec::<Object>::new());
         for object in reachable.iter().rev() {
@@ -118,7 +130,8 @@ impl Catalog {
     }
 }
 
-/// Whether a clock has jumped within this object: then other states have times in the period that it claims.
+/// Whether a clock has jumped within this object: then other states have times in the period that
+/// it claims.
 fn is_jump(line: &[Object], place: usize) -> bool {
     let (from, to) = (line[place].start(), line[place].to);
     let is_before = |a: &Position, b: &Position| a.time < b.time.minus(CLOCK_SKEW_MAX);
@@ -128,7 +141,8 @@ fn is_jump(line: &[Object], place: usize) -> bool {
     })
 }
 
-/// Whether the first and the last of these objects both span `at` only because clocks differ a little.
+/// Whether the first and the last of these objects both span `at` only because clocks differ a
+/// little.
 fn is_one_moment(objects: &[Object], at: Timestamp) -> bool {
     let is_near = |time: Timestamp| time.since(at).max(at.since(time)) <= CLOCK_SKEW_MAX;
     objects.iter().rev().skip(1).all(|it| is_near(it.to.time))

@@ -1,4 +1,5 @@
-//! The backup's main loop: it waits until its member is the leader, and runs sessions for as long as that lasts.
+//! The backup's main loop: it waits until its member is the leader, and runs sessions for as long
+//! as that lasts.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;

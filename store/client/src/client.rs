@@ -19,18 +19,20 @@ use crate::response::{PREFIX, Response};
 use crate::transport::{self, Transport};
 use crate::{CallError, ServerAddress, is_token_refusal, login};
 
-/// The receive window of the connection and of each stream: enough for a snapshot to fill a link between regions.
+/// The receive window of the connection and of each stream: enough for a snapshot to fill a link
+/// between regions.
 const WINDOW: u32 = 16 << 20;
-/// The memory for small DATA frames that were read but not yet processed. A watch that catches up gets more of them at
-/// once than `h2` allows by default.
+/// The memory for small DATA frames that were read but not yet processed. A watch that catches up
+/// gets more of them at once than `h2` allows by default.
 const SMALL_FRAMES_BYTES_MAX: usize = 64 << 20;
-/// Bytes of a stream's requests that its server has not accepted; with more, the client ends the call.
+/// Bytes of a stream's requests that its server has not accepted; with more, the client ends the
+/// call.
 const UNSENT_BYTES_MAX: usize = 256 << 20;
 
 /// A connection for consecutive calls.
 ///
-/// It has no background task: it reads and writes only during a call, and dropping it closes the socket at once, which
-/// cancels a call on the server.
+/// It has no background task: it reads and writes only during a call, and dropping it closes the
+/// socket at once, which cancels a call on the server.
 pub struct Client {
     address: ServerAddress,
     /// `None` once it has ended.
@@ -44,8 +46,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first reachable endpoint, and logs in if a user is [registered](login::register). All requests
-    /// carry `metadata`.
+    /// Connects to the first reachable endpoint, and logs in if a user is
+    /// [registered](login::register). All requests carry `metadata`.
     ///
     /// # Errors
     /// If no endpoint is reachable; [`CallError`] if the login fails.
@@ -79,8 +81,8 @@ impl Client {
             .initial_window_size(WINDOW)
             .initial_connection_window_size(WINDOW)
             .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
-            // The preface leaves together with the first request. If a server rejects the client's certificate, a second
-            // write could fail before its TLS alert is read.
+            // The preface leaves together with the first request. If a server rejects the client's
+            // certificate, a second write could fail before its TLS alert is read.
             .handshake(BufWriter::new(socket))
             .await?;
         let pings = connection.ping_pong().expect("a new connection has its handle for pings");
@@ -113,13 +115,15 @@ impl Client {
         self.metadata = metadata;
     }
 
-    /// The last session token that the server has sent. Synod sends one if the metadata has a `synod-` field.
+    /// The last session token that the server has sent. Synod sends one if the metadata has a
+    /// `synod-` field.
     #[must_use]
     pub fn session_token(&self) -> Option<&str> {
         self.session_token.as_deref()
     }
 
-    /// Fails any further call that receives a message of more than `bytes`. By default there is no limit.
+    /// Fails any further call that receives a message of more than `bytes`. By default there is no
+    /// limit.
     pub fn set_message_limit(&mut self, bytes: usize) {
         self.message_bytes_max = bytes;
     }
@@ -172,8 +176,10 @@ impl Client {
                 encode(&request.into(), out);
             }
         };
-        self.exchange(method, request, has_one_request(method), more, |message| decode(message).map(&mut on))
-            .await
+        self.exchange(method, request, has_one_request(method), more, |message| {
+            decode(message).map(&mut on)
+        })
+        .await
     }
 
     /// Fetches a page of the client port, and returns its status and its body.
@@ -181,7 +187,8 @@ impl Client {
     /// # Errors
     /// If the connection fails, or the body exceeds the [limit](Client::set_message_limit).
     pub async fn get(&mut self, path: &str) -> Result<(u16, Bytes)> {
-        let request = http::Request::get(format!("http://{}{path}", self.address.authority())).body(())?;
+        let request =
+            http::Request::get(format!("http://{}{path}", self.address.authority())).body(())?;
         let (response, _) = self.requests.clone().send_request(request, true)?;
         let bytes_max = self.message_bytes_max;
         let reading = async {
@@ -190,7 +197,10 @@ impl Client {
             while let Some(chunk) = stream.data().await.transpose()? {
                 stream.flow_control().release_capacity(chunk.len())?;
                 body.extend_from_slice(&chunk);
-                anyhow::ensure!(body.len() <= bytes_max, "the response is larger than {bytes_max} bytes");
+                anyhow::ensure!(
+                    body.len() <= bytes_max,
+                    "the response is larger than {bytes_max} bytes"
+                );
             }
             Ok((head.status.as_u16(), body.freeze()))
         };
@@ -244,7 +254,11 @@ impl Client {
                     let _ = self.requests.poll_ready(context)?;
                 }
                 if let Some(pinger) = &mut pinger {
-                    pinger.poll(context, &mut self.pings, std::mem::take(&mut response.has_received))?;
+                    pinger.poll(
+                        context,
+                        &mut self.pings,
+                        std::mem::take(&mut response.has_received),
+                    )?;
                 }
                 Poll::Pending
             })
@@ -259,17 +273,19 @@ impl Client {
 
     /// Opens a stream and queues its headers.
     fn start(&mut self, method: Method) -> Result<(Response, SendStream<Bytes>), CallError> {
-        let mut head = http::Request::post(format!("http://{}{}", self.address.authority(), method.path()))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers");
+        let mut head =
+            http::Request::post(format!("http://{}{}", self.address.authority(), method.path()))
+                .header("content-type", "application/grpc")
+                .header("te", "trailers");
         for (name, value) in &self.metadata {
             head = head.header(name, value);
         }
         if let Some(token) = &self.token {
             head = head.header("token", token);
         }
-        let head =
-            head.body(()).map_err(|error| CallError::Lost(anyhow!("invalid metadata or token: {error}")))?;
+        let head = head
+            .body(())
+            .map_err(|error| CallError::Lost(anyhow!("invalid metadata or token: {error}")))?;
         // A clone has no earlier stream to wait for, such as that of a cancelled call.
         let (response, upload) = self.requests.clone().send_request(head, false)?;
         Ok((Response::new(response, self.message_bytes_max), upload))
@@ -284,13 +300,19 @@ impl Client {
     }
 }
 
-/// Whether a streaming call takes one request only. Servers may wait for its end before they answer.
+/// Whether a streaming call takes one request only. Servers may wait for its end before they
+/// answer.
 fn has_one_request(method: Method) -> bool {
     method.shape() == Shape::ServerStream
 }
 
-/// Sends as much of `unsent` as flow control allows. `h2` would accept all of it, and buffer it without a limit.
-fn send_within_window(upload: &mut SendStream<Bytes>, unsent: &mut BytesMut, context: &mut Context<'_>) {
+/// Sends as much of `unsent` as flow control allows. `h2` would accept all of it, and buffer it
+/// without a limit.
+fn send_within_window(
+    upload: &mut SendStream<Bytes>,
+    unsent: &mut BytesMut,
+    context: &mut Context<'_>,
+) {
     while !unsent.is_empty() {
         upload.reserve_capacity(unsent.len());
         let bytes = upload.capacity().min(unsent.len());

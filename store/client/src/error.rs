@@ -30,14 +30,14 @@ impl CallError {
 impl From<h2::Error> for CallError {
     fn from(error: h2::Error) -> CallError {
         match (error.reason(), error.get_io().map(std::io::Error::kind)) {
-            (Some(reason), _) if error.is_reset() && error.is_remote() => CallError::Refused(format!(
-                "the server reset the stream (HTTP/2 error {})",
-                u32::from(reason)
-            )),
+            (Some(reason), _) if error.is_reset() && error.is_remote() => CallError::Refused(
+                format!("the server reset the stream (HTTP/2 error {})", u32::from(reason)),
+            ),
             (Some(reason), _) if error.is_go_away() && error.is_remote() => {
                 // `h2` gives access to the server's explanation only in its own text.
                 let text = error.to_string();
-                let explanation = text.split_once("(b\"").and_then(|(_, rest)| rest.strip_suffix("\")"));
+                let explanation =
+                    text.split_once("(b\"").and_then(|(_, rest)| rest.strip_suffix("\")"));
                 CallError::Lost(anyhow!(
                     "the server is closing the connection: {}",
                     explanation.unwrap_or(reason.description())
@@ -52,8 +52,8 @@ impl From<h2::Error> for CallError {
     }
 }
 
-/// Whether a server's message asks for a new login: the token has expired, or users have changed since it was issued,
-/// or authentication was enabled after the connection was opened.
+/// Whether a server's message asks for a new login: the token has expired, or users have changed
+/// since it was issued, or authentication was enabled after the connection was opened.
 #[must_use]
 pub fn is_token_refusal(message: &str) -> bool {
     ["invalid auth token", "revision of auth store is old", "user name is empty"]
@@ -61,8 +61,8 @@ pub fn is_token_refusal(message: &str) -> bool {
         .any(|reason| message.contains(reason))
 }
 
-/// Whether a server's message says that the member has no quorum. The request was certainly not executed, so even a
-/// write can be sent again.
+/// Whether a server's message says that the member has no quorum. The request was certainly not
+/// executed, so even a write can be sent again.
 #[must_use]
 pub fn is_no_quorum(message: &str) -> bool {
     ["there is no connection available", "etcdserver: no leader"]

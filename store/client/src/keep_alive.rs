@@ -19,8 +19,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// The idle time before a probe, and the timeout of a probe.
 static KEEP_ALIVE: OnceLock<(Duration, Duration)> = OnceLock::new();
 
-/// Probes all further connections after `idle` without traffic, and closes them `timeout` later. Only the first call
-/// has an effect.
+/// Probes all further connections after `idle` without traffic, and closes them `timeout` later.
+/// Only the first call has an effect.
 pub fn set_keep_alive(idle: Duration, timeout: Duration) {
     let _ = KEEP_ALIVE.set((idle, timeout));
 }
@@ -31,12 +31,14 @@ pub(crate) fn configure(socket: &TcpStream) {
     let Some((idle, timeout)) = KEEP_ALIVE.get() else { return };
     // TCP counts seconds.
     let whole = |duration: Duration| duration.max(Duration::from_secs(1));
-    let probes = TcpKeepalive::new().with_time(whole(*idle)).with_interval(whole(*timeout / PROBES));
+    let probes =
+        TcpKeepalive::new().with_time(whole(*idle)).with_interval(whole(*timeout / PROBES));
     // If this fails, a lost connection is only noticed later.
     let _ = SockRef::from(socket).set_tcp_keepalive(&probes.with_retries(PROBES));
 }
 
-/// Detects a frozen server during a call: its kernel still answers TCP's probes, but nothing answers a PING.
+/// Detects a frozen server during a call: its kernel still answers TCP's probes, but nothing
+/// answers a PING.
 pub(crate) struct Pinger {
     idle: Duration,
     timeout: Duration,

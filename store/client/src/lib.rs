@@ -1,7 +1,7 @@
 //! A gRPC client for the etcd v3 API, built on `h2`.
 //!
-//! It never retries: after a lost connection it is unknown whether a write was executed, and only the caller can decide
-//! what to do then.
+//! It never retries: after a lost connection it is unknown whether a write was executed, and only
+//! the caller can decide what to do then.
 //!
 //! | file | what |
 //! |---|---|

@@ -32,7 +32,10 @@ fn users() -> MutexGuard<'static, Vec<User>> {
 fn with_user<T>(endpoint: ServerAddress, act: impl FnOnce(&mut User) -> T) -> Option<T> {
     let mut users = users();
     let is_here = |user: &User| user.at.as_ref().is_some_and(|at| at.contains(&endpoint));
-    let place = users.iter().position(is_here).or_else(|| users.iter().position(|user| user.at.is_none()))?;
+    let place = users
+        .iter()
+        .position(is_here)
+        .or_else(|| users.iter().position(|user| user.at.is_none()))?;
     Some(act(&mut users[place]))
 }
 
@@ -57,7 +60,13 @@ pub fn register_at(endpoints: Vec<ServerAddress>, name: &str, password: &str) {
 /// Sends this token on all further connections.
 pub fn register_token(token: String) {
     let token = Some((token, Instant::now()));
-    add(User { at: None, name: String::new(), password: String::new(), token, is_token_given: true });
+    add(User {
+        at: None,
+        name: String::new(),
+        password: String::new(),
+        token,
+        is_token_given: true,
+    });
 }
 
 /// Forgets the tokens after a server has refused one.
@@ -71,7 +80,8 @@ pub fn can_log_in() -> bool {
     users().iter().any(|user| !user.is_token_given)
 }
 
-/// The token for requests to an endpoint, if it needs one. Logs in on a connection of its own if none is cached.
+/// The token for requests to an endpoint, if it needs one. Logs in on a connection of its own if
+/// none is cached.
 ///
 /// # Errors
 /// If the endpoint is unreachable; [`CallError`] if the login fails.
@@ -99,7 +109,9 @@ pub(crate) async fn log_in(client: &mut Client) -> Result<Option<String>, CallEr
             Ok(Some(token))
         }
         // The command then runs without a user, as with etcdctl.
-        Err(CallError::Refused(message)) if message.contains("authentication is not enabled") => Ok(None),
+        Err(CallError::Refused(message)) if message.contains("authentication is not enabled") => {
+            Ok(None)
+        }
         Err(error) => Err(error),
     }
 }

@@ -18,7 +18,8 @@ pub(crate) const PREFIX: usize = 5;
 /// A response that is being received.
 pub(crate) struct Response {
     head: ResponseFuture,
-    /// The headers and the body, once `head` has completed. The headers hold the status if there is no body.
+    /// The headers and the body, once `head` has completed. The headers hold the status if there is
+    /// no body.
     body: Option<(HeaderMap, RecvStream)>,
     buffer: BytesMut,
     message_bytes_max: usize,
@@ -28,7 +29,13 @@ pub(crate) struct Response {
 
 impl Response {
     pub(crate) fn new(head: ResponseFuture, message_bytes_max: usize) -> Response {
-        Response { head, body: None, buffer: BytesMut::new(), message_bytes_max, has_received: false }
+        Response {
+            head,
+            body: None,
+            buffer: BytesMut::new(),
+            message_bytes_max,
+            has_received: false,
+        }
     }
 
     /// The next message; `None` once the call has succeeded.
@@ -64,13 +71,18 @@ impl Response {
             };
             match trailers {
                 Ok(Some(trailers)) => status(&trailers)?,
-                // After a status in the headers, the server may reset the stream to stop the rest of the request.
-                Err(error) if !headers.contains_key("grpc-status") => return Poll::Ready(Err(error.into())),
+                // After a status in the headers, the server may reset the stream to stop the rest
+                // of the request.
+                Err(error) if !headers.contains_key("grpc-status") => {
+                    return Poll::Ready(Err(error.into()));
+                }
                 _ => status(headers)?,
             }
             return Poll::Ready(match self.buffer.is_empty() {
                 true => Ok(None),
-                false => Err(CallError::Lost(anyhow!("the response ends in the middle of a message"))),
+                false => {
+                    Err(CallError::Lost(anyhow!("the response ends in the middle of a message")))
+                }
             });
         }
     }
@@ -87,10 +99,14 @@ impl Response {
         };
         let (length, max) = (u32::from_be_bytes(*length) as usize, self.message_bytes_max);
         if compression != 0 {
-            return Err(CallError::Lost(anyhow!("the response is compressed, which was not requested")));
+            return Err(CallError::Lost(anyhow!(
+                "the response is compressed, which was not requested"
+            )));
         }
         if length > max {
-            return Err(CallError::Lost(anyhow!("the response has {length} bytes; the limit is {max}")));
+            return Err(CallError::Lost(anyhow!(
+                "the response has {length} bytes; the limit is {max}"
+            )));
         }
         if self.buffer.len() - PREFIX < length {
             return Ok(None);

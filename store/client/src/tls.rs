@@ -1,7 +1,7 @@
 //! The endpoints that are reached over TLS.
 //!
-//! The command line names them before the first connection, for the whole process; so they are registered once instead
-//! of being passed to every caller.
+//! The command line names them before the first connection, for the whole process; so they are
+//! registered once instead of being passed to every caller.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -25,7 +25,10 @@ pub fn register(addresses: &[impl Into<ServerAddress> + Copy], host: &str, side:
 /// Stops using TLS for connections to this address: another server may get its port.
 pub fn forget(address: impl Into<ServerAddress>) {
     let address: ServerAddress = address.into();
-    ENDPOINTS.write().unwrap_or_else(PoisonError::into_inner).retain(|(other, _, _)| *other != address);
+    ENDPOINTS
+        .write()
+        .unwrap_or_else(PoisonError::into_inner)
+        .retain(|(other, _, _)| *other != address);
 }
 
 /// The host name and the settings for an address, if it has TLS.

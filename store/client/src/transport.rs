@@ -32,12 +32,16 @@ pub async fn open(endpoint: impl Into<ServerAddress>) -> Result<Transport> {
     open_with(endpoint, tls.as_ref().map(|(host, side)| (host.as_str(), &**side))).await
 }
 
-/// Connects to an endpoint. `tls` has the host that the server's certificate must be for, and the client's settings.
-/// At a Unix socket, a certificate for `localhost` is accepted too, as it is between members.
+/// Connects to an endpoint. `tls` has the host that the server's certificate must be for, and the
+/// client's settings. At a Unix socket, a certificate for `localhost` is accepted too, as it is
+/// between members.
 ///
 /// # Errors
 /// If the endpoint is unreachable, or the handshake fails.
-pub async fn open_with(endpoint: ServerAddress, tls: Option<(&str, &ClientSide)>) -> Result<Transport> {
+pub async fn open_with(
+    endpoint: ServerAddress,
+    tls: Option<(&str, &ClientSide)>,
+) -> Result<Transport> {
     let socket = connect(endpoint).await?;
     let Some((host, side)) = tls else { return Ok(Either::Left(socket)) };
     let mut outcome = encrypt(socket, host, side).await;

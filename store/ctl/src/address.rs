@@ -29,7 +29,8 @@ enum Location {
 }
 
 impl Endpoint {
-    /// Parses `HOST:PORT`, with or without `http://` or `https://`, or a path after `unix:` or `unixs:`.
+    /// Parses `HOST:PORT`, with or without `http://` or `https://`, or a path after `unix:` or
+    /// `unixs:`.
     ///
     /// # Errors
     /// If it has another form.
@@ -43,7 +44,8 @@ impl Endpoint {
         }
     }
 
-    /// Parses what follows the scheme. The two slashes are optional, and `NAME:PORT` is just the name of a file.
+    /// Parses what follows the scheme. The two slashes are optional, and `NAME:PORT` is just the
+    /// name of a file.
     fn parse_unix(word: &str, rest: &str, tls: Option<bool>) -> Result<Endpoint> {
         let path = rest.strip_prefix("//").unwrap_or(rest);
         ensure!(
@@ -60,7 +62,9 @@ impl Endpoint {
             _ => (None, word),
         };
         let bare = bare.trim_end_matches('/');
-        let wrong = |why: &str| anyhow!("--endpoints: '{word}' is not HOST:PORT or http://HOST:PORT: {why}");
+        let wrong = |why: &str| {
+            anyhow!("--endpoints: '{word}' is not HOST:PORT or http://HOST:PORT: {why}")
+        };
         if bare.contains('/') {
             return Err(wrong("it has another scheme, or a path"));
         }
@@ -77,14 +81,15 @@ impl Endpoint {
         Ok(Endpoint { location: Location::Tcp(authority), given: word.to_owned(), tls })
     }
 
-    /// The endpoint at which to ask a member; `None` if it has no valid client URL. A TCP port is preferred, because a
-    /// Unix socket can only be reached on the member's own machine.
+    /// The endpoint at which to ask a member; `None` if it has no valid client URL. A TCP port is
+    /// preferred, because a Unix socket can only be reached on the member's own machine.
     pub(super) fn of_member(member: &pb::Member) -> Option<Endpoint> {
         let endpoints = member.client_urls.iter().filter_map(|url| Endpoint::parse(url).ok());
         endpoints.min_by_key(|endpoint| matches!(endpoint.location, Location::Unix(_)))
     }
 
-    /// The host that a certificate must be for. As in etcdctl, a socket's host is its file name without a port.
+    /// The host that a certificate must be for. As in etcdctl, a socket's host is its file name
+    /// without a port.
     pub(super) fn host(&self) -> &str {
         let authority = match &self.location {
             Location::Tcp(authority) => authority.as_str(),
@@ -108,7 +113,10 @@ impl Endpoint {
             Location::Unix(path) => return Ok(vec![ServerAddress::unix(Path::new(path))]),
         };
         let found = tokio::net::lookup_host(authority).await;
-        Ok(found.with_context(|| format!("the host of {self} is unknown"))?.map(ServerAddress::Tcp).collect())
+        Ok(found
+            .with_context(|| format!("the host of {self} is unknown"))?
+            .map(ServerAddress::Tcp)
+            .collect())
     }
 
     /// The first address of the endpoint. Blocks while it resolves a name.
@@ -137,13 +145,17 @@ impl fmt::Display for Endpoint {
 }
 
 /// The address of an endpoint, and with TLS the host that its certificate must be for.
-pub fn address_and_host(word: &str, security: &Security) -> Result<(ServerAddress, Option<String>)> {
+pub fn address_and_host(
+    word: &str,
+    security: &Security,
+) -> Result<(ServerAddress, Option<String>)> {
     let endpoint = Endpoint::parse(word)?;
     let is_tls = endpoint.tls.unwrap_or(security.is_wanted());
     Ok((endpoint.first_address()?, is_tls.then(|| endpoint.host().to_owned())))
 }
 
-/// The address of an endpoint. If the endpoint has TLS, all further connections to that address use it.
+/// The address of an endpoint. If the endpoint has TLS, all further connections to that address use
+/// it.
 pub fn address(word: &str, security: &Security) -> Result<ServerAddress> {
     let (address, certified_host) = address_and_host(word, security)?;
     if let Some(host) = certified_host {
@@ -160,7 +172,8 @@ mod tests {
         Endpoint::parse(word).unwrap()
     }
 
-    /// A certificate is for the file name of a socket, and a host whose name starts with "unix" is still a host.
+    /// A certificate is for the file name of a socket, and a host whose name starts with "unix" is
+    /// still a host.
     #[test]
     fn sockets_have_hosts() {
         assert_eq!(parse("unixs:///run/m1.sock").host(), "m1.sock");

@@ -11,7 +11,8 @@ use rustix::fs::Access;
 use serde_json::{Value, json};
 use synod_backup::host::Host;
 use synod_backup::{
-    Branch, Bucket, Catalog, Client, Key, Location, Range, Restore, Restored, System, Target, Timestamp,
+    Branch, Bucket, Catalog, Client, Key, Location, Range, Restore, Restored, System, Target,
+    Timestamp,
 };
 use synod_core::Machine;
 use synod_etcd_files::image::Image;
@@ -27,15 +28,18 @@ use super::usage::Usage;
 pub enum Backup {
     /// Print the revisions and times that can be restored, and the gaps between them
     List(Source),
-    /// Read every object, and rehearse a restore; exits with 1 if an object is lost, or the newest state cannot be restored
+    /// Read every object, and rehearse a restore; exits with 1 if an object is lost, or the newest
+    /// state cannot be restored
     Verify {
         #[command(flatten)]
         source: Source,
-        /// Also fail if the newest state is older than this, such as 15m; an idle cluster uploads every 5 minutes
+        /// Also fail if the newest state is older than this, such as 15m; an idle cluster uploads
+        /// every 5 minutes
         #[arg(long, value_name = "DURATION", value_parser = age)]
         max_age: Option<Duration>,
     },
-    /// Write a snapshot file of the newest state, a revision or a time, for `snapshot restore` or etcdutl
+    /// Write a snapshot file of the newest state, a revision or a time, for `snapshot restore` or
+    /// etcdutl
     #[command(
         after_help = "Example:\n  synod backup restore s3://backups/prod --time '10m ago' --output backup.db\n  \
         synod snapshot restore backup.db --data-dir /var/lib/synod/data"
@@ -46,10 +50,12 @@ pub enum Backup {
         /// Restore this revision
         #[arg(long, alias = "rev", value_name = "N", conflicts_with = "time")]
         revision: Option<u64>,
-        /// Restore the state at this time: 2026-03-01T14:30:00Z, '2026-03-01 16:30 +02:00', or '10m ago'
+        /// Restore the state at this time: 2026-03-01T14:30:00Z, '2026-03-01 16:30 +02:00', or '10m
+        /// ago'
         #[arg(long, value_name = "T", value_parser = time)]
         time: Option<Timestamp>,
-        /// Which branch, if `backup list` shows that copies of the cluster have written to one directory
+        /// Which branch, if `backup list` shows that copies of the cluster have written to one
+        /// directory
         #[arg(long, value_name = "ID")]
         branch: Option<String>,
         /// The snapshot file to write
@@ -74,9 +80,11 @@ pub struct Source {
 impl Source {
     /// The chosen clusters' backups: at least one.
     async fn buckets(&self) -> Result<Vec<Bucket>> {
-        let location: Location = self.url.parse().map_err(|why| Usage(format!("the backup URL: {why}")))?;
-        let read =
-            |path| Key::read(path).map_err(|why| Usage(format!("--key-file={}: {why}", path.display())));
+        let location: Location =
+            self.url.parse().map_err(|why| Usage(format!("the backup URL: {why}")))?;
+        let read = |path| {
+            Key::read(path).map_err(|why| Usage(format!("--key-file={}: {why}", path.display())))
+        };
         let key = self.key_file.as_deref().map(read).transpose()?;
         let all = async {
             let client = Client::new(location.open()?, Arc::new(System));
@@ -93,7 +101,8 @@ pub(super) async fn run(format: Format, command: &Backup) -> Result<ExitCode> {
         Backup::Verify { source, max_age } => verify(format, source, *max_age).await,
         Backup::Restore { source, revision, time, branch, output } => {
             let target = revision.map(Target::Revision).or(time.map(Target::Time));
-            restore(format, source, target.unwrap_or(Target::Newest), branch.as_deref(), output).await
+            restore(format, source, target.unwrap_or(Target::Newest), branch.as_deref(), output)
+                .await
         }
     }
 }
@@ -119,7 +128,9 @@ async fn list(format: Format, source: &Source) -> Result<ExitCode> {
 async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> Result<ExitCode> {
     let mut reports = Vec::new();
     for bucket in source.buckets().await? {
-        reports.push(verify_one(&bucket).await.with_context(|| format!("cluster {}", bucket.cluster))?);
+        reports.push(
+            verify_one(&bucket).await.with_context(|| format!("cluster {}", bucket.cluster))?,
+        );
     }
     let is_whole = |it: &Report| {
         it.hash.is_some() && it.catalog.problems().is_empty() && it.catalog.stranded().is_none()
@@ -154,17 +165,23 @@ async fn verify_one(bucket: &Bucket) -> Result<Report> {
     let mut catalog = Catalog::read(bucket, progress).await?;
     // Before the long work.
     let age = age_of(&catalog);
-    let (other_key, branches, mut hash) = (catalog.check(progress).await?, catalog.branches().await?, None);
+    let (other_key, branches, mut hash) =
+        (catalog.check(progress).await?, catalog.branches().await?, None);
     if let Some(revision) = newest(&catalog) {
         let branch = branches.first().map(Branch::id);
-        let restore =
-            Restore { bucket, target: Target::Revision(revision), branch: branch.as_deref(), progress };
+        let restore = Restore {
+            bucket,
+            target: Target::Revision(revision),
+            branch: branch.as_deref(),
+            progress,
+        };
         hash = Some(restore.run(&std::env::temp_dir()).await?.store.view().hash_kv(0)?.hash);
     }
     Ok(Report { cluster: bucket.cluster.clone(), age, catalog, branches, hash, other_key })
 }
 
-/// The age of the newest restorable state. The bucket's clock counts too, in case the leader's was ahead.
+/// The age of the newest restorable state. The bucket's clock counts too, in case the leader's was
+/// ahead.
 fn age_of(catalog: &Catalog) -> Option<Duration> {
     let time = catalog.ranges().last()?.to.time;
     Some(System.now().since(catalog.modified.map_or(time, |it| it.min(time))))
@@ -237,7 +254,9 @@ impl Report {
         lines.extend(catalog.stranded());
         lines.extend(branches.iter().map(Branch::to_string));
         if *other_key > 0 {
-            lines.push(format!("{other_key} objects predate this key; only their checksums were verified"));
+            lines.push(format!(
+                "{other_key} objects predate this key; only their checksums were verified"
+            ));
         }
         lines.push(match (last, hash) {
             (None, _) => "nothing can be restored: there is no complete base".to_owned(),
@@ -259,7 +278,8 @@ async fn restore(
 ) -> Result<ExitCode> {
     // Before the long work.
     let unwritable = || format!("cannot write {}", output.display());
-    let directory = output.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory =
+        output.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
     rustix::fs::access(directory, Access::WRITE_OK).with_context(unwritable)?;
     if output.exists() && !output.is_file() {
         bail!(Usage(format!("--output={}: expected the name of a regular file", output.display())));
@@ -272,13 +292,16 @@ async fn restore(
     let (revision, hash) = (store.revision(), store.view().hash_kv(0)?.hash);
     // A restored cluster begins a new log, so any term will do.
     let image = Image::of(store.freeze(), 1);
-    let saved = image.save_reporting(output, |done, total| progress("writing the snapshot", done, total));
+    let saved =
+        image.save_reporting(output, |done, total| progress("writing the snapshot", done, total));
     saved.with_context(unwritable)?;
     drop(progress);
 
     warnings.iter().for_each(|line| eprintln!("synod: warning: {line}"));
     print::say(&match format {
-        Format::Json => json!({ "revision": revision, "time": time.to_string(), "hash": hash }).to_string(),
+        Format::Json => {
+            json!({ "revision": revision, "time": time.to_string(), "hash": hash }).to_string()
+        }
         _ => format!("revision {revision} of {time} saved at {} (HashKV {hash})", output.display()),
     });
     Ok(ExitCode::SUCCESS)

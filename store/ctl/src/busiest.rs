@@ -8,8 +8,15 @@ use crate::print;
 const TOP_CLIENTS_MAX: usize = 10;
 
 /// The columns, ranked as those of the members.
-pub(super) const COLUMNS: [(&str, u8); 7] =
-    [("user", 0), ("address", 0), ("member", 3), ("calls/s", 0), ("in/s", 2), ("out/s", 2), ("refused/s", 1)];
+pub(super) const COLUMNS: [(&str, u8); 7] = [
+    ("user", 0),
+    ("address", 0),
+    ("member", 3),
+    ("calls/s", 0),
+    ("in/s", 2),
+    ("out/s", 2),
+    ("refused/s", 1),
+];
 
 /// The column of the member that a client calls.
 pub(super) const MEMBER: usize = 2;
@@ -18,20 +25,36 @@ pub(super) const MEMBER: usize = 2;
 pub(super) type Cells = [String; COLUMNS.len()];
 
 /// The busiest first, from each member's name and response.
-pub(super) fn rows<'a>(members: impl Iterator<Item = (&'a str, &'a ClientsResponse)>) -> Vec<Cells> {
+pub(super) fn rows<'a>(
+    members: impl Iterator<Item = (&'a str, &'a ClientsResponse)>,
+) -> Vec<Cells> {
     let mut rows = Vec::new();
     for (member, response) in members {
         let rate = |count: i64| count as f64 * 1000.0 / response.milliseconds.max(1) as f64;
-        let number = |count: i64| format!("{:.*}", usize::from(count > 0 && rate(count) < 10.0), rate(count));
-        for ClientLoad { user, address, calls, received_bytes, sent_bytes, refusals } in &response.clients {
-            let [user, address] = [user, address]
-                .map(|text| if text.is_empty() { "-".to_owned() } else { text.escape_debug().to_string() });
-            let [received, sent] = [received_bytes, sent_bytes].map(|bytes| print::size(rate(*bytes) as i64));
+        let number = |count: i64| {
+            format!("{:.*}", usize::from(count > 0 && rate(count) < 10.0), rate(count))
+        };
+        for ClientLoad { user, address, calls, received_bytes, sent_bytes, refusals } in
+            &response.clients
+        {
+            let [user, address] = [user, address].map(|text| {
+                if text.is_empty() { "-".to_owned() } else { text.escape_debug().to_string() }
+            });
+            let [received, sent] =
+                [received_bytes, sent_bytes].map(|bytes| print::size(rate(*bytes) as i64));
             // The members' own order.
             let weight = 1024.0 * rate(*calls) + rate(*received_bytes) + rate(*sent_bytes);
             rows.push((
                 weight,
-                [user, address, member.to_owned(), number(*calls), received, sent, number(*refusals)],
+                [
+                    user,
+                    address,
+                    member.to_owned(),
+                    number(*calls),
+                    received,
+                    sent,
+                    number(*refusals),
+                ],
             ));
         }
     }

@@ -1,6 +1,7 @@
 //! The `chain` command: the blocks of a member under proof of work.
 //!
-//! The member sends whole blocks. Hashes, work and validity are computed here, so a changed block is noticed.
+//! The member sends whole blocks. Hashes, work and validity are computed here, so a changed block
+//! is noticed.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -46,10 +47,14 @@ pub(super) async fn run(connection: &Connection, asked: &Chain) -> Result<ExitCo
     // The difficulty and the time of a block depend on so many blocks before it.
     let context = chain.options.retarget_blocks.max(MEDIAN_OF as u64);
     while let Some(oldest) = chain.blocks.last() {
-        let found = chain.blocks[scanned..].iter().filter_map(|block| Row::of(block, chain.height, key));
+        let found =
+            chain.blocks[scanned..].iter().filter_map(|block| Row::of(block, chain.height, key));
         rows.extend(found.take(asked.blocks as usize - rows.len()));
         scanned = chain.blocks.len();
-        if rows.get(asked.blocks as usize - 1).is_some_and(|last| oldest.height + context <= last.height) {
+        if rows
+            .get(asked.blocks as usize - 1)
+            .is_some_and(|last| oldest.height + context <= last.height)
+        {
             break;
         }
         let older = fetch(connection, &mut client, oldest.height - 1).await?.blocks;
@@ -79,8 +84,8 @@ async fn fetch(connection: &Connection, client: &mut Client, height: u64) -> Res
     let endpoint = client.address();
     let path = format!("/chain?height={height}");
     let response = tokio::time::timeout(connection.timeout, client.get(&path)).await;
-    let (status, body) =
-        response.map_err(|_| anyhow!("{endpoint} did not answer in time (see --command-timeout)"))??;
+    let (status, body) = response
+        .map_err(|_| anyhow!("{endpoint} did not answer in time (see --command-timeout)"))??;
     ensure!(
         status == 200,
         "{endpoint}: {}; `synod chain` needs a member with --protocol pow and the JSON gateway",
@@ -165,7 +170,8 @@ impl Row {
 
     fn cells(&self) -> Vec<String> {
         let (shown, more) = self.writes.split_at(self.writes.len().min(WRITES_SHOWN_MAX));
-        let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+        let more =
+            if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
         vec![
             self.height.to_string(),
             format!("{:.16}", self.header.hash().to_string()),
@@ -206,7 +212,10 @@ impl Writes<'_> {
         let (covers, end) = match &range.range_end[..] {
             [] => (self.key.is_none_or(|key| key == first), String::new()),
             [0] => (self.key.is_none_or(|key| key >= first), "..".to_owned()),
-            end => (self.key.is_none_or(|key| (first..end).contains(&key)), format!("..{}", printable(end))),
+            end => (
+                self.key.is_none_or(|key| (first..end).contains(&key)),
+                format!("..{}", printable(end)),
+            ),
         };
         if covers {
             self.found.push(format!("{prefix}del {}{end}", printable(first)));

@@ -1,4 +1,5 @@
-//! A change to the cluster, and what is printed once it is made; and lists of the names that were changed.
+//! A change to the cluster, and what is printed once it is made; and lists of the names that were
+//! changed.
 
 use anyhow::Result;
 use prost::Message;

@@ -1,9 +1,11 @@
 //! Following the source until the copy is up to date, and the change-over.
 //!
-//! Several processes can follow one source, one for each member of the new cluster. The alarm that stops writes makes all of
-//! them change over at the same revision, so the data directories that they prepare belong to one cluster.
+//! Several processes can follow one source, one for each member of the new cluster. The alarm that
+//! stops writes makes all of them change over at the same revision, so the data directories that
+//! they prepare belong to one cluster.
 //!
-//! A copy that cannot be brought up to date is replaced by a new one. While writes are stopped, a new copy is exact.
+//! A copy that cannot be brought up to date is replaced by a new one. While writes are stopped, a
+//! new copy is exact.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -29,7 +31,8 @@ use super::source::{self, AuthComparison, Outdated, Source};
 const POLL_EVERY: Duration = Duration::from_millis(500);
 /// Leases and compactions are read, and progress is printed, after this many status requests.
 const POLLS_PER_ROUND: u32 = 10;
-/// After writes were stopped, the watch must deliver missing events within this time; otherwise a new copy is made.
+/// After writes were stopped, the watch must deliver missing events within this time; otherwise a
+/// new copy is made.
 const EVENTS_WAIT: Duration = Duration::from_secs(10);
 /// Snapshots that one `migrate` takes before it gives up.
 const COPIES_MAX: u32 = 6;
@@ -57,7 +60,8 @@ struct Replica {
     is_final: bool,
 }
 
-/// Copies and follows the source, and changes over when requested. `disarm` is the command that resumes the source's writes.
+/// Copies and follows the source, and changes over when requested. `disarm` is the command that
+/// resumes the source's writes.
 pub(super) async fn follow(
     connection: &Connection,
     now: bool,
@@ -101,22 +105,24 @@ pub(super) async fn follow(
         };
         match resumed {
             Ok(()) => say("the source accepts writes again"),
-            Err(error) => {
-                print::complain(&error.context(format!("the source still refuses writes; run `{disarm}`")))
-            }
+            Err(error) => print::complain(
+                &error.context(format!("the source still refuses writes; run `{disarm}`")),
+            ),
         }
     }
     outcome
 }
 
-/// Becomes true when the change-over is requested: at once, or when Enter is pressed. Without a terminal, another
-/// process that follows the same source must request it.
+/// Becomes true when the change-over is requested: at once, or when Enter is pressed. Without a
+/// terminal, another process that follows the same source must request it.
 fn request(now: bool) -> watch::Receiver<bool> {
     let (sender, is_requested) = watch::channel(now);
     if !now && std::io::stdin().is_terminal() {
         // A thread of its own, because a read from a terminal cannot be cancelled.
         std::thread::spawn(move || {
-            sender.send_replace(std::io::stdin().read_line(&mut String::new()).is_ok_and(|read| read > 0));
+            sender.send_replace(
+                std::io::stdin().read_line(&mut String::new()).is_ok_and(|read| read > 0),
+            );
         });
     }
     is_requested
@@ -164,8 +170,8 @@ impl Migration<'_> {
         Ok(())
     }
 
-    /// Follows the source until its writes are stopped: by another process, or by this one when the change-over is
-    /// requested and the copy is up to date.
+    /// Follows the source until its writes are stopped: by another process, or by this one when the
+    /// change-over is requested and the copy is up to date.
     async fn follow(&mut self, replica: &mut Replica) -> Result<()> {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -183,7 +189,10 @@ impl Migration<'_> {
             let status = self.source.status().await?;
             seen = status.revision;
             if count.is_multiple_of(POLLS_PER_ROUND) {
-                say(&format!("at revision {revision}; the source is {} ahead", (seen - revision).max(0)));
+                say(&format!(
+                    "at revision {revision}; the source is {} ahead",
+                    (seen - revision).max(0)
+                ));
                 self.source.prune_leases(&mut replica.follower).await?;
                 self.source.compact(&mut replica.follower).await?;
             }
@@ -193,7 +202,8 @@ impl Migration<'_> {
                 return Ok(());
             }
             if is_current && is_requested {
-                // A new copy costs no pause yet. If users change all the time, only one during the pause helps.
+                // A new copy costs no pause yet. If users change all the time, only one during the
+                // pause helps.
                 if self.copies <= COPIES_MAX / 2 {
                     check_auth(self.source.compare_auth(&replica.auth).await?)?;
                 }
@@ -202,7 +212,9 @@ impl Migration<'_> {
             }
             if is_current && !has_prompted && std::io::stdin().is_terminal() {
                 has_prompted = true;
-                say("up to date. Press Enter to change over: the source will refuse writes from then on");
+                say(
+                    "up to date. Press Enter to change over: the source will refuse writes from then on",
+                );
             }
         }
     }
@@ -211,7 +223,9 @@ impl Migration<'_> {
     async fn complete(&mut self, replica: &mut Replica) -> Result<()> {
         match self.source.compare_auth(&replica.auth).await? {
             AuthComparison::Unknown if !replica.is_final => {
-                bail!(Outdated("this version of etcd does not report changes of users and roles".to_owned()))
+                bail!(Outdated(
+                    "this version of etcd does not report changes of users and roles".to_owned()
+                ))
             }
             comparison => check_auth(comparison)?,
         }
@@ -250,7 +264,9 @@ impl Migration<'_> {
             "the source accepts writes again, because its alarm was disarmed during the change-over; start again"
         );
         // A compaction at revision 1 removes nothing, and no read shows it.
-        if (ours.hash, ours.compact_revision.max(1)) != (theirs.hash, theirs.compact_revision.max(1)) {
+        if (ours.hash, ours.compact_revision.max(1))
+            != (theirs.hash, theirs.compact_revision.max(1))
+        {
             bail!(Outdated(format!(
                 "HashKV differs at revision {last}: {} here, {} at the source (compacted at {} and {})",
                 ours.hash, theirs.hash, ours.compact_revision, theirs.compact_revision
@@ -266,7 +282,9 @@ impl Migration<'_> {
 
 fn check_auth(comparison: AuthComparison) -> Result<()> {
     if comparison == AuthComparison::Changed {
-        bail!(Outdated("users or roles have changed, and only a snapshot contains passwords".to_owned()));
+        bail!(Outdated(
+            "users or roles have changed, and only a snapshot contains passwords".to_owned()
+        ));
     }
     Ok(())
 }

@@ -110,20 +110,26 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
 /// Users of etcdctl rely on it not to delete keys that were there before.
 async fn refuse_used_prefix(connection: &Connection, prefix: &str, is_perf: bool) -> Result<()> {
     let range_end = kv::prefix_end(prefix.as_bytes()).into();
-    let request =
-        pb::RangeRequest { key: prefix.to_owned().into(), range_end, limit: 1, ..Default::default() };
+    let request = pb::RangeRequest {
+        key: prefix.to_owned().into(),
+        range_end,
+        limit: 1,
+        ..Default::default()
+    };
     let found: pb::RangeResponse =
         connection.ask(&mut connection.connect().await?, Method::Range, &request).await?;
     if found.kvs.is_empty() {
         return Ok(());
     }
     let quote = if is_perf { "'" } else { "" };
-    let error =
-        anyhow!("prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix {prefix}{quote} first");
+    let error = anyhow!(
+        "prefix {prefix:?} has keys. Delete with {quote}etcdctl del --prefix {prefix}{quote} first"
+    );
     Err(with_status(etcdctl_status::INVALID_INPUT, error))
 }
 
-/// Writes with all clients, each after its own pause, until so many keys or so much time has gone; returns the latencies.
+/// Writes with all clients, each after its own pause, until so many keys or so much time has gone;
+/// returns the latencies.
 async fn write(
     connection: &Connection,
     load: &Load,
@@ -249,7 +255,8 @@ async fn memory(connection: &Connection) -> Result<f64> {
 async fn clean_up(connection: &Connection, load: &Load) -> Result<()> {
     let mut client = connection.connect().await?;
     let range_end = kv::prefix_end(load.prefix.as_bytes()).into();
-    let delete = pb::DeleteRangeRequest { key: load.prefix.clone().into(), range_end, prev_kv: false };
+    let delete =
+        pb::DeleteRangeRequest { key: load.prefix.clone().into(), range_end, prev_kv: false };
     let answer: pb::DeleteRangeResponse =
         connection.change(&mut client, Method::DeleteRange, &delete).await?;
     if load.auto_compact {
@@ -266,7 +273,8 @@ async fn clean_up(connection: &Connection, load: &Load) -> Result<()> {
         if Style::get().is_etcdctl {
             print::say(&format!("Defragmenting{name}"));
         }
-        let (mut client, request) = (connection.connect_at(endpoint).await?, pb::DefragmentRequest {});
+        let (mut client, request) =
+            (connection.connect_at(endpoint).await?, pb::DefragmentRequest {});
         connection.ask::<pb::DefragmentResponse>(&mut client, Method::Defragment, &request).await?;
         print::say(&format!("Defragmented{name}"));
     }

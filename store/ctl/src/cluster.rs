@@ -46,14 +46,25 @@ pub struct HashKv {
 pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<ExitCode> {
     let endpoints = hash.selection.endpoints(connection).await?;
     if Style::get().is_etcdctl {
-        let (answers, error) =
-            ask_each(connection, &endpoints, Method::HashKv, &pb::HashKvRequest { revision: hash.rev }).await;
+        let (answers, error) = ask_each(
+            connection,
+            &endpoints,
+            Method::HashKv,
+            &pb::HashKvRequest { revision: hash.rev },
+        )
+        .await;
         print_hashes(connection, &answers, "hash revision", |answer| answer.hash_revision)?;
         return error.map_or(Ok(ExitCode::SUCCESS), Err);
     }
-    // Hashes of different revisions are not comparable, and writes continue: find a revision that all members have.
-    let (stand, _) =
-        ask_each::<pb::StatusResponse>(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
+    // Hashes of different revisions are not comparable, and writes continue: find a revision that
+    // all members have.
+    let (stand, _) = ask_each::<pb::StatusResponse>(
+        connection,
+        &endpoints,
+        Method::Status,
+        &pb::StatusRequest {},
+    )
+    .await;
     let revisions = stand.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
     let Some(revision) = revisions.min() else { return Ok(ExitCode::FAILURE) };
     let revision = if hash.rev == 0 { revision } else { hash.rev };
@@ -66,7 +77,8 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
     let request = pb::HashKvRequest { revision };
     let (answers, _) = ask_each(connection, &there, Method::HashKv, &request).await;
     print_hashes(connection, &answers, "up to revision", |_| revision)?;
-    // Compacted revisions are not in the hash, so only hashes with the same compact revision are comparable.
+    // Compacted revisions are not in the hash, so only hashes with the same compact revision are
+    // comparable.
     let differ = |a: &pb::HashKvResponse, b: &pb::HashKvResponse| {
         a.compact_revision == b.compact_revision && a.hash != b.hash
     };
@@ -92,7 +104,11 @@ fn print_hashes(
     let row = |(endpoint, answer): &(String, pb::HashKvResponse)| {
         vec![endpoint.clone(), answer.hash.to_string(), revision(answer).to_string()]
     };
-    print::rows(connection.format, &["endpoint", "hash", revision_title], answers.iter().map(row).collect());
+    print::rows(
+        connection.format,
+        &["endpoint", "hash", revision_title],
+        answers.iter().map(row).collect(),
+    );
     Ok(())
 }
 
@@ -130,12 +146,14 @@ pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<Exit
         return Ok(ExitCode::SUCCESS);
     }
     if Style::get().is_etcdctl {
-        let told =
-            |up: &pb::AlarmMember| format!("memberID:{}  alarm:{}", up.member_id, up.alarm().as_str_name());
+        let told = |up: &pb::AlarmMember| {
+            format!("memberID:{}  alarm:{}", up.member_id, up.alarm().as_str_name())
+        };
         answer.alarms.iter().for_each(|up| print::say(&told(up)));
         return Ok(ExitCode::SUCCESS);
     }
-    let row = |up: &pb::AlarmMember| vec![print::hex(up.member_id), up.alarm().as_str_name().to_owned()];
+    let row =
+        |up: &pb::AlarmMember| vec![print::hex(up.member_id), up.alarm().as_str_name().to_owned()];
     print::rows(connection.format, &["member", "alarm"], answer.alarms.iter().map(row).collect());
     Ok(ExitCode::SUCCESS)
 }
@@ -194,7 +212,8 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                 print::json(Method::MemberList, &answer)?;
             } else {
                 let row = |member: pb::Member| {
-                    let started = if member.client_urls.is_empty() { "unstarted" } else { "started" };
+                    let started =
+                        if member.client_urls.is_empty() { "unstarted" } else { "started" };
                     vec![
                         print::hex(member.id),
                         started.to_owned(),
@@ -213,7 +232,8 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
             }
         }
         Member::Add { name, peer_urls, learner } => {
-            let request = pb::MemberAddRequest { peer_urls: peer_urls.clone(), is_learner: *learner };
+            let request =
+                pb::MemberAddRequest { peer_urls: peer_urls.clone(), is_learner: *learner };
             let answer: pb::MemberAddResponse =
                 connection.change(&mut client, Method::MemberAdd, &request).await?;
             match (connection.format, &answer.member) {
@@ -249,14 +269,16 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
         }
         Member::Remove { id } => {
             let request = pb::MemberRemoveRequest { id: *id };
-            let done =
-                |answer: &pb::MemberRemoveResponse| changed(*id, "removed from", &answer.header, "removed");
+            let done = |answer: &pb::MemberRemoveResponse| {
+                changed(*id, "removed from", &answer.header, "removed")
+            };
             change(connection, &mut client, Method::MemberRemove, &request, done).await?;
         }
         Member::Update { id, peer_urls } => {
             let request = pb::MemberUpdateRequest { id: *id, peer_urls: peer_urls.clone() };
-            let done =
-                |answer: &pb::MemberUpdateResponse| changed(*id, "updated in", &answer.header, "updated");
+            let done = |answer: &pb::MemberUpdateResponse| {
+                changed(*id, "updated in", &answer.header, "updated")
+            };
             change(connection, &mut client, Method::MemberUpdate, &request, done).await?;
         }
         Member::Promote { id } => {

@@ -20,11 +20,13 @@ pub(super) fn serve(flags: &[String]) -> String {
     format!("synod serve {}", join(synod_front::values::without_secrets(flags.iter().cloned())))
 }
 
-/// The command that disarms the alarms of a cluster, with its TLS settings and user. It prompts for the password.
+/// The command that disarms the alarms of a cluster, with its TLS settings and user. It prompts for
+/// the password.
 pub(super) fn disarm(target: &Target) -> String {
     let endpoints = target.endpoints.iter().map(|word| word.trim()).filter(|word| !word.is_empty());
-    let scheme =
-        |word: &str| if target.security.is_wanted() && !word.contains("://") { "https://" } else { "" };
+    let scheme = |word: &str| {
+        if target.security.is_wanted() && !word.contains("://") { "https://" } else { "" }
+    };
     let endpoints: Vec<_> = endpoints.map(|word| format!("{}{word}", scheme(word))).collect();
     let user = target.login.name().map(|name| format!("--user={name}"));
     let flags = ["--endpoints".to_owned(), endpoints.join(",")]

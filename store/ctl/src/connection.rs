@@ -61,8 +61,10 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(target: &Target) -> Result<Connection> {
         if !(0.001..=86_400.0).contains(&target.command_timeout) {
-            let why =
-                format!("--command-timeout={}: expected 0.001 to 86400 seconds", target.command_timeout);
+            let why = format!(
+                "--command-timeout={}: expected 0.001 to 86400 seconds",
+                target.command_timeout
+            );
             return Err(Usage(why).into());
         }
         // A list that a script has joined often ends with a comma.
@@ -70,7 +72,9 @@ impl Connection {
         let endpoints = words.map(|word| Endpoint::parse(word)).collect::<Result<Vec<_>>>();
         let endpoints = endpoints.map_err(|wrong| Usage(format!("{wrong:#}")))?;
         if endpoints.is_empty() {
-            return Err(Usage("--endpoints is empty; give at least one HOST:PORT".to_owned()).into());
+            return Err(
+                Usage("--endpoints is empty; give at least one HOST:PORT".to_owned()).into()
+            );
         }
         target.login.register()?;
         Ok(Connection {
@@ -109,13 +113,18 @@ impl Connection {
             if let Some(client) = self.try_each(endpoints, &metadata, &mut reasons).await? {
                 return Ok(client);
             }
-            if let Some(NoQuorum(endpoint)) = reasons.iter().find_map(|reason| reason.downcast_ref()) {
+            if let Some(NoQuorum(endpoint)) =
+                reasons.iter().find_map(|reason| reason.downcast_ref())
+            {
                 if begun.elapsed() >= self.timeout {
                     return Err(no_quorum(endpoint, self.timeout));
                 }
-            } else if !reasons.iter().any(is_not_listening) || begun.elapsed() >= self.limits.listener_wait {
+            } else if !reasons.iter().any(is_not_listening)
+                || begun.elapsed() >= self.limits.listener_wait
+            {
                 let all: Vec<String> = endpoints.iter().map(Endpoint::to_string).collect();
-                let reasons: Vec<String> = reasons.iter().map(|reason| format!("{reason:#}")).collect();
+                let reasons: Vec<String> =
+                    reasons.iter().map(|reason| format!("{reason:#}")).collect();
                 return Err(timed_out(format!(
                     "is a member running at {}? (see --endpoints): {}",
                     all.join(", "),
@@ -133,14 +142,17 @@ impl Connection {
         metadata: &[(String, String)],
         reasons: &mut Vec<anyhow::Error>,
     ) -> Result<Option<Client>> {
-        // Each endpoint gets a share of the timeout, so that one that drops packets does not exclude the others.
+        // Each endpoint gets a share of the timeout, so that one that drops packets does not
+        // exclude the others.
         let part = self.dial_timeout.unwrap_or(self.timeout / endpoints.len().max(1) as u32);
         for (index, endpoint) in endpoints.iter().enumerate() {
             let connecting = async {
                 let addresses = endpoint.addresses().await?;
                 if endpoint.tls.unwrap_or(self.prefers_tls) {
-                    let side =
-                        self.side.as_ref().ok_or_else(|| anyhow!("{endpoint} needs TLS: set --cacert"))?;
+                    let side = self
+                        .side
+                        .as_ref()
+                        .ok_or_else(|| anyhow!("{endpoint} needs TLS: set --cacert"))?;
                     tls::register(&addresses, endpoint.host(), side);
                 }
                 synod_client::Client::connect(&addresses, metadata.to_vec()).await
@@ -185,14 +197,17 @@ impl Connection {
 
 /// The TLS settings, if any endpoint needs them.
 fn side(target: &Target, endpoints: &[Endpoint]) -> Result<Option<Arc<ClientSide>>> {
-    let wanted = target.security.is_wanted() || endpoints.iter().any(|endpoint| endpoint.tls == Some(true));
+    let wanted =
+        target.security.is_wanted() || endpoints.iter().any(|endpoint| endpoint.tls == Some(true));
     wanted.then(|| target.security.open()).transpose()
 }
 
 /// Whether the server may just not have started yet. Its Unix socket does not exist before that.
 fn is_not_listening(error: &anyhow::Error) -> bool {
     let cause = error.root_cause().downcast_ref::<std::io::Error>();
-    cause.is_some_and(|cause| matches!(cause.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound))
+    cause.is_some_and(|cause| {
+        matches!(cause.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound)
+    })
 }
 
 /// The member at this endpoint cannot check a password, because it has no quorum.

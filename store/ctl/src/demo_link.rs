@@ -1,8 +1,8 @@
 //! How a command finds a running `synod demo`, and talks to it.
 //!
-//! A command knows only the address of a member, and the demo may have stopped that member. So the demo listens on one Unix
-//! socket for each client port. It greets each connection with an [`Overview`], and then answers at most one request.
-//! Every message is one line of JSON.
+//! A command knows only the address of a member, and the demo may have stopped that member. So the
+//! demo listens on one Unix socket for each client port. It greets each connection with an
+//! [`Overview`], and then answers at most one request. Every message is one line of JSON.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use tokio::net::UnixStream;
 
 use crate::address::Endpoint;
 
-/// The time for a demo to greet a command. A demo that was suspended with Ctrl-Z must not block the command.
+/// The time for a demo to greet a command. A demo that was suspended with Ctrl-Z must not block the
+/// command.
 const GREETING_MAX: Duration = Duration::from_secs(2);
 
 /// Bytes of a message between a demo and a command: more than the whole recorded history needs.
@@ -56,12 +57,16 @@ pub const PROXY_NAME: &str = "proxy";
 
 /// The socket of the demo that owns this client port.
 ///
-/// On Linux the name is abstract. Like a port on loopback, it then belongs to one network namespace, and disappears with its
-/// process. No web page can connect to a Unix socket.
+/// On Linux the name is abstract. Like a port on loopback, it then belongs to one network
+/// namespace, and disappears with its process. No web page can connect to a Unix socket.
 #[must_use]
 pub fn socket_path(client_port: u16) -> PathBuf {
     let name = format!("synod-demo-{}-{client_port}", rustix::process::geteuid().as_raw());
-    if cfg!(target_os = "linux") { format!("\0{name}").into() } else { std::env::temp_dir().join(name) }
+    if cfg!(target_os = "linux") {
+        format!("\0{name}").into()
+    } else {
+        std::env::temp_dir().join(name)
+    }
 }
 
 /// A connection between a demo and a command, at either end.
@@ -70,7 +75,8 @@ pub struct DemoLink(BufReader<UnixStream>);
 impl DemoLink {
     /// Accepts a connected socket, if its other end belongs to the same user.
     ///
-    /// Any user can listen at an abstract name, and could otherwise redirect this user's commands to another server.
+    /// Any user can listen at an abstract name, and could otherwise redirect this user's commands
+    /// to another server.
     #[must_use]
     pub fn new(socket: UnixStream) -> Option<DemoLink> {
         let peer = socket.peer_cred().ok()?;
@@ -81,7 +87,8 @@ impl DemoLink {
     /// Connects to the demo that owns one of these endpoints; `None` if there is no such demo.
     pub async fn find(endpoints: &[String]) -> Option<(DemoLink, Overview)> {
         for port in endpoints.iter().filter_map(|endpoint| loopback_port(endpoint)) {
-            if let Ok(Some(found)) = tokio::time::timeout(GREETING_MAX, DemoLink::open(port)).await {
+            if let Ok(Some(found)) = tokio::time::timeout(GREETING_MAX, DemoLink::open(port)).await
+            {
                 return Some(found);
             }
         }
@@ -113,7 +120,8 @@ impl DemoLink {
         let mut line = String::new();
         (&mut self.0).take(MESSAGE_BYTES_MAX).read_line(&mut line).await?;
         ensure!(!line.is_empty(), "the demo has stopped before it answered");
-        serde_json::from_str(&line).context("the demo and this command belong to different releases")
+        serde_json::from_str(&line)
+            .context("the demo and this command belong to different releases")
     }
 }
 

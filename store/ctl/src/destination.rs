@@ -24,12 +24,14 @@ pub(super) struct Destination {
     member: Option<Settings>,
     flags: Vec<String>,
     fewer_members: FewerMembers,
-    /// The files and directories that [`Destination::fill`] has created; `None` after [`Destination::abandon`].
+    /// The files and directories that [`Destination::fill`] has created; `None` after
+    /// [`Destination::abandon`].
     created: Mutex<Option<Vec<PathBuf>>>,
 }
 
 impl Destination {
-    /// Checks everything that can be checked before the work begins; `None` if the flags ask for help.
+    /// Checks everything that can be checked before the work begins; `None` if the flags ask for
+    /// help.
     pub(super) fn new(
         file: Option<&Path>,
         flags: &[String],
@@ -58,8 +60,7 @@ impl Destination {
             scratch_in(file.parent())?;
         }
         if member.is_none() && file.is_none() {
-            let why =
-                "no destination: give --into FILE for a snapshot, or the flags of the new member after --";
+            let why = "no destination: give --into FILE for a snapshot, or the flags of the new member after --";
             return Err(Usage(why.to_owned()).into());
         }
         let (file, flags, created) =
@@ -73,7 +74,8 @@ impl Destination {
         split::check_members(source, &settings.founding.cluster, self.fewer_members)
     }
 
-    /// A temporary file on the destination's disk. A service's user may own its data directory, but not the parent.
+    /// A temporary file on the destination's disk. A service's user may own its data directory, but
+    /// not the parent.
     pub(super) fn scratch(&self) -> Result<File> {
         scratch_in(match &self.member {
             Some(settings) => settings.data_dir.ancestors().find(|path| path.exists()),
@@ -97,14 +99,17 @@ impl Destination {
         for (directory, before) in before {
             let after = entries(directory).unwrap_or_default();
             match before {
-                Some(before) => created.extend(after.into_iter().filter(|path| !before.contains(path))),
+                Some(before) => {
+                    created.extend(after.into_iter().filter(|path| !before.contains(path)))
+                }
                 None => created.push(directory.clone()),
             }
         }
         Ok(founded?)
     }
 
-    /// Removes what [`Destination::fill`] wrote. A data directory that existed before keeps its owner and mode.
+    /// Removes what [`Destination::fill`] wrote. A data directory that existed before keeps its
+    /// owner and mode.
     pub(super) fn clear(&self) {
         remove(self.created().as_mut().map(std::mem::take));
     }
@@ -129,7 +134,8 @@ impl Destination {
     }
 }
 
-/// Creates a private file without a name, which therefore never remains. The default is the working directory.
+/// Creates a private file without a name, which therefore never remains. The default is the working
+/// directory.
 fn scratch_in(directory: Option<&Path>) -> Result<File> {
     let directory = directory.filter(|path| !path.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let path = directory.join(format!(".synod-migrate-{}", std::process::id()));

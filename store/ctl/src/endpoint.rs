@@ -71,7 +71,11 @@ async fn health(connection: &Connection, selection: &EndpointSelection) -> Resul
                     ("health", health.error.is_none().to_string()),
                     ("took", string(&health.took)),
                 ];
-                object(members.into_iter().chain(health.error.iter().map(|error| ("error", string(error)))))
+                object(
+                    members
+                        .into_iter()
+                        .chain(health.error.iter().map(|error| ("error", string(error)))),
+                )
             });
             print::say(&array(each));
         }
@@ -84,13 +88,20 @@ async fn health(connection: &Connection, selection: &EndpointSelection) -> Resul
                     health.error.unwrap_or_default(),
                 ]
             };
-            print::table(&["endpoint", "health", "took", "error"], all.into_iter().map(row).collect());
+            print::table(
+                &["endpoint", "health", "took", "error"],
+                all.into_iter().map(row).collect(),
+            );
         }
         _ => {
             for Health { endpoint, took, error } in &all {
                 let told = match error {
-                    None => format!("{endpoint} is healthy: successfully committed proposal: took = {took}"),
-                    Some(error) => format!("{endpoint} is unhealthy: failed to commit proposal: {error}"),
+                    None => format!(
+                        "{endpoint} is healthy: successfully committed proposal: took = {took}"
+                    ),
+                    Some(error) => {
+                        format!("{endpoint} is unhealthy: failed to commit proposal: {error}")
+                    }
                 };
                 if error.is_some() && is_etcdctl { eprintln!("{told}") } else { print::say(&told) }
             }
@@ -111,8 +122,12 @@ async fn commits(connection: &Connection, endpoint: &Endpoint) -> Result<()> {
     }
     let status: pb::StatusResponse =
         connection.ask(&mut client, Method::Status, &pb::StatusRequest {}).await?;
-    let alarms: Vec<&str> =
-        status.errors.iter().filter_map(|error| error.split_once("alarm:")).map(|it| it.1.trim()).collect();
+    let alarms: Vec<&str> = status
+        .errors
+        .iter()
+        .filter_map(|error| error.split_once("alarm:"))
+        .map(|it| it.1.trim())
+        .collect();
     let list = if Style::get().is_etcdctl { alarms.join(" ") + " " } else { alarms.join(", ") };
     anyhow::ensure!(alarms.is_empty(), "Active Alarm(s): {list}");
     Ok(())

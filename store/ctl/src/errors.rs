@@ -59,14 +59,18 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 () if words.contains("does not give linearizable reads") => {
                     " (choose a weaker level, such as `--consistency eventual`)"
                 }
-                () if words.contains("has been compacted") => " (request a later revision, or omit --rev)",
+                () if words.contains("has been compacted") => {
+                    " (request a later revision, or omit --rev)"
+                }
                 () if words.contains("future revision") => {
                     " (the store has not reached that revision; is it from another cluster?)"
                 }
                 () if words.contains("lease not found") => {
                     " (it was revoked or has expired; `synod lease list` shows the leases)"
                 }
-                () if words.contains("member not found") => " (`synod member list` shows the members)",
+                () if words.contains("member not found") => {
+                    " (`synod member list` shows the members)"
+                }
                 () if words.contains("user name is empty") => {
                     " (authentication is enabled: set --user NAME, or the variables ETCDCTL_USER and ETCDCTL_PASSWORD)"
                 }
@@ -77,7 +81,8 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 () => "",
             };
             let (message, code) = words.split_once(" (gRPC code ").unwrap_or((&words, ""));
-            // Canceled, DeadlineExceeded and Unavailable; without a code, the stream was reset or a proxy answered.
+            // Canceled, DeadlineExceeded and Unavailable; without a code, the stream was reset or a
+            // proxy answered.
             let is_transient = matches!(code, "1)" | "4)" | "14)" | "")
                 || [
                     "too many requests",
@@ -88,16 +93,23 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
                 .iter()
                 .any(|reason| message.contains(reason));
             // The command prints its own name first.
-            let message =
-                message.strip_prefix("synod: ").filter(|_| !Style::get().is_etcdctl).unwrap_or(message);
-            Refusal { message: message.to_owned(), advice: next.to_owned(), is_transient, is_of_login: false }
-                .into()
+            let message = message
+                .strip_prefix("synod: ")
+                .filter(|_| !Style::get().is_etcdctl)
+                .unwrap_or(message);
+            Refusal {
+                message: message.to_owned(),
+                advice: next.to_owned(),
+                is_transient,
+                is_of_login: false,
+            }
+            .into()
         }
     }
 }
 
-/// The cluster cannot be reached, or does not respond. Under the name etcdctl the error has etcdctl's text, which scripts
-/// look for, and the cause is logged before it.
+/// The cluster cannot be reached, or does not respond. Under the name etcdctl the error has
+/// etcdctl's text, which scripts look for, and the cause is logged before it.
 pub(super) fn timed_out(cause: String) -> anyhow::Error {
     in_style(Unserved { cause, was_refused: false })
 }

@@ -1,5 +1,5 @@
-//! JSON as etcdctl prints it, byte for byte: fields in the order of their declaration, Go's escapes, and for some
-//! responses the shape of etcd's client library instead of the protocol's.
+//! JSON as etcdctl prints it, byte for byte: fields in the order of their declaration, Go's
+//! escapes, and for some responses the shape of etcd's client library instead of the protocol's.
 
 use anyhow::Result;
 use base64::Engine;
@@ -23,7 +23,8 @@ pub(super) fn array(items: impl IntoIterator<Item = String>) -> String {
 }
 
 pub(super) fn string(text: &str) -> String {
-    let escape = |json: String, letter: char| json.replace(letter, &format!("\\u{:04x}", u32::from(letter)));
+    let escape =
+        |json: String, letter: char| json.replace(letter, &format!("\\u{:04x}", u32::from(letter)));
     ['<', '>', '&', '\u{2028}', '\u{2029}']
         .into_iter()
         .fold(serde_json::Value::from(text).to_string(), escape)
@@ -38,19 +39,31 @@ pub(super) fn response(method: Method, response: &impl Message) -> Result<String
         && matches!(method, MemberAdd | MemberList | MemberPromote | MemberRemove | MemberUpdate);
     // These fields are always printed, under the second name.
     let renamed = |names: &[(&str, &str)]| -> Members {
-        let field =
-            |name: &str| message.get_field_by_name(name).map_or("null".to_owned(), |it| value(&it, hex));
+        let field = |name: &str| {
+            message.get_field_by_name(name).map_or("null".to_owned(), |it| value(&it, hex))
+        };
         names.iter().map(|(name, printed)| ((*printed).to_owned(), field(name))).collect()
     };
     let header = message.get_field_by_name("header");
-    let header = header.as_deref().and_then(Value::as_message).map(|it| members(it, hex)).unwrap_or_default();
+    let header = header
+        .as_deref()
+        .and_then(Value::as_message)
+        .map(|it| members(it, hex))
+        .unwrap_or_default();
     let mut all = match method {
-        Method::LeaseGrant => [header, renamed(&[("ID", "ID"), ("TTL", "TTL"), ("error", "Error")])].concat(),
+        Method::LeaseGrant => {
+            [header, renamed(&[("ID", "ID"), ("TTL", "TTL"), ("error", "Error")])].concat()
+        }
         Method::LeaseKeepAlive => [header, renamed(&[("ID", "ID"), ("TTL", "TTL")])].concat(),
         Method::LeaseLeases => [header, renamed(&[("leases", "leases")])].concat(),
         Method::LeaseTimeToLive => [
             header,
-            renamed(&[("ID", "id"), ("TTL", "ttl"), ("grantedTTL", "granted-ttl"), ("keys", "keys")]),
+            renamed(&[
+                ("ID", "id"),
+                ("TTL", "ttl"),
+                ("grantedTTL", "granted-ttl"),
+                ("keys", "keys"),
+            ]),
         ]
         .concat(),
         Method::Watch => renamed(&[
@@ -77,13 +90,14 @@ fn members(message: &DynamicMessage, hex: bool) -> Members {
     let descriptor = message.descriptor();
     let declared = descriptor.descriptor_proto().field.iter();
     let fields = declared.filter_map(|field| descriptor.get_field_by_name(field.name()));
-    let member = |field: prost_reflect::FieldDescriptor| match (field.name(), &*message.get_field(&field)) {
-        (name @ ("ID" | "cluster_id" | "member_id"), Value::U64(id)) if hex => {
-            (name.to_owned(), format!("\"{id:x}\""))
-        }
-        ("ID", id) if descriptor.name() == "LeaseStatus" => ("id".to_owned(), value(id, hex)),
-        (name, other) => (name.to_owned(), value(other, hex)),
-    };
+    let member =
+        |field: prost_reflect::FieldDescriptor| match (field.name(), &*message.get_field(&field)) {
+            (name @ ("ID" | "cluster_id" | "member_id"), Value::U64(id)) if hex => {
+                (name.to_owned(), format!("\"{id:x}\""))
+            }
+            ("ID", id) if descriptor.name() == "LeaseStatus" => ("id".to_owned(), value(id, hex)),
+            (name, other) => (name.to_owned(), value(other, hex)),
+        };
     fields.filter(|field| message.has_field(field)).map(member).collect()
 }
 

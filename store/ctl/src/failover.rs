@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::connection::{Client, Connection, PAUSE};
 use super::errors::{explain, no_quorum, timed_out};
 
-/// An attempt starts only with this much time left: one that times out leaves the outcome of a write unknown.
+/// An attempt starts only with this much time left: one that times out leaves the outcome of a
+/// write unknown.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
 
 /// The attempts of one request, which share the command timeout.
@@ -28,7 +29,8 @@ impl<'a> Failover<'a> {
         Failover { connection, deadline: Instant::now() + connection.timeout, refusals: 0 }
     }
 
-    /// Prepares the next attempt after the client's member has refused one. Fails if no time is left.
+    /// Prepares the next attempt after the client's member has refused one. Fails if no time is
+    /// left.
     pub(crate) async fn next(&mut self, client: &mut Client) -> Result<()> {
         if !self.connection.waits_for_quorum {
             return Err(no_quorum(&client.address().to_string(), Duration::ZERO));
@@ -41,7 +43,11 @@ impl<'a> Failover<'a> {
             }
             match client.endpoints.len() {
                 1 => Ok(None),
-                _ => self.connection.try_each(&client.endpoints, client.metadata(), &mut Vec::new()).await,
+                _ => {
+                    self.connection
+                        .try_each(&client.endpoints, client.metadata(), &mut Vec::new())
+                        .await
+                }
             }
         };
         match timeout_at(last_start, switching).await {
@@ -65,8 +71,10 @@ impl Connection {
         method: Method,
         request: &impl Message,
     ) -> Result<M> {
-        let answer: M =
-            self.call(client, method, request, "").await?.ok_or_else(|| no_answer(client, self.timeout))?;
+        let answer: M = self
+            .call(client, method, request, "")
+            .await?
+            .ok_or_else(|| no_answer(client, self.timeout))?;
         self.limits.check_answer(answer.encoded_len()).map(|()| answer)
     }
 
@@ -77,10 +85,15 @@ impl Connection {
         method: Method,
         request: &impl Message,
     ) -> Result<M> {
-        const UNDECIDED: &str = "; whether it was carried out is unknown: read before you try again";
+        const UNDECIDED: &str =
+            "; whether it was carried out is unknown: read before you try again";
         let answer = self.call(client, method, request, UNDECIDED).await?;
         answer.ok_or_else(|| {
-            timed_out(format!("no answer from {} in {:?}{UNDECIDED}", client.address(), self.timeout))
+            timed_out(format!(
+                "no answer from {} in {:?}{UNDECIDED}",
+                client.address(),
+                self.timeout
+            ))
         })
     }
 
@@ -108,7 +121,10 @@ impl Connection {
         let mut client = self.connect().await?;
         // The member's local view, so that a cluster without a majority can be inspected.
         let request = pb::MemberListRequest { linearizable: false };
-        Ok(self.ask::<pb::MemberListResponse>(&mut client, Method::MemberList, &request).await?.members)
+        Ok(self
+            .ask::<pb::MemberListResponse>(&mut client, Method::MemberList, &request)
+            .await?
+            .members)
     }
 }
 

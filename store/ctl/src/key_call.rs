@@ -1,4 +1,5 @@
-//! The way of a `put`, `get`, `del` or `txn` to its member, with the flags `--member` and `--session`.
+//! The way of a `put`, `get`, `del` or `txn` to its member, with the flags `--member` and
+//! `--session`.
 
 use anyhow::Result;
 use clap::Args;
@@ -45,7 +46,8 @@ impl Caller {
         self.call(target, kind, Vec::new(), send).await
     }
 
-    /// Connects to the chosen member, lets `call` make one call with this metadata, and updates the session.
+    /// Connects to the chosen member, lets `call` make one call with this metadata, and updates the
+    /// session.
     pub(crate) async fn call<T>(
         &self,
         target: &Target,

@@ -105,7 +105,10 @@ pub struct Put {
 
 impl Put {
     /// The request; `otherwise` provides the value if none was given.
-    pub(super) fn request(&self, otherwise: impl FnOnce() -> Result<Vec<u8>>) -> Result<pb::PutRequest> {
+    pub(super) fn request(
+        &self,
+        otherwise: impl FnOnce() -> Result<Vec<u8>>,
+    ) -> Result<pb::PutRequest> {
         let value = match self.value.clone() {
             Some(_) if self.ignore_value => {
                 return Err(Usage("--ignore-value takes no VALUE".to_owned()).into());
@@ -135,13 +138,15 @@ pub(super) async fn put(target: &Target, caller: &Caller, put: &Put) -> Result<E
         input.read_to_end(&mut value).context("reading the value from standard input")?;
         // A failed command at the start of a pipe must not empty the key.
         if value.is_empty() && Style::get().is_etcdctl {
-            return Err(
-                Usage("put command needs 1 argument and input from stdin or 2 arguments".to_owned()).into()
-            );
+            return Err(Usage(
+                "put command needs 1 argument and input from stdin or 2 arguments".to_owned(),
+            )
+            .into());
         }
         Ok(value)
     })?;
-    let answer: pb::PutResponse = caller.change(target, CallKind::Write, Method::Put, &request).await?;
+    let answer: pb::PutResponse =
+        caller.change(target, CallKind::Write, Method::Put, &request).await?;
     if target.write_out.of_rows() == Format::Json {
         print::json(Method::Put, &answer)?;
     } else {
@@ -267,15 +272,18 @@ pub struct Get {
 }
 
 pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<ExitCode> {
-    // etcd's API has a field for the strongest and the weakest level. The two between need Synod's extension.
+    // etcd's API has a field for the strongest and the weakest level. The two between need Synod's
+    // extension.
     let (kind, extension) = match get.consistency {
         Level::Linearizable => (CallKind::LinearizableRead, None),
         Level::Sequential => (CallKind::SessionRead, Some("sequential")),
         Level::Causal => (CallKind::SessionRead, Some("causal")),
         Level::Eventual => (CallKind::EventualRead, None),
     };
-    let metadata = Vec::from_iter(extension.map(|level| ("synod-consistency".to_owned(), level.to_owned())));
-    let request = pb::RangeRequest { serializable: kind == CallKind::EventualRead, ..get.select.request()? };
+    let metadata =
+        Vec::from_iter(extension.map(|level| ("synod-consistency".to_owned(), level.to_owned())));
+    let request =
+        pb::RangeRequest { serializable: kind == CallKind::EventualRead, ..get.select.request()? };
     let read = async |connection: &Connection, client: &mut Client| match get.stream {
         true => in_parts(connection, client, &request).await,
         false => connection.ask(client, Method::Range, &request).await,
@@ -302,7 +310,9 @@ pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<E
         _ => {
             for pair in &answer.kvs {
                 match () {
-                    () if get.print_value_only && Style::get().is_etcdctl => print::value(&pair.value),
+                    () if get.print_value_only && Style::get().is_etcdctl => {
+                        print::value(&pair.value)
+                    }
                     () if get.select.keys_only => print::key(&pair.key),
                     () if get.print_value_only => print::value(&pair.value),
                     () => print::pair(pair),

@@ -69,7 +69,8 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
         }
         Lease::Revoke { id } => {
             let request = pb::LeaseRevokeRequest { id: *id as i64 };
-            let done = |_: &pb::LeaseRevokeResponse| format!("lease {} revoked", lease_id(request.id));
+            let done =
+                |_: &pb::LeaseRevokeResponse| format!("lease {} revoked", lease_id(request.id));
             change(connection, &mut client, Method::LeaseRevoke, &request, done)
                 .await
                 .map_err(failed_to("revoke"))?;
@@ -89,9 +90,12 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
             } else {
                 let names = answer.keys.iter().map(|key| String::from_utf8_lossy(key).into_owned());
                 let names = names.collect::<Vec<_>>().join(" ");
-                let attached = if *keys { format!(", attached keys([{names}])") } else { String::new() };
+                let attached =
+                    if *keys { format!(", attached keys([{names}])") } else { String::new() };
                 let (id, granted, left) = (lease_id(request.id), answer.granted_ttl, answer.ttl);
-                print::say(&format!("lease {id} granted with TTL({granted}s), remaining({left}s){attached}"));
+                print::say(&format!(
+                    "lease {id} granted with TTL({granted}s), remaining({left}s){attached}"
+                ));
             }
         }
         Lease::List => {
@@ -122,7 +126,9 @@ fn no_lease(id: i64) -> anyhow::Error {
 
 /// Words an error as etcdctl does, under its name.
 fn failed_to(verb: &str) -> impl Fn(anyhow::Error) -> anyhow::Error {
-    move |error| if Style::get().is_etcdctl { anyhow!("failed to {verb} lease ({error:#})") } else { error }
+    move |error| {
+        if Style::get().is_etcdctl { anyhow!("failed to {verb} lease ({error:#})") } else { error }
+    }
 }
 
 fn bad_connection(error: anyhow::Error) -> anyhow::Error {
@@ -156,7 +162,9 @@ async fn keep_alive(connection: &Connection, id: i64, once: bool) -> Result<()> 
     }
     match (is_etcdctl, once) {
         (false, _) => return Err(no_lease(id)),
-        (true, true) => return Err(bad_connection(anyhow!("etcdserver: requested lease not found"))),
+        (true, true) => {
+            return Err(bad_connection(anyhow!("etcdserver: requested lease not found")));
+        }
         (true, false) if connection.format != Format::Simple => {}
         (true, false) => print::say(&format!("lease {} expired or revoked.", lease_id(id))),
     }

@@ -1,7 +1,7 @@
 //! The commands that talk to a cluster of Synod or any other server with the etcd v3 API.
 //!
-//! A single write is never retried: without a response it is reported as possibly executed. Long-running commands
-//! use `session::Session`, which does retry.
+//! A single write is never retried: without a response it is reported as possibly executed.
+//! Long-running commands use `session::Session`, which does retry.
 
 mod address;
 mod backup;
@@ -151,7 +151,8 @@ pub enum Command {
     Top(top::Top),
 }
 
-// The operations inside a transaction are parsed like the commands, but must not accept these flags.
+// The operations inside a transaction are parsed like the commands, but must not accept these
+// flags.
 #[derive(Args)]
 #[doc(hidden)]
 pub struct WithFlags<C: Args, F: Args> {

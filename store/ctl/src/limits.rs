@@ -1,4 +1,5 @@
-//! What etcdctl's flags set for all requests of a command: how large messages may be, and whether connecting is reported.
+//! What etcdctl's flags set for all requests of a command: how large messages may be, and whether
+//! connecting is reported.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ const TOO_LARGE: &str = "rpc error: code = ResourceExhausted desc = ";
 pub(crate) struct Limits {
     /// --debug
     pub(super) is_debugging: bool,
-    /// How long refused connections are tried again: scripts run etcdctl right after starting a member.
+    /// How long refused connections are tried again: scripts run etcdctl right after starting a
+    /// member.
     pub(super) listener_wait: Duration,
     /// --max-request-bytes; 0: any
     pub(super) request_bytes_max: usize,

@@ -1,14 +1,16 @@
-//! The commands `lock` and `elect`: the recipes of etcd's client library, with keys, leases and watches.
+//! The commands `lock` and `elect`: the recipes of etcd's client library, with keys, leases and
+//! watches.
 //!
-//! Each participant creates a key with a common prefix and its own lease. The oldest key is the owner. Every other
-//! participant watches the key just before its own, so that a deleted key wakes one of them only.
+//! Each participant creates a key with a common prefix and its own lease. The oldest key is the
+//! owner. Every other participant watches the key just before its own, so that a deleted key wakes
+//! one of them only.
 //!
-//! A lease depends on time: a paused owner may believe that it still holds the lock. The protected resource should
-//! therefore refuse a fencing token lower than one that it has seen. The token is the create revision of the key, and
-//! is printed.
+//! A lease depends on time: a paused owner may believe that it still holds the lock. The protected
+//! resource should therefore refuse a fencing token lower than one that it has seen. The token is
+//! the create revision of the key, and is printed.
 //!
-//! A command that runs under a lock never outlives it: the lock is released after the command has ended, and a command
-//! whose lock is lost gets a signal to end.
+//! A command that runs under a lock never outlives it: the lock is released after the command has
+//! ended, and a command whose lock is lost gets a signal to end.
 
 use std::ffi::OsString;
 use std::ops::ControlFlow;
@@ -45,8 +47,8 @@ pub struct Lock {
     /// TTL of the lock after its holder has failed, in seconds
     #[arg(long, default_value_t = 10, value_parser = value_parser!(i64).range(1..), allow_negative_numbers = true)]
     ttl: i64,
-    /// Run this command while the lock is held, with its key and fencing token in SYNOD_LOCK_KEY and SYNOD_LOCK_REV
-    /// (also ETCD_LOCK_KEY and _REV)
+    /// Run this command while the lock is held, with its key and fencing token in SYNOD_LOCK_KEY
+    /// and SYNOD_LOCK_REV (also ETCD_LOCK_KEY and _REV)
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
 }
@@ -131,8 +133,11 @@ impl Place {
             failure: vec![op(Request::RequestRange(get))],
         };
         let answer: pb::TxnResponse = session.call(Method::Txn, &txn).await?;
-        let created = match answer.responses.first().and_then(|response| response.response.as_ref()) {
-            Some(Response::ResponseRange(range)) => range.kvs.first().map_or(0, |pair| pair.create_revision),
+        let created = match answer.responses.first().and_then(|response| response.response.as_ref())
+        {
+            Some(Response::ResponseRange(range)) => {
+                range.kvs.first().map_or(0, |pair| pair.create_revision)
+            }
             _ => answer.header.as_ref().map_or(0, |header| header.revision),
         };
         Ok(Place { prefix, key, lease, ttl: granted.ttl, granted_at, created })
@@ -148,8 +153,13 @@ impl Place {
     ) -> Result<ExitCode> {
         let is_etcdctl = Style::get().is_etcdctl;
         let mut lost = pin!(async {
-            let renewing =
-                lease::keep(Session::lazy(connection), self.lease, self.ttl, self.granted_at, |_| Ok(()));
+            let renewing = lease::keep(
+                Session::lazy(connection),
+                self.lease,
+                self.ttl,
+                self.granted_at,
+                |_| Ok(()),
+            );
             renewing.await.map_or_else(|error| error, |loss| loss.into_error(self.lease))
         });
         let own = tokio::select! {
@@ -175,7 +185,9 @@ impl Place {
         // etcdctl passes the revision at which the lock was acquired.
         let acquired = if is_etcdctl { revision_of(&own) } else { self.created };
         for (name, revision) in [("SYNOD_LOCK", self.created), ("ETCD_LOCK", acquired)] {
-            command.env(format!("{name}_KEY"), &self.key).env(format!("{name}_REV"), revision.to_string());
+            command
+                .env(format!("{name}_KEY"), &self.key)
+                .env(format!("{name}_REV"), revision.to_string());
         }
         let program = program.to_string_lossy();
         let mut child = command.spawn().with_context(|| format!("cannot run {program}"))?;
@@ -214,19 +226,26 @@ impl Place {
             };
             follow(&mut session, create, gone).await?;
         }
-        let request = pb::RangeRequest { key: self.key.clone().into(), ..pb::RangeRequest::default() };
+        let request =
+            pb::RangeRequest { key: self.key.clone().into(), ..pb::RangeRequest::default() };
         let own: pb::RangeResponse = session.call(Method::Range, &request).await?;
-        ensure!(!own.kvs.is_empty(), "the place in the queue is lost: the key {} was deleted", self.key);
+        ensure!(
+            !own.kvs.is_empty(),
+            "the place in the queue is lost: the key {} was deleted",
+            self.key
+        );
         Ok(own)
     }
 
     /// Releases the lock by revoking its lease.
     async fn leave(&self, connection: &Connection) {
         let mut session = Session::lazy(connection);
-        session.patience = Some(connection.timeout.min(Duration::from_secs(self.ttl.unsigned_abs())));
+        session.patience =
+            Some(connection.timeout.min(Duration::from_secs(self.ttl.unsigned_abs())));
         let request = pb::LeaseRevokeRequest { id: self.lease };
         // If this fails, the lease expires; a lost one has expired already.
-        if let Err(error) = session.call::<pb::LeaseRevokeResponse>(Method::LeaseRevoke, &request).await
+        if let Err(error) =
+            session.call::<pb::LeaseRevokeResponse>(Method::LeaseRevoke, &request).await
             && !refusal(&error).is_some_and(|message| message.contains("lease not found"))
         {
             print::complain(&error.context("the key stays until its lease expires"));
@@ -255,7 +274,10 @@ fn print_owner(connection: &Connection, answer: &pb::RangeResponse) -> Result<()
 fn code(ended: ExitStatus) -> Result<ExitCode> {
     let code = ended.code().map(|code| code.clamp(0, 255) as u8);
     if Style::get().is_etcdctl && !ended.success() {
-        return Err(with_status(code.unwrap_or(etcdctl_status::SIGNALLED), anyhow!(describe_exit(ended))));
+        return Err(with_status(
+            code.unwrap_or(etcdctl_status::SIGNALLED),
+            anyhow!(describe_exit(ended)),
+        ));
     }
     Ok(code.map_or_else(|| ended_by(ended.signal().unwrap_or(0)), ExitCode::from))
 }
@@ -280,7 +302,8 @@ fn first_of(prefix: &str) -> pb::RangeRequest {
     }
 }
 
-/// Watches until `enough` returns true, or until the state must be read again because the revision is compacted.
+/// Watches until `enough` returns true, or until the state must be read again because the revision
+/// is compacted.
 async fn follow(
     session: &mut Session<'_>,
     create: pb::WatchCreateRequest,
@@ -311,9 +334,10 @@ async fn listen(connection: &Connection, name: &str) -> Result<ExitCode> {
         if elected.is_some() && elected != printed {
             match Style::get().is_etcdctl {
                 // etcdctl's observer reports the leader's key without a count.
-                true => {
-                    print_owner(connection, &pb::RangeResponse { count: 0, more: false, ..answer.clone() })?
-                }
+                true => print_owner(
+                    connection,
+                    &pb::RangeResponse { count: 0, more: false, ..answer.clone() },
+                )?,
                 false => print_owner(connection, &answer)?,
             }
             printed = elected;

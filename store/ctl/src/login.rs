@@ -43,7 +43,9 @@ impl Login {
     /// # Errors
     /// If the password is needed and cannot be read.
     pub fn register(&self) -> Result<()> {
-        if let Some((name, password)) = identity(self.user.as_deref(), self.password.as_deref(), "")? {
+        if let Some((name, password)) =
+            identity(self.user.as_deref(), self.password.as_deref(), "")?
+        {
             synod_client::login::register(&name, &password);
         }
         Ok(())

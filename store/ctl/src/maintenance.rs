@@ -31,7 +31,9 @@ pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<E
         let asked = async {
             let mut client = connection.connect_at(&endpoint).await?;
             let request = pb::DefragmentRequest {};
-            connection.ask::<pb::DefragmentResponse>(&mut client, Method::Defragment, &request).await
+            connection
+                .ask::<pb::DefragmentResponse>(&mut client, Method::Defragment, &request)
+                .await
         };
         match asked.await {
             Ok(_) => print::say(&format!(
@@ -44,7 +46,9 @@ pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<E
                         "Failed to defragment etcd member[{endpoint}]. took {:?}. ({error:#})",
                         begun.elapsed()
                     ),
-                    false => print::complain(&error.context(format!("cannot defragment {endpoint}"))),
+                    false => {
+                        print::complain(&error.context(format!("cannot defragment {endpoint}")))
+                    }
                 }
                 code = ExitCode::FAILURE;
             }
@@ -67,7 +71,11 @@ pub(super) async fn move_leader(connection: &Connection, to: &MoveLeader) -> Res
         let Ok(mut client) = connection.connect_at(endpoint).await else {
             continue;
         };
-        let asked = connection.ask::<pb::StatusResponse>(&mut client, Method::Status, &pb::StatusRequest {});
+        let asked = connection.ask::<pb::StatusResponse>(
+            &mut client,
+            Method::Status,
+            &pb::StatusRequest {},
+        );
         let Ok(status) = asked.await else { continue };
         let member = status.header.map_or(0, |header| header.member_id);
         if status.leader != member {

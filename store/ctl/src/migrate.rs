@@ -1,11 +1,13 @@
 //! The `migrate` command: moves the contents of an etcd cluster into a new Synod cluster.
 //!
-//! A running etcd is copied with a snapshot and followed with a watch, until the copy is up to date. The change-over then makes
-//! the source refuse writes with the alarm that etcd has for damaged clusters, waits for the last write, compares HashKV of
-//! both sides, and founds the new cluster. Disarming the alarm is the way back.
+//! A running etcd is copied with a snapshot and followed with a watch, until the copy is up to
+//! date. The change-over then makes the source refuse writes with the alarm that etcd has for
+//! damaged clusters, waits for the last write, compares HashKV of both sides, and founds the new
+//! cluster. Disarming the alarm is the way back.
 //!
-//! `source` talks to the running cluster, `change_over` follows it and does the last steps, `destination` is where the contents
-//! go, `split` checks the members of the new cluster, and `command_line` prints the commands that come next.
+//! `source` talks to the running cluster, `change_over` follows it and does the last steps,
+//! `destination` is where the contents go, `split` checks the members of the new cluster, and
+//! `command_line` prints the commands that come next.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -29,7 +31,12 @@ use super::{change_over, command_line};
         synod migrate --from-dir /var/lib/etcd --into backup.db")]
 pub struct Migrate {
     /// The running etcd cluster to copy and to follow
-    #[arg(long, value_name = "ENDPOINTS", value_delimiter = ',', required_unless_present = "from_dir")]
+    #[arg(
+        long,
+        value_name = "ENDPOINTS",
+        value_delimiter = ',',
+        required_unless_present = "from_dir"
+    )]
     from: Vec<String>,
     /// The data directory of a stopped member of etcd
     #[arg(long, value_name = "DIR", conflicts_with = "from")]
@@ -37,7 +44,8 @@ pub struct Migrate {
     /// The directory of its log, if it is a separate one (etcd's --wal-dir)
     #[arg(long, value_name = "DIR", requires = "from_dir")]
     wal_dir: Option<PathBuf>,
-    /// Use all entries of its log, even if they may never have been committed: for a cluster that has lost its majority
+    /// Use all entries of its log, even if they may never have been committed: for a cluster that
+    /// has lost its majority
     #[arg(long, requires = "from_dir")]
     uncommitted: bool,
     /// Change over as soon as the copy is up to date, without a prompt
@@ -49,7 +57,8 @@ pub struct Migrate {
     /// Save the contents as a snapshot, for `synod snapshot restore` or `etcdutl snapshot restore`
     #[arg(long, value_name = "FILE")]
     into: Option<PathBuf>,
-    /// Prepare the data directory of a member of the new cluster: the flags that it will be served with
+    /// Prepare the data directory of a member of the new cluster: the flags that it will be served
+    /// with
     #[arg(last = true, value_name = "FLAGS")]
     flags: Vec<String>,
 }
@@ -60,7 +69,8 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
         true => FewerMembers::Intended,
         false => FewerMembers::Refused,
     };
-    let Some(destination) = Destination::new(migrate.into.as_deref(), &migrate.flags, fewer)? else {
+    let Some(destination) = Destination::new(migrate.into.as_deref(), &migrate.flags, fewer)?
+    else {
         print::plain(usage("synod migrate --from ENDPOINTS --").as_bytes());
         return Ok(ExitCode::SUCCESS);
     };
@@ -69,7 +79,8 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
         None => {
             let target = Target { endpoints: migrate.from.clone(), ..target.clone() };
             let disarm = command_line::disarm(&target);
-            change_over::follow(&Connection::new(&target)?, migrate.now, destination, &disarm).await?;
+            change_over::follow(&Connection::new(&target)?, migrate.now, destination, &disarm)
+                .await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -85,7 +96,8 @@ fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Res
     if let Some(wal) = &migrate.wal_dir {
         directory = directory.with_wal(wal);
     }
-    let holding = directory.read(if migrate.uncommitted { Until::End } else { Until::Committed })?;
+    let holding =
+        directory.read(if migrate.uncommitted { Until::End } else { Until::Committed })?;
     let (store, contents) = (holding.store, holding.contents);
     say(&format!(
         "{}: member {:x} of the etcd cluster {:x}: revision {}, {} keys, {} leases, {} users",

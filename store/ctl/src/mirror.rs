@@ -30,7 +30,8 @@ use super::{kv, login, print};
 
 /// Keys per page of the first copy.
 const PAGE_KEYS: i64 = 1000;
-/// A transaction of several changes stays below this, and so below the default of --max-request-bytes.
+/// A transaction of several changes stays below this, and so below the default of
+/// --max-request-bytes.
 const TXN_BYTES: usize = 1 << 20;
 /// The watch pauses while so many bytes of changes wait for the destination.
 const BACKLOG_BYTES: usize = 64 << 20;
@@ -84,11 +85,20 @@ struct Destination<'a> {
     changes: &'a Cell<u64>,
 }
 
-pub(super) async fn run(target: &Target, connection: &Connection, mirror: &Mirror) -> Result<ExitCode> {
-    let text =
-        |path: &Option<PathBuf>| path.as_ref().map_or(String::new(), |path| path.display().to_string());
-    let mut security =
-        Security::new(&text(&mirror.dest_cacert), &text(&mirror.dest_cert), &text(&mirror.dest_key), false);
+pub(super) async fn run(
+    target: &Target,
+    connection: &Connection,
+    mirror: &Mirror,
+) -> Result<ExitCode> {
+    let text = |path: &Option<PathBuf>| {
+        path.as_ref().map_or(String::new(), |path| path.display().to_string())
+    };
+    let mut security = Security::new(
+        &text(&mirror.dest_cacert),
+        &text(&mirror.dest_cert),
+        &text(&mirror.dest_key),
+        false,
+    );
     security.is_forced = !mirror.dest_insecure_transport;
     // The source's user is registered already; doing so again would prompt for its password again.
     let target = Target {
@@ -98,23 +108,30 @@ pub(super) async fn run(target: &Target, connection: &Connection, mirror: &Mirro
         ..target.clone()
     };
     let other = Connection::new(&target)?;
-    let user = login::identity(mirror.dest_user.as_deref(), mirror.dest_password.as_deref(), "dest-")?;
+    let user =
+        login::identity(mirror.dest_user.as_deref(), mirror.dest_password.as_deref(), "dest-")?;
     if let Some((name, password)) = user {
         synod_client::login::register_at(other.endpoints[0].addresses().await?, &name, &password);
     }
     let changes = Cell::new(0);
-    let mut destination = Destination { mirror, session: Session::open(&other).await?, changes: &changes };
+    let mut destination =
+        Destination { mirror, session: Session::open(&other).await?, changes: &changes };
     let mut source = Session::open(connection).await?;
     // A page may be large.
     source.timeout = None;
 
-    let key = if mirror.prefix.is_empty() { Bytes::from_static(b"\0") } else { mirror.prefix.clone().into() };
+    let key = if mirror.prefix.is_empty() {
+        Bytes::from_static(b"\0")
+    } else {
+        mirror.prefix.clone().into()
+    };
     let range_end: Bytes = kv::prefix_end(mirror.prefix.as_bytes()).into();
     let start_revision = match mirror.rev {
         0 => copy(&mut source, &mut destination, &key, &range_end).await? + 1,
         revision => revision,
     };
-    let mut create = pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+    let mut create =
+        pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
     let mut ticks = tokio::time::interval(TELL_EVERY);
     if Style::get().is_etcdctl {
         ticks.reset();
@@ -131,7 +148,8 @@ pub(super) async fn run(target: &Target, connection: &Connection, mirror: &Mirro
     }
 }
 
-/// Applies changes until the destination has fallen far behind and caught up again; returns the next revision.
+/// Applies changes until the destination has fallen far behind and caught up again; returns the
+/// next revision.
 async fn follow(
     source: &mut Session<'_>,
     to: &mut Destination<'_>,
@@ -150,7 +168,11 @@ async fn follow(
                 backlog.set(backlog.get() + response.encoded_len());
                 let _ = sender.send(response);
             }
-            if backlog.get() > BACKLOG_BYTES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if backlog.get() > BACKLOG_BYTES {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         });
         watching.await
     };
@@ -164,8 +186,12 @@ async fn follow(
     tokio::try_join!(reading, writing)?;
     match cancelled {
         None => Ok(next),
-        Some(last) if last.compact_revision == 0 => bail!("the watch was cancelled: {}", last.cancel_reason),
-        Some(_) if Style::get().is_etcdctl => bail!("etcdserver: mvcc: required revision has been compacted"),
+        Some(last) if last.compact_revision == 0 => {
+            bail!("the watch was cancelled: {}", last.cancel_reason)
+        }
+        Some(_) if Style::get().is_etcdctl => {
+            bail!("etcdserver: mvcc: required revision has been compacted")
+        }
         Some(_) => bail!(
             "the source has compacted revision {next}, which is not mirrored yet; start again without --rev"
         ),
@@ -173,7 +199,12 @@ async fn follow(
 }
 
 /// Copies all keys as of one revision, and returns that.
-async fn copy(source: &mut Session<'_>, to: &mut Destination<'_>, key: &Bytes, end: &Bytes) -> Result<i64> {
+async fn copy(
+    source: &mut Session<'_>,
+    to: &mut Destination<'_>,
+    key: &Bytes,
+    end: &Bytes,
+) -> Result<i64> {
     let (mut from, mut revision) = (key.clone(), 0);
     loop {
         let request = pb::RangeRequest {
@@ -199,7 +230,8 @@ async fn copy(source: &mut Session<'_>, to: &mut Destination<'_>, key: &Bytes, e
 impl Destination<'_> {
     /// Applies changes; those of one revision stay together, as far as --max-txn-ops allows.
     async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
-        let mut events = events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();
+        let mut events =
+            events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();
         while let Some(first) = events.next() {
             let revision = first.1.mod_revision;
             let mut changes = vec![first];
@@ -242,12 +274,15 @@ impl Destination<'_> {
         let Mirror { prefix, dest_prefix, no_dest_prefix, .. } = self.mirror;
         match dest_prefix {
             None if !no_dest_prefix => key.clone(),
-            other => [other.as_deref().unwrap_or_default().as_bytes(), &key[prefix.len()..]].concat().into(),
+            other => [other.as_deref().unwrap_or_default().as_bytes(), &key[prefix.len()..]]
+                .concat()
+                .into(),
         }
     }
 }
 
-/// How many of these changes fit into one transaction; at least one. A transaction cannot change a key twice.
+/// How many of these changes fit into one transaction; at least one. A transaction cannot change a
+/// key twice.
 fn txn_length(changes: &[(EventType, KeyValue)], operations_max: usize) -> usize {
     let (mut keys, mut bytes) = (HashSet::new(), 0);
     let fits = |(_, pair): &&(EventType, KeyValue)| {

@@ -1,8 +1,9 @@
 //! `--session NAME`: lets separate commands act as one client.
 //!
-//! A sequential or causal read promises that a client never sees older data than before, at any member. The members keep no
-//! state for that: each response carries a token for the member's position, and the client sends its newest token with the
-//! next request. Between commands, this module keeps that token in a file.
+//! A sequential or causal read promises that a client never sees older data than before, at any
+//! member. The members keep no state for that: each response carries a token for the member's
+//! position, and the client sends its newest token with the next request. Between commands, this
+//! module keeps that token in a file.
 
 use std::fs::{self, File};
 use std::io::{Read, Seek, Write};
@@ -18,7 +19,8 @@ use crate::connection::Client;
 use crate::route::Route;
 use crate::usage::Usage;
 
-/// Characters of the name of a session. Every token is longer, so a mistyped token is never taken for a name.
+/// Characters of the name of a session. Every token is longer, so a mistyped token is never taken
+/// for a name.
 const NAME_CHARACTERS_MAX: usize = 32;
 
 /// Follows the token in the file of a session whose last call went through a proxy.
@@ -27,8 +29,8 @@ const PROXY_MARK: &str = " after a proxy";
 /// The flag `--session`.
 #[derive(Args)]
 pub(crate) struct SessionChoice {
-    /// Act as the client with this name, such as alice, whose sequential and causal reads never go back in time. A token
-    /// from an earlier response works too (extension)
+    /// Act as the client with this name, such as alice, whose sequential and causal reads never go
+    /// back in time. A token from an earlier response works too (extension)
     #[arg(long, value_name = "NAME")]
     session: Option<String>,
 }
@@ -40,7 +42,8 @@ pub(crate) enum Waiting {
     Always,
     /// No: it is an eventual read, or a linearizable one, which is current anyway.
     Never,
-    /// It is a write. A protocol with one log orders it after all earlier calls; causal broadcast has to wait.
+    /// It is a write. A protocol with one log orders it after all earlier calls; causal broadcast
+    /// has to wait.
     UnlessOrdered,
 }
 
@@ -49,14 +52,16 @@ pub(crate) struct NamedSession {
     file: File,
     path: PathBuf,
     token: Option<Token>,
-    /// Whether the session has seen more than its token covers. A proxy does not know the members' positions.
+    /// Whether the session has seen more than its token covers. A proxy does not know the members'
+    /// positions.
     is_ahead_of_token: bool,
     /// Whether the answer to the present call covers all that the session has seen.
     catches_up: bool,
 }
 
 impl SessionChoice {
-    /// Adds the session to the client's requests. Returns the session if it has a name, and so must be saved afterwards.
+    /// Adds the session to the client's requests. Returns the session if it has a name, and so must
+    /// be saved afterwards.
     pub(crate) async fn attach(
         &self,
         route: &Route,
@@ -88,13 +93,15 @@ impl SessionChoice {
     }
 }
 
-/// Whether the value of `--session` is a name. Tokens begin with a digit, and an empty value only asks for a token.
+/// Whether the value of `--session` is a name. Tokens begin with a digit, and an empty value only
+/// asks for a token.
 fn is_name(given: &str) -> Result<bool> {
     let starts_with_digit = given.trim_start().starts_with(|letter: char| letter.is_ascii_digit());
     if given.is_empty() || (starts_with_digit && given.len() > NAME_CHARACTERS_MAX) {
         return Ok(false);
     }
-    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || letter == '-' || letter == '_';
+    let is_allowed =
+        |letter: char| letter.is_ascii_alphanumeric() || letter == '-' || letter == '_';
     let starts_with_letter = given.starts_with(|letter: char| letter.is_ascii_alphabetic());
     if starts_with_letter && given.len() <= NAME_CHARACTERS_MAX && given.chars().all(is_allowed) {
         return Ok(true);
@@ -126,10 +133,13 @@ async fn cluster_directory(route: &Route, client: &mut Client) -> Result<PathBuf
     let status: pb::StatusResponse =
         route.connection.ask(client, Method::Status, &pb::StatusRequest {}).await?;
     let cluster = status.header.unwrap_or_default().cluster_id;
-    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let variable =
+        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let state = match variable("XDG_STATE_HOME") {
         Some(state) => state,
-        None => variable("HOME").context("--session needs HOME or XDG_STATE_HOME")?.join(".local/state"),
+        None => {
+            variable("HOME").context("--session needs HOME or XDG_STATE_HOME")?.join(".local/state")
+        }
     };
     Ok(state.join(format!("synod/sessions/{cluster:x}")))
 }
@@ -139,21 +149,30 @@ impl NamedSession {
         let path = directory.join(name);
         let read = || -> std::io::Result<(File, Vec<u8>)> {
             fs::create_dir_all(&directory)?;
-            let mut file = File::options().read(true).write(true).create(true).truncate(false).open(&path)?;
+            let mut file =
+                File::options().read(true).write(true).create(true).truncate(false).open(&path)?;
             file.lock()?;
             let mut text = Vec::new();
             file.read_to_end(&mut text)?;
             Ok((file, text))
         };
-        let (file, text) = read().with_context(|| format!("cannot open the session {}", path.display()))?;
+        let (file, text) =
+            read().with_context(|| format!("cannot open the session {}", path.display()))?;
         let unmarked = text.strip_suffix(PROXY_MARK.as_bytes());
         let token = parse(unmarked.unwrap_or(&text)).with_context(|| {
             format!("the session {} is damaged; delete it to start again", path.display())
         })?;
-        Ok(NamedSession { file, path, token, is_ahead_of_token: unmarked.is_some(), catches_up: false })
+        Ok(NamedSession {
+            file,
+            path,
+            token,
+            is_ahead_of_token: unmarked.is_some(),
+            catches_up: false,
+        })
     }
 
-    /// Says how to leave a session that a member cannot catch up with, as when its cluster was created again.
+    /// Says how to leave a session that a member cannot catch up with, as when its cluster was
+    /// created again.
     pub(crate) fn add_advice(&self, error: anyhow::Error) -> anyhow::Error {
         if !error.to_string().contains("did not catch up with the session") {
             return error;
@@ -172,7 +191,8 @@ impl NamedSession {
             );
             return Ok(());
         };
-        // A member has applied at least its own first entry when it answers, so only a proxy sends this position.
+        // A member has applied at least its own first entry when it answers, so only a proxy sends
+        // this position.
         let is_from_proxy = received.place == Place::Index(0);
         let is_ahead_of_token = is_from_proxy || (self.is_ahead_of_token && !self.catches_up);
         let newest = match self.token.take() {
@@ -186,7 +206,9 @@ impl NamedSession {
             self.file.write_all(text.as_bytes())?;
             self.file.set_len(text.len() as u64)
         };
-        write().with_context(|| format!("the call succeeded, but {} cannot be written", self.path.display()))
+        write().with_context(|| {
+            format!("the call succeeded, but {} cannot be written", self.path.display())
+        })
     }
 }
 
@@ -196,7 +218,8 @@ fn parse(text: &[u8]) -> Result<Option<Token>> {
     Ok(tokens.pop())
 }
 
-/// A token that covers both. An eventual read may return an older position than the session has already seen.
+/// A token that covers both. An eventual read may return an older position than the session has
+/// already seen.
 fn join(known: Token, mut received: Token) -> Token {
     match (&known.place, &mut received.place) {
         (Place::Index(old), Place::Index(new)) => *new = (*new).max(*old),
@@ -217,7 +240,8 @@ mod tests {
         Token { protocol: "pow".into(), cluster: 7, place, revision: 1 }
     }
 
-    /// A name cannot leave the directory, and neither a whole token nor a damaged one is taken for a name.
+    /// A name cannot leave the directory, and neither a whole token nor a damaged one is taken for
+    /// a name.
     #[test]
     fn names_and_tokens_are_told_apart() {
         let header = token(Place::Index(0)).header();
@@ -233,7 +257,8 @@ mod tests {
     #[test]
     fn a_session_only_moves_forward() {
         assert_eq!(join(token(Place::Index(9)), token(Place::Index(4))).place, Place::Index(9));
-        let vector = |one, two| Place::Vector([(NodeId(1), one), (NodeId(2), two)].into_iter().collect());
+        let vector =
+            |one, two| Place::Vector([(NodeId(1), one), (NodeId(2), two)].into_iter().collect());
         assert_eq!(join(token(vector(5, 1)), token(vector(2, 3))).place, vector(5, 3));
     }
 }

@@ -50,15 +50,18 @@ enum EtcdctlCommand {
     },
 }
 
-/// The command line of `etcdctl`. As there, an empty variable counts as unset, and a switch's variable may be 1 or 0.
+/// The command line of `etcdctl`. As there, an empty variable counts as unset, and a switch's
+/// variable may be 1 or 0.
 pub(super) fn etcdctl_command() -> clap::Command {
     // A negative number means "none", as 0 does.
     let any_number = |arg: clap::Arg| arg.value_parser(clap::value_parser!(i64));
     let get = |get: clap::Command| get.mut_arg("limit", any_number).mut_arg("rev", any_number);
     Etcdctl::command().mut_subcommand("get", get).mut_args(|arg| {
-        let is_empty = arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
+        let is_empty =
+            arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
         let arg = if is_empty { arg.env(None) } else { arg };
-        let is_boolean = matches!(arg.get_action(), ArgAction::SetTrue) || arg.is_require_equals_set();
+        let is_boolean =
+            matches!(arg.get_action(), ArgAction::SetTrue) || arg.is_require_equals_set();
         if is_boolean { arg.value_parser(BoolishValueParser::new()) } else { arg }
     })
 }
@@ -194,11 +197,14 @@ fn hash_kv(format: Format, file: &Path, revision: i64) -> Result<ExitCode> {
         "--rev={revision}: the file ends with revision {}",
         store.revision()
     );
-    let hash = store.view().hash_kv(revision).map_err(|error| anyhow!("{}: {error}", file.display()))?;
-    let row = [hash.hash.to_string(), hash.hash_revision.to_string(), hash.compact_revision.to_string()];
+    let hash =
+        store.view().hash_kv(revision).map_err(|error| anyhow!("{}: {error}", file.display()))?;
+    let row =
+        [hash.hash.to_string(), hash.hash_revision.to_string(), hash.compact_revision.to_string()];
     match Style::get().format {
         Format::Fields => {
-            for (name, value) in ["Hash", "Hash revision", "Compact revision"].into_iter().zip(row) {
+            for (name, value) in ["Hash", "Hash revision", "Compact revision"].into_iter().zip(row)
+            {
                 print::say(&format!("\"{name}\" : {value}"));
             }
         }
@@ -207,7 +213,9 @@ fn hash_kv(format: Format, file: &Path, revision: i64) -> Result<ExitCode> {
                 ["hash", "hashRevision", "compactRevision"].into_iter().zip(row),
             ));
         }
-        _ => print::rows(format, &["hash", "hash revision", "compact revision"], vec![row.to_vec()]),
+        _ => {
+            print::rows(format, &["hash", "hash revision", "compact revision"], vec![row.to_vec()])
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -223,7 +231,8 @@ fn parse<P: FromArgMatches>(root: &clap::Command, words: Vec<OsString>) -> (P, A
     match error.kind() {
         // A group of commands prints its help, and succeeds.
         ErrorKind::MissingSubcommand | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let asked = root.clone().try_get_matches_from(words.into_iter().chain(["--help".into()]));
+            let asked =
+                root.clone().try_get_matches_from(words.into_iter().chain(["--help".into()]));
             asked.err().unwrap_or(error).exit()
         }
         _ if !error.use_stderr() => error.exit(),

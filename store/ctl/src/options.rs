@@ -1,4 +1,5 @@
-//! The flags that etcdctl takes with every command and `synod` does not have. Scripts for etcdctl set them.
+//! The flags that etcdctl takes with every command and `synod` does not have. Scripts for etcdctl
+//! set them.
 
 use std::time::Duration;
 
@@ -18,7 +19,13 @@ const LISTENER_WAIT: Duration = Duration::from_secs(5);
 #[derive(Args, Debug)]
 pub(super) struct Options {
     /// Send this token instead of logging in with --user
-    #[arg(long, global = true, env = "ETCDCTL_AUTH_JWT_TOKEN", hide_env_values = true, value_name = "TOKEN")]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_AUTH_JWT_TOKEN",
+        hide_env_values = true,
+        value_name = "TOKEN"
+    )]
     auth_jwt_token: Option<String>,
     /// Print the flags, and every attempt to connect, to standard error
     #[arg(long, global = true, env = "ETCDCTL_DEBUG")]
@@ -49,10 +56,22 @@ pub(super) struct Options {
     #[arg(long, global = true, env = "ETCDCTL_KEEPALIVE_TIMEOUT", value_name = "DURATION", default_value = "6s", value_parser = seconds)]
     keepalive_timeout: f64,
     /// Largest response to accept, in bytes; 0: any
-    #[arg(long, global = true, env = "ETCDCTL_MAX_RECV_BYTES", value_name = "BYTES", default_value_t = 0)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_MAX_RECV_BYTES",
+        value_name = "BYTES",
+        default_value_t = 0
+    )]
     max_recv_bytes: usize,
     /// Largest request to send, in bytes; 0: any that the server accepts
-    #[arg(long, global = true, env = "ETCDCTL_MAX_REQUEST_BYTES", value_name = "BYTES", default_value_t = 0)]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_MAX_REQUEST_BYTES",
+        value_name = "BYTES",
+        default_value_t = 0
+    )]
     max_request_bytes: usize,
 }
 
@@ -97,8 +116,11 @@ pub(super) fn print_values(command: &Command, matches: &ArgMatches) {
         let Some(name) = flag.get_long() else { continue };
         let values = matches.get_raw(flag.get_id().as_str()).into_iter().flatten();
         let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
-        let shown =
-            if flag.is_hide_env_values_set() && !values.is_empty() { "***" } else { &values.join(",") };
+        let shown = if flag.is_hide_env_values_set() && !values.is_empty() {
+            "***"
+        } else {
+            &values.join(",")
+        };
         eprintln!("ETCDCTL_{}={shown}", name.to_uppercase().replace('-', "_"));
     }
 }

@@ -1,4 +1,5 @@
-//! The data that `synod top` polls from a member: status, member list, read latency, clients, and metrics page.
+//! The data that `synod top` polls from a member: status, member list, read latency, clients, and
+//! metrics page.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -43,33 +44,46 @@ pub(super) async fn look_at(
     connection: &Connection,
     endpoints: &[Endpoint],
 ) -> BTreeMap<Endpoint, PollResult> {
-    let polls =
-        endpoints.iter().map(|at| async move { Some((at.clone(), poll_one(connection, at).await.ok()?)) });
+    let polls = endpoints
+        .iter()
+        .map(|at| async move { Some((at.clone(), poll_one(connection, at).await.ok()?)) });
     join_all(polls).await.into_iter().flatten().collect()
 }
 
 async fn poll_one(connection: &Connection, endpoint: &Endpoint) -> Result<PollResult> {
     let polling = async {
-        let client = connection.try_each(std::slice::from_ref(endpoint), &[], &mut Vec::new()).await?;
+        let client =
+            connection.try_each(std::slice::from_ref(endpoint), &[], &mut Vec::new()).await?;
         let mut client = client.context("no connection")?;
         let status = client.call(Method::Status, &pb::StatusRequest {}).await?;
         let software = Software::of(&mut client).await;
         // The member's local view, which needs no majority.
         let list = pb::MemberListRequest { linearizable: false };
-        let members = client.call::<pb::MemberListResponse>(Method::MemberList, &list).await?.members;
+        let members =
+            client.call::<pb::MemberListResponse>(Method::MemberList, &list).await?.members;
         // A member may serve its metrics at another URL; the rest is still useful.
-        let figures = page(connection, &client).await.map(|page| figures(&page)).unwrap_or_default();
+        let figures =
+            page(connection, &client).await.map(|page| figures(&page)).unwrap_or_default();
         let clients = client.call(Method::Clients, &ClientsRequest {}).await.unwrap_or_default();
         Ok::<_, anyhow::Error>((
             client,
-            PollResult { at: Instant::now(), status, software, members, read: None, figures, clients },
+            PollResult {
+                at: Instant::now(),
+                status,
+                software,
+                members,
+                read: None,
+                figures,
+                clients,
+            },
         ))
     };
     let (mut client, poll) = tokio::time::timeout(ANSWER_MAX, polling).await??;
     let request = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
     let asked = Instant::now();
     let reading = client.call::<pb::RangeResponse>(Method::Range, &request);
-    let answered = tokio::time::timeout(ANSWER_MAX, reading).await.is_ok_and(|answer| answer.is_ok());
+    let answered =
+        tokio::time::timeout(ANSWER_MAX, reading).await.is_ok_and(|answer| answer.is_ok());
     Ok(PollResult { read: answered.then(|| asked.elapsed()), ..poll })
 }
 
@@ -87,7 +101,10 @@ async fn page(connection: &Connection, client: &Client) -> Result<String> {
 }
 
 /// The figures of the member that a client is connected to.
-pub(super) async fn figures_of(connection: &Connection, client: &Client) -> Result<BTreeMap<String, f64>> {
+pub(super) async fn figures_of(
+    connection: &Connection,
+    client: &Client,
+) -> Result<BTreeMap<String, f64>> {
     Ok(figures(&page(connection, client).await?))
 }
 
@@ -111,7 +128,8 @@ mod tests {
     /// Samples with labels are added up, and buckets ignored.
     #[test]
     fn figures_of_a_page() {
-        let page = "# HELP a b\na{x=\"1\"} 2\na{x=\"2\"} 3\nb_bucket{le=\"1\"} 9\nb_sum 0.5\nnothing\n";
+        let page =
+            "# HELP a b\na{x=\"1\"} 2\na{x=\"2\"} 3\nb_bucket{le=\"1\"} 9\nb_sum 0.5\nnothing\n";
         let figures = figures(page);
         assert_eq!((figures["a"], figures["b_sum"]), (5.0, 0.5));
         assert!(!figures.contains_key("b_bucket"));

@@ -10,7 +10,9 @@ use clap::{Args, ValueEnum, value_parser};
 use synod_api::Method;
 use synod_api::synod::usage_request::Order;
 use synod_api::synod::{PrefixUsage, UsageRequest, UsageResponse};
-use synod_front::service::usage::{USAGE_DEPTH, USAGE_DEPTH_MAX, USAGE_RECENT, USAGE_ROWS, USAGE_ROWS_MAX};
+use synod_front::service::usage::{
+    USAGE_DEPTH, USAGE_DEPTH_MAX, USAGE_RECENT, USAGE_ROWS, USAGE_ROWS_MAX,
+};
 
 use super::connection::Connection;
 use super::errors::unless_supported;
@@ -75,7 +77,8 @@ pub(super) async fn run(connection: &Connection, asked: &Prefixes) -> Result<Exi
     };
     let mut client = connection.connect().await?;
     let answer = connection.ask(&mut client, Method::Usage, &request).await;
-    let answer: UsageResponse = answer.map_err(|error| unless_supported(error, "does not report usage"))?;
+    let answer: UsageResponse =
+        answer.map_err(|error| unless_supported(error, "does not report usage"))?;
     match connection.format {
         Format::Json => print::json(Method::Usage, &answer)?,
         format => print::say(&text(&answer, format)),
@@ -98,10 +101,15 @@ fn text(answer: &UsageResponse, format: Format) -> String {
     parts.push(match (answer.recent, total.writes) {
         (0, _) => "No recent writes: the history is empty.".to_owned(),
         (recent, writes) => {
-            let window = if recent == 1 { "revision".to_owned() } else { format!("{recent} revisions") };
+            let window =
+                if recent == 1 { "revision".to_owned() } else { format!("{recent} revisions") };
             let head = ["PREFIX", "WRITES", "SHARE", "WRITTEN"];
             let busiest = table(format, &head, &answer.busiest, &total, |row| {
-                vec![row.writes.to_string(), share(row.writes, writes), print::size(row.written_bytes)]
+                vec![
+                    row.writes.to_string(),
+                    share(row.writes, writes),
+                    print::size(row.written_bytes),
+                ]
             });
             format!("Busiest prefixes in the last {window}:\n{busiest}")
         }
@@ -109,7 +117,9 @@ fn text(answer: &UsageResponse, format: Format) -> String {
     if !answer.quotas.is_empty() {
         parts.push(format!("Quotas:\n{}", quota::table(format, &answer.quotas)));
     }
-    parts.extend(answer.is_partial.then(|| "Only the keys that this user may read are counted.".to_owned()));
+    parts.extend(
+        answer.is_partial.then(|| "Only the keys that this user may read are counted.".to_owned()),
+    );
     parts.join("\n\n")
 }
 

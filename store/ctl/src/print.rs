@@ -1,7 +1,8 @@
 //! Output of responses.
 //!
-//! Programs get keys and values unchanged. On a terminal, control characters in them are escaped, because they could
-//! move the cursor or do worse, and colours are used unless `NO_COLOR` is set or the terminal has none.
+//! Programs get keys and values unchanged. On a terminal, control characters in them are escaped,
+//! because they could move the cursor or do worse, and colours are used unless `NO_COLOR` is set or
+//! the terminal has none.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -98,7 +99,11 @@ pub(super) fn json(method: Method, answer: &impl Message) -> Result<()> {
 }
 
 /// Prints the responses of several endpoints, each with its endpoint.
-pub(super) fn json_of_each(name: &str, method: Method, answers: &[(String, impl Message)]) -> Result<()> {
+pub(super) fn json_of_each(
+    name: &str,
+    method: Method,
+    answers: &[(String, impl Message)],
+) -> Result<()> {
     write(&response::written_of_each(name, method, answers)?);
     Ok(())
 }
@@ -146,16 +151,23 @@ pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>) {
         return say(&boxed(head, &rows));
     }
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_FULL_CONDENSED).set_header(head.iter().map(|word| word.to_uppercase()));
+    table
+        .load_preset(presets::ASCII_FULL_CONDENSED)
+        .set_header(head.iter().map(|word| word.to_uppercase()));
     // Tables are for people, so control characters are always escaped.
     table.add_rows(rows.iter().map(|row| row.iter().map(|cell| harmless(cell.as_bytes()))));
     line(table.to_string().as_bytes());
 }
 
 /// A table with a name and figures in each row.
-pub(super) fn figures(format: Format, head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(super) fn figures(
+    format: Format,
+    head: &[&str],
+    rows: impl Iterator<Item = Vec<String>>,
+) -> String {
     let mut table = Table::new();
-    let preset = if format == Format::Table { presets::ASCII_FULL_CONDENSED } else { presets::NOTHING };
+    let preset =
+        if format == Format::Table { presets::ASCII_FULL_CONDENSED } else { presets::NOTHING };
     table.load_preset(preset).set_header(head).add_rows(rows);
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);
@@ -187,12 +199,16 @@ fn boxed(head: &[&str], rows: &[Vec<String>]) -> String {
         let parts: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
         format!("{left}{}{right}", parts.join(middle))
     };
-    let centred = head.iter().zip(&widths).map(|(name, width)| format!("│ {:^width$} ", name.to_uppercase()));
+    let centred =
+        head.iter().zip(&widths).map(|(name, width)| format!("│ {:^width$} ", name.to_uppercase()));
     let mut lines = vec![rule(["┌", "┬", "┐"]), centred.collect::<String>() + "│"];
     lines.extend((!rows.is_empty()).then(|| rule(["├", "┼", "┤"])));
     for row in &rows {
         lines.push(
-            row.iter().zip(&widths).map(|(cell, width)| format!("│ {cell:>width$} ")).collect::<String>()
+            row.iter()
+                .zip(&widths)
+                .map(|(cell, width)| format!("│ {cell:>width$} "))
+                .collect::<String>()
                 + "│",
         );
     }

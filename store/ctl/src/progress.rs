@@ -1,4 +1,5 @@
-//! The progress of long work on standard error: a bar on a terminal, and elsewhere a line every few seconds.
+//! The progress of long work on standard error: a bar on a terminal, and elsewhere a line every few
+//! seconds.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -7,15 +8,21 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 const LINE_EVERY: Duration = Duration::from_secs(2);
 
-/// Returns a function that takes the stage, the work done, and its total or 0. Dropping it clears the bar.
+/// Returns a function that takes the stage, the work done, and its total or 0. Dropping it clears
+/// the bar.
 pub(super) fn reporter() -> impl Fn(&'static str, u64, u64) {
-    let style = ProgressStyle::with_template("{msg:32} {wide_bar} {elapsed}").expect("a valid template");
+    let style =
+        ProgressStyle::with_template("{msg:32} {wide_bar} {elapsed}").expect("a valid template");
     let bar = ProgressBar::new(100).with_style(style).with_finish(ProgressFinish::AndClear);
     let printed_at = Cell::new(Instant::now());
     move |stage, done, total| {
         let percent = (done * 100).checked_div(total);
-        let text =
-            || percent.map_or_else(|| format!("{stage}: {done}"), |percent| format!("{stage}: {percent}%"));
+        let text = || {
+            percent.map_or_else(
+                || format!("{stage}: {done}"),
+                |percent| format!("{stage}: {percent}%"),
+            )
+        };
         if !bar.is_hidden() {
             bar.set_position(percent.unwrap_or(0));
             bar.set_message(text());

@@ -42,7 +42,8 @@ pub enum Quota {
 }
 
 fn size(text: &str) -> Result<i64, &'static str> {
-    let bytes = text.trim().parse::<ByteSize>().ok().and_then(|size| i64::try_from(size.as_u64()).ok());
+    let bytes =
+        text.trim().parse::<ByteSize>().ok().and_then(|size| i64::try_from(size.as_u64()).ok());
     bytes
         .filter(|bytes| *bytes > 0)
         .ok_or("expected a size from 1 byte to 7EiB, such as 4096, 500MB or 1.5GiB")
@@ -60,14 +61,21 @@ pub(super) async fn run(connection: &Connection, command: &Quota) -> Result<Exit
             };
             connection.change(&mut client, Method::QuotaSet, &request).await
         }
-        Quota::List => connection.ask(&mut client, Method::QuotaList, &pb::QuotaListRequest {}).await,
+        Quota::List => {
+            connection.ask(&mut client, Method::QuotaList, &pb::QuotaListRequest {}).await
+        }
         Quota::Remove { prefix } => {
             connection
-                .change(&mut client, Method::QuotaRemove, &pb::QuotaRemoveRequest { prefix: key(prefix) })
+                .change(
+                    &mut client,
+                    Method::QuotaRemove,
+                    &pb::QuotaRemoveRequest { prefix: key(prefix) },
+                )
                 .await
         }
     };
-    let answer: pb::QuotaResponse = answer.map_err(|error| unless_supported(error, "has no quotas"))?;
+    let answer: pb::QuotaResponse =
+        answer.map_err(|error| unless_supported(error, "has no quotas"))?;
     if matches!(command, Quota::Set { .. }) {
         warn_if_unsafe(&answer.quotas);
     }
@@ -96,10 +104,13 @@ fn warn_if_unsafe(quotas: &[pb::Quota]) {
 pub(super) fn table(format: Format, quotas: &[pb::Quota]) -> String {
     let row = |quota: &pb::Quota| {
         let limit = |max: i64, text: String| if max > 0 { text } else { "-".to_owned() };
-        let share = |used: i64, max: i64| if max > 0 { 100.0 * used as f64 / max as f64 } else { 0.0 };
-        let used = share(quota.used_bytes, quota.max_bytes).max(share(quota.used_keys, quota.max_keys));
+        let share =
+            |used: i64, max: i64| if max > 0 { 100.0 * used as f64 / max as f64 } else { 0.0 };
+        let used =
+            share(quota.used_bytes, quota.max_bytes).max(share(quota.used_keys, quota.max_keys));
         let is_full = used >= 100.0
-            || share(quota.used_bytes.saturating_add(PUT_OVERHEAD_BYTES as i64), quota.max_bytes) >= 100.0;
+            || share(quota.used_bytes.saturating_add(PUT_OVERHEAD_BYTES as i64), quota.max_bytes)
+                >= 100.0;
         vec![
             print::prefix(&quota.prefix),
             print::size(quota.used_bytes),

@@ -1,7 +1,7 @@
 //! Splits the lines that `txn` and `watch --interactive` read into words, as etcdctl does.
 //!
-//! A quote counts only at the start of a word, so that `put key {"a":1}` stores the JSON. Between double quotes, Go's
-//! escapes apply.
+//! A quote counts only at the start of a word, so that `put key {"a":1}` stores the JSON. Between
+//! double quotes, Go's escapes apply.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -19,7 +19,8 @@ pub(super) fn words(line: &str) -> Result<Vec<OsString>> {
     Ok(words)
 }
 
-/// The word at the start of `text`, and what follows it. Without quotes, it ends before the first `is_end`.
+/// The word at the start of `text`, and what follows it. Without quotes, it ends before the first
+/// `is_end`.
 pub(super) fn word(text: &str, is_end: fn(char) -> bool) -> Result<(Vec<u8>, &str)> {
     const UNCLOSED: &str = "a quote is not closed";
     if let Some(inner) = text.strip_prefix('\'') {
@@ -28,7 +29,8 @@ pub(super) fn word(text: &str, is_end: fn(char) -> bool) -> Result<(Vec<u8>, &st
     let Some(mut rest) = text.strip_prefix('"') else {
         let (word, rest) = text.split_at(text.find(is_end).unwrap_or(text.len()));
         // The value of a flag may be quoted.
-        let word = if word.starts_with("--") { word.replace(['"', '\''], "") } else { word.to_owned() };
+        let word =
+            if word.starts_with("--") { word.replace(['"', '\''], "") } else { word.to_owned() };
         return Ok((word.into(), rest));
     };
     let mut word = Vec::new();
@@ -38,7 +40,8 @@ pub(super) fn word(text: &str, is_end: fn(char) -> bool) -> Result<(Vec<u8>, &st
         if rest[at..].starts_with('"') {
             return Ok((word, &rest[at + 1..]));
         }
-        rest = unescape(&rest[at + 1..], &mut word).context("an escape after a backslash is incomplete")?;
+        rest = unescape(&rest[at + 1..], &mut word)
+            .context("an escape after a backslash is incomplete")?;
     }
 }
 
@@ -74,7 +77,10 @@ mod tests {
     #[test]
     fn words_and_quotes() {
         let line = r#" put "a b\n\x41\101\u00e9\"" 'c\n' {"d":1} "" --lease="1f""#;
-        assert_eq!(words(line).unwrap(), ["put", "a b\nAAé\"", "c\\n", "{\"d\":1}", "", "--lease=1f"]);
+        assert_eq!(
+            words(line).unwrap(),
+            ["put", "a b\nAAé\"", "c\\n", "{\"d\":1}", "", "--lease=1f"]
+        );
         for wrong in ["\"a", "'a", "\"a\\", "\"\\xé\"", "\"\\777\"", "\"\\ud800\""] {
             assert!(words(wrong).is_err(), "{wrong}");
         }

@@ -14,7 +14,9 @@ use super::usage::{Usage, etcdctl_status, with_status};
 pub(super) fn written(method: Method, answer: &impl Message) -> Result<Vec<u8>> {
     let text = match Style::get().format {
         Format::Protobuf => return Ok(answer.encode_to_vec()),
-        Format::Fields if Style::get().is_etcdctl => return Ok(fields(method, answer)?.into_bytes()),
+        Format::Fields if Style::get().is_etcdctl => {
+            return Ok(fields(method, answer)?.into_bytes());
+        }
         Format::Fields => fields(method, answer)?.trim_end_matches('\n').to_owned(),
         _ if Style::get().is_etcdctl => etcdctl_json::response(method, answer)?,
         _ => text(method, answer)?,
@@ -37,7 +39,9 @@ pub(super) fn written_of_each(
             let each = answers.iter().map(|(endpoint, answer)| {
                 // The endpoint follows the header.
                 let lines = fields(method, answer)?;
-                let header = lines.find("\"RaftTerm\"").and_then(|at| Some(at + lines[at..].find('\n')? + 1));
+                let header = lines
+                    .find("\"RaftTerm\"")
+                    .and_then(|at| Some(at + lines[at..].find('\n')? + 1));
                 let (header, rest) = lines.split_at(header.unwrap_or(0));
                 Ok(format!("{header}\"Endpoint\" : {}\n{rest}\n", quoted(endpoint.as_bytes())))
             });
@@ -55,9 +59,9 @@ pub(super) fn written_of_each(
             if each.is_empty() { "null\n".to_owned() } else { etcdctl_json::array(each) + "\n" }
         }
         _ => {
-            let each = answers
-                .iter()
-                .map(|(endpoint, answer)| Ok(json!({ "Endpoint": endpoint, name: value(method, answer)? })));
+            let each = answers.iter().map(|(endpoint, answer)| {
+                Ok(json!({ "Endpoint": endpoint, name: value(method, answer)? }))
+            });
             Value::Array(each.collect::<Result<_>>()?).to_string() + "\n"
         }
     };
@@ -158,7 +162,9 @@ fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
                 _,
             ) => {}
             (_, _) if is_unset => {}
-            ("roles", Field::List(roles)) if is_etcdctl && descriptor.name() == "AuthRoleListResponse" => {
+            ("roles", Field::List(roles))
+                if is_etcdctl && descriptor.name() == "AuthRoleListResponse" =>
+            {
                 let roles = roles
                     .iter()
                     .filter_map(Field::as_str)
@@ -175,7 +181,9 @@ fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
                                 lines.push('\n');
                             }
                         }
-                        plain => write_field(lines, prefix, name.trim_end_matches('s'), plain, None),
+                        plain => {
+                            write_field(lines, prefix, name.trim_end_matches('s'), plain, None)
+                        }
                     }
                 }
             }
@@ -251,7 +259,9 @@ pub(super) fn quoted(bytes: &[u8]) -> String {
                 '\x08' => text.push_str("\\b"),
                 '\x0b' => text.push_str("\\v"),
                 '\x0c' => text.push_str("\\f"),
-                _ if letter.is_ascii_control() => text.push_str(&format!("\\x{:02x}", letter as u32)),
+                _ if letter.is_ascii_control() => {
+                    text.push_str(&format!("\\x{:02x}", letter as u32))
+                }
                 _ if letter.is_control() || is_invisible(letter) => {
                     text.push_str(&format!("\\u{:04x}", letter as u32))
                 }
@@ -293,7 +303,8 @@ mod tests {
             value: (&b"x\x01\xc3\xa9\"\\\ny\xff"[..]).into(),
             lease: 0,
         };
-        let answer = pb::RangeResponse { header: Some(header), kvs: vec![pair], more: false, count: 1 };
+        let answer =
+            pb::RangeResponse { header: Some(header), kvs: vec![pair], more: false, count: 1 };
         let expected = "\"ClusterID\" : 1\n\"MemberID\" : 2\n\"Revision\" : 3\n\"RaftTerm\" : 4\n\"Key\" : \"b\"\n\
                         \"CreateRevision\" : 12\n\"ModRevision\" : 16\n\"Version\" : 5\n\"Value\" : \"x\\x01é\\\"\\\\\\ny\\xff\"\n\
                         \"Lease\" : 0\n\"More\" : false\n\"Count\" : 1\n";
@@ -304,8 +315,10 @@ mod tests {
     #[test]
     fn leases_have_both_shapes() {
         let header = pb::ResponseHeader { revision: 3, ..pb::ResponseHeader::default() };
-        let answer = pb::LeaseGrantResponse { header: Some(header), id: 7, ttl: 60, error: String::new() };
-        let expected = json!({ "header": { "revision": 3 }, "revision": 3, "ID": 7, "TTL": 60, "Error": "" });
+        let answer =
+            pb::LeaseGrantResponse { header: Some(header), id: 7, ttl: 60, error: String::new() };
+        let expected =
+            json!({ "header": { "revision": 3 }, "revision": 3, "ID": 7, "TTL": 60, "Error": "" });
         assert_eq!(value(Method::LeaseGrant, &answer).expect("it is one"), expected);
     }
 }

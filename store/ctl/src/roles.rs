@@ -106,7 +106,8 @@ pub(super) async fn run(connection: &Connection, role: &Role) -> Result<ExitCode
             let done = |_: &pb::AuthRoleRevokePermissionResponse| {
                 format!("Permission of {what} is revoked from role {role}")
             };
-            let request = pb::AuthRoleRevokePermissionRequest { role: role.clone(), key, range_end };
+            let request =
+                pb::AuthRoleRevokePermissionRequest { role: role.clone(), key, range_end };
             change(connection, client, Method::RoleRevokePermission, &request, done).await?;
         }
     }
@@ -126,7 +127,9 @@ fn interval(permission: &Permission) -> String {
     match &range_end[..] {
         [] => text(key),
         [0] => format!("[{}, <open ended>", text(key)),
-        end if prefix_end(key) == end => format!("[{}, {}) (prefix {})", text(key), text(end), text(key)),
+        end if prefix_end(key) == end => {
+            format!("[{}, {}) (prefix {})", text(key), text(end), text(key))
+        }
         end => format!("[{}, {})", text(key), text(end)),
     }
 }
@@ -144,7 +147,8 @@ pub(super) async fn show(connection: &Connection, client: &mut Client, name: &st
         if name == "root" && answer.perm.is_empty() && Style::get().is_etcdctl {
             print::say("\t[, <open ended>");
         }
-        let allowed = answer.perm.iter().filter(|permission| permission.perm_type != i32::from(other));
+        let allowed =
+            answer.perm.iter().filter(|permission| permission.perm_type != i32::from(other));
         allowed.for_each(|permission| print::say(&format!("\t{}", interval(permission))));
     }
     Ok(())

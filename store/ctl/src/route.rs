@@ -1,7 +1,8 @@
 //! Chooses the member that a command asks: `--member`, and a way around the faults of a demo.
 //!
-//! A demo knows which members it has stopped or cut off. A command uses that knowledge to choose a working member if the
-//! user has named none, and to explain why a member did not serve it. Results and refusals always come from the member.
+//! A demo knows which members it has stopped or cut off. A command uses that knowledge to choose a
+//! working member if the user has named none, and to explain why a member did not serve it. Results
+//! and refusals always come from the member.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::style::Style;
 use crate::target::Target;
 use crate::usage::Usage;
 
-/// The default timeout of a read at a member that a demo has cut off. Waiting longer would not help.
+/// The default timeout of a read at a member that a demo has cut off. Waiting longer would not
+/// help.
 const HOPELESS_READ_MAX: Duration = Duration::from_secs(2);
 
 /// The flag `--member`.
@@ -65,7 +67,8 @@ impl Route {
         Ok(route)
     }
 
-    /// The connection of any other command. Only the default endpoint is replaced, if a demo has stopped its member.
+    /// The connection of any other command. Only the default endpoint is replaced, if a demo has
+    /// stopped its member.
     pub(crate) async fn to_endpoints(target: &Target) -> Result<Connection> {
         let mut route = Route::as_given(target)?;
         if target.defaults.has_endpoints
@@ -98,7 +101,9 @@ impl Route {
             return Err(unknown_member(name, &names));
         };
         let Some(endpoint) = Endpoint::of_member(member) else {
-            bail!("--member={name}: this member has not published a client URL yet; start it first");
+            bail!(
+                "--member={name}: this member has not published a client URL yet; start it first"
+            );
         };
         self.connection.endpoints = vec![endpoint];
         Ok(())
@@ -110,8 +115,11 @@ impl Route {
         {
             return self.use_port(port);
         }
-        let Some(member) = demo.members.iter().find(|member| member.name.eq_ignore_ascii_case(name)) else {
-            let mut names: Vec<&str> = demo.members.iter().map(|member| member.name.as_str()).collect();
+        let Some(member) =
+            demo.members.iter().find(|member| member.name.eq_ignore_ascii_case(name))
+        else {
+            let mut names: Vec<&str> =
+                demo.members.iter().map(|member| member.name.as_str()).collect();
             if demo.proxy_port.is_some() {
                 names.push(PROXY_NAME);
             }
@@ -134,7 +142,8 @@ impl Route {
             self.note_impairment(first);
             return Ok(());
         }
-        let Some(other) = demo.members.iter().find(|member| !member.is_stopped && !member.is_cut) else {
+        let Some(other) = demo.members.iter().find(|member| !member.is_stopped && !member.is_cut)
+        else {
             bail!("all members of the demo are stopped; `synod demo heal` starts them");
         };
         let fault = if first.is_stopped { "stopped" } else { "cut off" };
@@ -170,11 +179,13 @@ impl Route {
         }
     }
 
-    /// Replaces the error of a member that a demo has impaired by an explanation in the demo's terms.
+    /// Replaces the error of a member that a demo has impaired by an explanation in the demo's
+    /// terms.
     pub(crate) fn explain(&self, error: anyhow::Error, attempt: Attempt) -> anyhow::Error {
         let (Some(member), Some(demo)) = (&self.impaired, &self.demo) else { return error };
         let unserved = error.downcast_ref::<Unserved>();
-        let is_transient = error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.is_transient);
+        let is_transient =
+            error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.is_transient);
         if unserved.is_none() && !is_transient {
             return error;
         }

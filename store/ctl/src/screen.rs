@@ -1,7 +1,9 @@
-//! The screen of `top`: as many columns, members and graphs as the terminal has room for, and none of them cut.
+//! The screen of `top`: as many columns, members and graphs as the terminal has room for, and none
+//! of them cut.
 //!
-//! On a narrow terminal the least important columns are left out, on a low one the arrow keys scroll the members. What
-//! is left below the table shows the busiest clients, and how busy each member was.
+//! On a narrow terminal the least important columns are left out, on a low one the arrow keys
+//! scroll the members. What is left below the table shows the busiest clients, and how busy each
+//! member was.
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -71,12 +73,14 @@ pub(super) fn draw(frame: &mut Frame<'_>, content: &ScreenContent, first: usize)
     let shown = members_shown(area.height).min(content.rows.len());
     let first = first.min(content.rows.len() - shown);
     let lines = (shown as u16 + FRAME).min(area.height);
-    let [above, below] = Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(area);
+    let [above, below] =
+        Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(area);
     frame.render_widget(table(content, first..first + shown, area.width), above);
     // The graphs keep half of the rest.
     let count = content.clients.len().min(usize::from((below.height / 2).saturating_sub(FRAME)));
     let lines = if count == 0 { 0 } else { count as u16 + FRAME };
-    let [middle, below] = Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(below);
+    let [middle, below] =
+        Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(below);
     frame.render_widget(clients(&content.clients[..count], area.width), middle);
     graphs(frame, content, below);
 }
@@ -87,17 +91,23 @@ fn clients(rows: &[busiest::Cells], width: u16) -> Table<'_> {
 }
 
 /// The columns that fit into this width, each with its own width.
-fn columns<const N: usize>(head: &[(&str, u8); N], rows: &[[String; N]], width: u16) -> Vec<(usize, u16)> {
+fn columns<const N: usize>(
+    head: &[(&str, u8); N],
+    rows: &[[String; N]],
+    width: u16,
+) -> Vec<(usize, u16)> {
     let longest = |column: usize| {
         let cells = rows.iter().map(|row| row[column].chars().count());
         cells.max().unwrap_or(0).max(head[column].0.len()) as u16
     };
     let mut columns: Vec<(usize, u16)> = (0..N).map(|column| (column, longest(column))).collect();
-    let taken = |columns: &[(usize, u16)]| columns.iter().map(|(_, width)| width + GAP).sum::<u16>();
+    let taken =
+        |columns: &[(usize, u16)]| columns.iter().map(|(_, width)| width + GAP).sum::<u16>();
     // The frame takes two characters, and the last column needs no gap.
     let room = width.max(2) - 2 + GAP;
     while taken(&columns) > room {
-        let Some(least) = columns.iter().map(|(column, _)| head[*column].1).max().filter(|rank| *rank > 0)
+        let Some(least) =
+            columns.iter().map(|(column, _)| head[*column].1).max().filter(|rank| *rank > 0)
         else {
             break;
         };
@@ -156,8 +166,9 @@ fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -
         summary if summary.is_empty() => " synod top ".to_owned(),
         summary => format!(" synod top: {summary} "),
     };
-    fitted(&HEAD, &content.rows, members, width, style)
-        .block(Block::bordered().title(title).title_bottom(cut(&below, width.saturating_sub(3)) + " "))
+    fitted(&HEAD, &content.rows, members, width, style).block(
+        Block::bordered().title(title).title_bottom(cut(&below, width.saturating_sub(3)) + " "),
+    )
 }
 
 /// Graphs of the members' calls, below one another as long as they fit, then side by side.
@@ -172,13 +183,16 @@ fn graphs(frame: &mut Frame<'_>, content: &ScreenContent, area: Rect) {
     let lines = (area.height / down).min(GRAPH_LINES);
     let most = content.calls.iter().flatten().copied().max().unwrap_or_default();
     let rows = Layout::vertical(vec![Constraint::Length(lines); down.into()]).split(area);
-    let places = rows
-        .iter()
-        .flat_map(|row| Layout::horizontal(vec![Constraint::Fill(1); across.into()]).split(*row).to_vec());
+    let places = rows.iter().flat_map(|row| {
+        Layout::horizontal(vec![Constraint::Fill(1); across.into()]).split(*row).to_vec()
+    });
     for ((place, calls), row) in places.zip(&content.calls).zip(&content.rows) {
         let inside = usize::from(place.width.saturating_sub(2));
-        let title =
-            format!(" {}: calls/s, up to {} ", row[0], calls.iter().max().copied().unwrap_or_default());
+        let title = format!(
+            " {}: calls/s, up to {} ",
+            row[0],
+            calls.iter().max().copied().unwrap_or_default()
+        );
         let block = Block::bordered().title(cut(&title, place.width.saturating_sub(2)));
         // All have one scale, so that they can be compared.
         let latest = &calls[calls.len().saturating_sub(inside)..];
@@ -220,7 +234,9 @@ mod tests {
             row[0] = format!("infra{n}");
             row
         });
-        let calls = (0..members).map(|n| (0..300).map(|time| time % 7 * (n as u64 + 1)).collect()).collect();
+        let calls = (0..members)
+            .map(|n| (0..300).map(|time| time % 7 * (n as u64 + 1)).collect())
+            .collect();
         let content = ScreenContent { rows: rows.collect(), calls, ..ScreenContent::default() };
         let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
         terminal.draw(|frame| draw(frame, &content, first)).expect("it draws");
@@ -239,7 +255,8 @@ mod tests {
             inside.map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
         };
         let (head, row) = (words(&lines[1]), words(&lines[2]));
-        let whole = |word: &String| HEAD.iter().position(|(name, _)| name == word).expect("a whole head");
+        let whole =
+            |word: &String| HEAD.iter().position(|(name, _)| name == word).expect("a whole head");
         let places: Vec<usize> = head.iter().map(whole).collect();
         let cells: Vec<&str> = places.iter().map(|place| CELLS[*place]).collect();
         assert_eq!(row, cells, "{width}x{height}");
@@ -257,7 +274,8 @@ mod tests {
         assert_eq!(heads(220, 50).len(), HEAD.len());
     }
 
-    /// What is left below the table shows a graph for each member; where there is little, there is none.
+    /// What is left below the table shows a graph for each member; where there is little, there is
+    /// none.
     #[test]
     fn the_height_is_used() {
         let graphs = |width, height| {
@@ -276,7 +294,10 @@ mod tests {
     #[test]
     fn many_members_scroll() {
         let first = lines(60, 15, 30, 0);
-        assert!(first[14].contains("↑↓ 1–12 of 30") && first[13].contains("infra12 "), "{first:#?}");
+        assert!(
+            first[14].contains("↑↓ 1–12 of 30") && first[13].contains("infra12 "),
+            "{first:#?}"
+        );
         let last = lines(60, 15, 30, 99);
         assert!(last[14].contains("↑↓ 19–30 of 30") && last[13].contains("infra30 "), "{last:#?}");
     }

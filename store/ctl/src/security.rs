@@ -14,7 +14,13 @@ use super::usage::Usage;
 #[derive(Args, Clone, Debug, Default)]
 pub struct Security {
     /// Verify server certificates with these CAs [default: the system's CAs]
-    #[arg(long, global = true, env = "ETCDCTL_CACERT", value_name = "FILE", help_heading = "Cluster")]
+    #[arg(
+        long,
+        global = true,
+        env = "ETCDCTL_CACERT",
+        value_name = "FILE",
+        help_heading = "Cluster"
+    )]
     cacert: Option<PathBuf>,
     /// Client certificate
     #[arg(id = "tls-cert", long = "cert", global = true)]

@@ -30,12 +30,16 @@ impl EndpointSelection {
             return Ok(members.iter().filter_map(Endpoint::of_member).collect());
         }
         // etcdctl asks at every URL of a member.
-        members.iter().flat_map(|member| &member.client_urls).map(|url| Endpoint::parse(url)).collect()
+        members
+            .iter()
+            .flat_map(|member| &member.client_urls)
+            .map(|url| Endpoint::parse(url))
+            .collect()
     }
 }
 
-/// Asks one endpoint after the other. Reports those that do not respond, and continues; also returns the last
-/// error.
+/// Asks one endpoint after the other. Reports those that do not respond, and continues; also
+/// returns the last error.
 pub(super) async fn ask_each<M: Message + Default>(
     connection: &Connection,
     endpoints: &[Endpoint],
@@ -53,7 +57,9 @@ pub(super) async fn ask_each<M: Message + Default>(
             Err(error) => {
                 let what = if method == Method::HashKv { "hash" } else { "status" };
                 match Style::get().is_etcdctl {
-                    true => eprintln!("Failed to get the {what} of endpoint {endpoint} ({error:#})"),
+                    true => {
+                        eprintln!("Failed to get the {what} of endpoint {endpoint} ({error:#})")
+                    }
                     false => print::complain(&error),
                 }
                 last_error = Some(error);

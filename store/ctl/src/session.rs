@@ -1,7 +1,9 @@
-//! The client of long-running commands: it logs in again when its token is refused, and reconnects when a member fails.
+//! The client of long-running commands: it logs in again when its token is refused, and reconnects
+//! when a member fails.
 //!
-//! Any call may be sent more than once, so only idempotent requests belong here. All methods are cancel-safe: a call
-//! takes the connection out of the session, and puts it back only when it has completed.
+//! Any call may be sent more than once, so only idempotent requests belong here. All methods are
+//! cancel-safe: a call takes the connection out of the session, and puts it back only when it has
+//! completed.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -51,8 +53,8 @@ struct Failures {
 }
 
 impl<'a> Session<'a> {
-    /// Connects and logs in. A wrong password is reported at once, and so is an unreachable cluster, except under the
-    /// name etcdctl, which waits for it.
+    /// Connects and logs in. A wrong password is reported at once, and so is an unreachable
+    /// cluster, except under the name etcdctl, which waits for it.
     pub(super) async fn open(connection: &'a Connection) -> Result<Session<'a>> {
         let mut session = Session::lazy(connection);
         match connection.connect().await {
@@ -92,7 +94,8 @@ impl<'a> Session<'a> {
                 let connecting = tokio::time::timeout(connect_limit, self.client());
                 let mut client = connecting.await.ok().context("connecting has timed out")??;
                 self.sent = Instant::now();
-                let Ok(response) = tokio::time::timeout(limit, client.call::<M>(method, request)).await
+                let Ok(response) =
+                    tokio::time::timeout(limit, client.call::<M>(method, request)).await
                 else {
                     return Err(no_answer(&client, limit));
                 };
@@ -102,7 +105,11 @@ impl<'a> Session<'a> {
             };
             match attempt.await {
                 Ok(response) => {
-                    return self.connection.limits.check_answer(response.encoded_len()).map(|()| response);
+                    return self
+                        .connection
+                        .limits
+                        .check_answer(response.encoded_len())
+                        .map(|()| response);
                 }
                 Err(error) => self.recover(error, &mut failures).await?,
             }
@@ -133,7 +140,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// A watch that resumes after its last event. Returns when `on` breaks, or has seen the server cancel the watch.
+    /// A watch that resumes after its last event. Returns when `on` breaks, or has seen the server
+    /// cancel the watch.
     pub(super) async fn watch(
         &mut self,
         create: pb::WatchCreateRequest,
@@ -151,17 +159,23 @@ impl<'a> Session<'a> {
     ) -> Result<()> {
         let mut failures = Failures::default();
         loop {
-            let request =
-                pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create.clone())) };
+            let request = pb::WatchRequest {
+                request_union: Some(RequestUnion::CreateRequest(create.clone())),
+            };
             let attempt = async {
                 let mut client = self.client().await?;
-                // A member that is cut off from the leader then ends the stream, and another one takes over.
+                // A member that is cut off from the leader then ends the stream, and another one
+                // takes over.
                 if self.endpoints.len() > 1 {
                     client.set_metadata(vec![("hasleader".to_owned(), "true".to_owned())]);
                 }
-                let mut outcome = Err(CallError::Lost(anyhow!("the server closed the watch stream")));
-                let watching =
-                    client.converse(Method::Watch, &request, more, |response: pb::WatchResponse| {
+                let mut outcome =
+                    Err(CallError::Lost(anyhow!("the server closed the watch stream")));
+                let watching = client.converse(
+                    Method::Watch,
+                    &request,
+                    more,
+                    |response: pb::WatchResponse| {
                         if response.canceled
                             && is_token_refusal(&response.cancel_reason)
                             && login::can_log_in()
@@ -177,7 +191,8 @@ impl<'a> Session<'a> {
                         }
                         outcome = Ok(());
                         ControlFlow::Break(())
-                    });
+                    },
+                );
                 watching.await.and(outcome).map_err(|error| explain(error, ""))
             };
             match attempt.await {
@@ -203,7 +218,11 @@ impl<'a> Session<'a> {
             Some(refusal) if is_token_refusal(&refusal.message) => {
                 failures.logins += 1;
                 login::forget_tokens();
-                return if login::can_log_in() && failures.logins <= LOGINS { Ok(()) } else { Err(error) };
+                return if login::can_log_in() && failures.logins <= LOGINS {
+                    Ok(())
+                } else {
+                    Err(error)
+                };
             }
             Some(refusal) if !refusal.is_transient => return Err(error),
             _ => failures.logins = 0,
@@ -212,7 +231,8 @@ impl<'a> Session<'a> {
         if self.patience.is_some_and(|patience| since.elapsed() >= patience) {
             return Err(error);
         }
-        // A failover is not worth a message; an outage is. Under the name etcdctl it has been logged.
+        // A failover is not worth a message; an outage is. Under the name etcdctl it has been
+        // logged.
         if failures.count == 5 && !Style::get().is_etcdctl {
             eprintln!("synod: {error:#}; retrying");
         }
@@ -246,7 +266,10 @@ mod tests {
         let progress = pb::WatchResponse { header, ..pb::WatchResponse::default() };
         let created = pb::WatchResponse { created: true, ..progress.clone() };
         let kv = Some(KeyValue { mod_revision: 5, ..KeyValue::default() });
-        let event = pb::WatchResponse { events: vec![Event { kv, ..Event::default() }], ..progress.clone() };
+        let event = pb::WatchResponse {
+            events: vec![Event { kv, ..Event::default() }],
+            ..progress.clone()
+        };
         assert_eq!(resume_revision(0, &created), 10);
         assert_eq!(resume_revision(3, &created), 3);
         assert_eq!(resume_revision(3, &event), 6);

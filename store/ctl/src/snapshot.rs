@@ -38,13 +38,14 @@ pub enum Snapshot {
     },
     /// Create a new cluster from a saved snapshot: prepares the data directory of one member
     ///
-    /// Run it once for each member, with the same file and the flags that the member will be served with; then serve
-    /// them. Keys, revisions, leases and users are kept; the members of the old cluster are not. Snapshots of etcd can be
-    /// restored, too. A storage file that was copied from a data directory has no hash: `--skip-hash-check`.
+    /// Run it once for each member, with the same file and the flags that the member will be served
+    /// with; then serve them. Keys, revisions, leases and users are kept; the members of the old
+    /// cluster are not. Snapshots of etcd can be restored, too. A storage file that was copied from
+    /// a data directory has no hash: `--skip-hash-check`.
     ///
-    /// If clients have continued since the snapshot was saved, raise the revision above what they have seen, by the
-    /// same number on every member: `--bump-revision N --mark-compacted`. Their watches then end as compacted, and they
-    /// read the state again.
+    /// If clients have continued since the snapshot was saved, raise the revision above what they
+    /// have seen, by the same number on every member: `--bump-revision N --mark-compacted`. Their
+    /// watches then end as compacted, and they read the state again.
     #[command(
         after_help = "Example:\n  synod snapshot restore backup.db --name m1 --data-dir /var/lib/synod --initial-cluster m1=http://10.0.0.1:2380 \\\n    \
         --initial-advertise-peer-urls http://10.0.0.1:2380 --bump-revision 1000000000 --mark-compacted"
@@ -83,7 +84,8 @@ pub(super) fn offline(format: Format, snapshot: &Snapshot) -> Result<ExitCode> {
 
 async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
     let mut client = connection.connect().await?;
-    // The file gets its final name once it is complete, so that a partial snapshot is never mistaken for a whole one.
+    // The file gets its final name once it is complete, so that a partial snapshot is never
+    // mistaken for a whole one.
     let mut part = file.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
@@ -93,18 +95,22 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
     let mut out = out.with_context(|| format!("cannot write {}", part.display()))?;
     let (mut failed, mut bytes, mut left, mut version) = (None, 0u64, 0u64, String::new());
     let ended = client
-        .stream(Method::Snapshot, &pb::SnapshotRequest::default(), |answer: pb::SnapshotResponse| {
-            bytes += answer.blob.len() as u64;
-            left = answer.remaining_bytes;
-            version = answer.version;
-            match out.write_all(&answer.blob) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(error) => {
-                    failed = Some(error);
-                    ControlFlow::Break(())
+        .stream(
+            Method::Snapshot,
+            &pb::SnapshotRequest::default(),
+            |answer: pb::SnapshotResponse| {
+                bytes += answer.blob.len() as u64;
+                left = answer.remaining_bytes;
+                version = answer.version;
+                match out.write_all(&answer.blob) {
+                    Ok(()) => ControlFlow::Continue(()),
+                    Err(error) => {
+                        failed = Some(error);
+                        ControlFlow::Break(())
+                    }
                 }
-            }
-        })
+            },
+        )
         .await;
     let saved = ended.map_err(|error| explain(error, "")).and_then(|()| match failed {
         Some(error) => Err(error).with_context(|| format!("cannot write {}", part.display())),
@@ -132,14 +138,19 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
 }
 
 fn status(format: Format, file: &Path) -> Result<ExitCode> {
-    // A storage file that was copied out of etcd's data directory consists of whole pages, and has no hash.
+    // A storage file that was copied out of etcd's data directory consists of whole pages, and has
+    // no hash.
     let is_copied = std::fs::metadata(file).is_ok_and(|found| found.len() % SECTOR_BYTES == 0);
     let image = Image::open(file, if is_copied { Hash::Skipped } else { Hash::Checked })?;
     let status = match image.db() {
         Some(db) => etcd::status(db).map_err(|error| error.within(file))?,
         None => {
             let (store, _) = image.read()?;
-            let hash = store.view().hash_kv(0).map_err(|error| anyhow!("{}: {error}", file.display()))?.hash;
+            let hash = store
+                .view()
+                .hash_kv(0)
+                .map_err(|error| anyhow!("{}: {error}", file.display()))?
+                .hash;
             let total_keys = store.keys_held() as u64;
             let (revision, total_size) = (store.revision(), store.size());
             Status { hash, revision, total_keys, total_size, version: String::new() }
@@ -187,13 +198,14 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
     let mut words = flags.iter();
     while let Some(word) = words.next() {
         let body = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or_default();
-        let (name, value) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
+        let (name, value) =
+            body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
         match name {
             "bump-revision" => {
                 let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
-                bump = value
-                    .parse()
-                    .map_err(|_| Usage(format!("--bump-revision={value}: expected a whole number from 0")))?;
+                bump = value.parse().map_err(|_| {
+                    Usage(format!("--bump-revision={value}: expected a whole number from 0"))
+                })?;
             }
             "mark-compacted" => marks = switch(name, value)?,
             "skip-hash-check" => skips = switch(name, value)?,
@@ -214,7 +226,8 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
 
 fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
     let (RestoreFlags { bump, hash }, flags) = restore_flags(flags)?;
-    // As etcdutl does, ignore the ETCD_ variables: a start script runs this with those of the member.
+    // As etcdutl does, ignore the ETCD_ variables: a start script runs this with those of the
+    // member.
     let values = match config::parse(&flags, std::iter::empty())? {
         Invocation::Run(values) => values,
         Invocation::Help | Invocation::Version => {

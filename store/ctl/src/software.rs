@@ -1,4 +1,5 @@
-//! Asks a member which protocol it runs, and which release of Synod. etcd's status has no field for either.
+//! Asks a member which protocol it runs, and which release of Synod. etcd's status has no field for
+//! either.
 
 use synod_api::Method;
 use synod_client::Client;
@@ -15,12 +16,14 @@ impl Software {
     /// `None` if the member does not say: it is etcd, or an older release of Synod.
     pub(crate) async fn of(client: &mut Client) -> Option<Software> {
         let request = StatusRequestExtension { wants_software: true };
-        let StatusExtension { protocol, release, .. } = client.call(Method::Status, &request).await.ok()?;
+        let StatusExtension { protocol, release, .. } =
+            client.call(Method::Status, &request).await.ok()?;
         (!protocol.is_empty()).then_some(Software { protocol, release })
     }
 }
 
-/// One phrase for all members, such as `raft, Synod 0.3.0`. During an upgrade it names several releases.
+/// One phrase for all members, such as `raft, Synod 0.3.0`. During an upgrade it names several
+/// releases.
 pub(crate) fn summary<'a>(members: impl Iterator<Item = &'a Software>) -> String {
     let mut distinct: Vec<&Software> = members.collect();
     distinct.sort();

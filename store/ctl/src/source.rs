@@ -26,7 +26,8 @@ use super::session::Session;
 const MARK: u64 = 0x73_796e_6f64;
 /// The interval of progress messages.
 const REPORT_EVERY: Duration = Duration::from_secs(2);
-/// The time for which `migrate` retries an unavailable source, unless `--command-timeout` is longer.
+/// The time for which `migrate` retries an unavailable source, unless `--command-timeout` is
+/// longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// Connections over which `migrate` reads the leases of the source.
 const LEASE_READERS_MAX: usize = 16;
@@ -48,7 +49,8 @@ pub(super) struct Source<'a> {
 
 pub(super) struct SourceStatus {
     pub(super) revision: i64,
-    /// Whether writes are stopped for a migration, perhaps by another process that follows the same cluster.
+    /// Whether writes are stopped for a migration, perhaps by another process that follows the same
+    /// cluster.
     pub(super) is_stopped: bool,
     /// Whether a compaction also removes the deletions of its own revision.
     pub(super) drops_compacted_deletions: bool,
@@ -69,8 +71,8 @@ pub(super) enum AuthComparison {
     Unknown,
 }
 
-/// Requests have no time limit, because a snapshot or a hash takes as long as the store is large, and delays other
-/// requests. The session's pings detect a member that hangs.
+/// Requests have no time limit, because a snapshot or a hash takes as long as the store is large,
+/// and delays other requests. The session's pings detect a member that hangs.
 fn patient<'a>(connection: &Connection, mut session: Session<'a>) -> Session<'a> {
     session.timeout = None;
     session.patience = Some(OUTAGE_MAX.max(connection.timeout));
@@ -93,8 +95,10 @@ pub(super) async fn watch(
     let mut session = patient(connection, Session::lazy(connection));
     let watching = session.watch(create, |response| {
         if response.compact_revision > 0 {
-            error = Outdated("the source compacted its history faster than it could be followed".to_owned())
-                .into();
+            error = Outdated(
+                "the source compacted its history faster than it could be followed".to_owned(),
+            )
+            .into();
         } else if response.canceled {
             error = anyhow!("the source cancelled the watch: {}", response.cancel_reason);
         }
@@ -106,7 +110,10 @@ pub(super) async fn watch(
 /// The granted time to live of a lease; 0 if it does not exist.
 async fn granted_ttl(session: &mut Session<'_>, id: i64) -> Result<i64> {
     let request = pb::LeaseTimeToLiveRequest { id, keys: false };
-    Ok(session.call::<pb::LeaseTimeToLiveResponse>(Method::LeaseTimeToLive, &request).await?.granted_ttl)
+    Ok(session
+        .call::<pb::LeaseTimeToLiveResponse>(Method::LeaseTimeToLive, &request)
+        .await?
+        .granted_ttl)
 }
 
 impl<'a> Source<'a> {
@@ -116,7 +123,8 @@ impl<'a> Source<'a> {
 
     /// Copies everything through a temporary file; returns the store, and its users and roles.
     pub(super) async fn copy(&mut self, mut file: File) -> Result<(Follower, Auth)> {
-        // A snapshot is local to a member. After a linearizable read, this one has all acknowledged changes.
+        // A snapshot is local to a member. After a linearizable read, this one has all acknowledged
+        // changes.
         self.last_revision().await?;
         let (mut bytes, mut reported, mut written) = (0u64, Instant::now(), Ok(()));
         let write = |part: pb::SnapshotResponse| {
@@ -129,10 +137,13 @@ impl<'a> Source<'a> {
             written = file.write_all(&part.blob);
             if written.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
-        let copied = self.session.download(Method::Snapshot, &pb::SnapshotRequest::default(), write).await;
+        let copied =
+            self.session.download(Method::Snapshot, &pb::SnapshotRequest::default(), write).await;
         written.context("cannot write the temporary copy of the source next to the destination")?;
         match copied {
-            Err(error) if bytes > 0 => bail!(Outdated(format!("the snapshot was interrupted: {error:#}"))),
+            Err(error) if bytes > 0 => {
+                bail!(Outdated(format!("the snapshot was interrupted: {error:#}")))
+            }
             copied => copied.map_err(name_the_role)?,
         }
         let read = move || image::read(&image::open_file(file, Hash::Checked)?);
@@ -147,13 +158,16 @@ impl<'a> Source<'a> {
     }
 
     pub(super) async fn status(&mut self) -> Result<SourceStatus> {
-        let status = self.session.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await;
+        let status =
+            self.session.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await;
         let status = status.map_err(name_the_role)?;
         // The text format of protobuf varies its spaces.
         let mark = format!("memberID:{MARK}");
         let is_ours = |error: &String| error.split_whitespace().next() == Some(&mark);
         if status.errors.iter().any(|error| error.contains("CORRUPT") && !is_ours(error)) {
-            bail!("the source has a CORRUPT alarm: its members differ; repair it before it is migrated");
+            bail!(
+                "the source has a CORRUPT alarm: its members differ; repair it before it is migrated"
+            );
         }
         let revision = status.header.map_or(0, |header| header.revision);
         Ok(SourceStatus {
@@ -165,8 +179,11 @@ impl<'a> Source<'a> {
 
     /// Makes the cluster refuse all writes, or accept them again.
     pub(super) async fn stop_writes(&mut self, action: AlarmAction) -> Result<()> {
-        let request =
-            pb::AlarmRequest { action: action.into(), member_id: MARK, alarm: pb::AlarmType::Corrupt.into() };
+        let request = pb::AlarmRequest {
+            action: action.into(),
+            member_id: MARK,
+            alarm: pb::AlarmType::Corrupt.into(),
+        };
         self.session.call::<pb::AlarmResponse>(Method::Alarm, &request).await.map(drop)
     }
 
@@ -176,16 +193,21 @@ impl<'a> Source<'a> {
     }
 
     async fn read_at(&mut self, revision: i64) -> Result<pb::RangeResponse> {
-        let request = pb::RangeRequest { key: ALL.into(), revision, count_only: true, ..Default::default() };
+        let request =
+            pb::RangeRequest { key: ALL.into(), revision, count_only: true, ..Default::default() };
         self.session.call(Method::Range, &request).await
     }
 
     pub(super) async fn compare_auth(&mut self, copy: &Auth) -> Result<AuthComparison> {
-        match self.session.call::<pb::AuthStatusResponse>(Method::AuthStatus, &pb::AuthStatusRequest {}).await
+        match self
+            .session
+            .call::<pb::AuthStatusResponse>(Method::AuthStatus, &pb::AuthStatusRequest {})
+            .await
         {
             // A cluster that never had users may be at 0 or 1.
             Ok(status)
-                if (status.enabled, status.auth_revision.max(1)) == (copy.enabled, copy.revision.max(1)) =>
+                if (status.enabled, status.auth_revision.max(1))
+                    == (copy.enabled, copy.revision.max(1)) =>
             {
                 return Ok(AuthComparison::Equal);
             }
@@ -201,8 +223,8 @@ impl<'a> Source<'a> {
         Ok(if count == 0 { AuthComparison::Equal } else { AuthComparison::Unknown })
     }
 
-    /// The hash at the current revision. Asked for by its number, a revision that was compacted has the hash from
-    /// before the compaction.
+    /// The hash at the current revision. Asked for by its number, a revision that was compacted has
+    /// the hash from before the compaction.
     pub(super) async fn hash_kv(&mut self) -> Result<pb::HashKvResponse> {
         self.session.call(Method::HashKv, &pb::HashKvRequest { revision: 0 }).await
     }
@@ -217,7 +239,11 @@ impl<'a> Source<'a> {
     }
 
     /// Reads the time to live of these leases into the copy.
-    pub(super) async fn read_leases(&mut self, follower: &mut Follower, ids: BTreeSet<i64>) -> Result<()> {
+    pub(super) async fn read_leases(
+        &mut self,
+        follower: &mut Follower,
+        ids: BTreeSet<i64>,
+    ) -> Result<()> {
         let ids = Vec::from_iter(ids);
         let parts = ids.chunks(ids.len().div_ceil(LEASE_READERS_MAX).max(LEASES_PER_READER));
         let connection = self.connection;
@@ -231,21 +257,30 @@ impl<'a> Source<'a> {
             }
             anyhow::Ok(leases)
         });
-        try_join_all(readers).await?.into_iter().flatten().for_each(|(id, ttl)| follower.grant(id, ttl));
+        try_join_all(readers)
+            .await?
+            .into_iter()
+            .flatten()
+            .for_each(|(id, ttl)| follower.grant(id, ttl));
         Ok(())
     }
 
     /// Applies events, after adding the leases that they refer to.
-    pub(super) async fn apply(&mut self, follower: &mut Follower, events: Vec<Event>) -> Result<()> {
+    pub(super) async fn apply(
+        &mut self,
+        follower: &mut Follower,
+        events: Vec<Event>,
+    ) -> Result<()> {
         let missing = follower.missing_leases(&events);
         self.read_leases(follower, missing).await?;
         follower.follow(events).map_err(|error| Outdated(error.to_string()).into())
     }
 
-    /// Compacts the copy as far as the source is compacted. No request reports that revision cheaply, so this
-    /// searches for the oldest one that can be read.
+    /// Compacts the copy as far as the source is compacted. No request reports that revision
+    /// cheaply, so this searches for the oldest one that can be read.
     pub(super) async fn compact(&mut self, follower: &mut Follower) -> Result<()> {
-        let (mut low, mut high) = (follower.store().compacted().max(1), follower.store().revision());
+        let (mut low, mut high) =
+            (follower.store().compacted().max(1), follower.store().revision());
         if !self.is_compacted(low).await? {
             return Ok(());
         }
@@ -259,7 +294,9 @@ impl<'a> Source<'a> {
 
     async fn is_compacted(&mut self, revision: i64) -> Result<bool> {
         match self.read_at(revision).await {
-            Err(error) if refusal(&error).is_some_and(|why| why.contains("has been compacted")) => Ok(true),
+            Err(error) if refusal(&error).is_some_and(|why| why.contains("has been compacted")) => {
+                Ok(true)
+            }
             read => read.map(|_| false),
         }
     }

@@ -1,7 +1,8 @@
 //! Checks against flags with which `migrate` would split one cluster into several.
 //!
-//! The command runs once for each new member, and each run sees only its own flags. Flags that were copied from a
-//! cluster that grew member by member, as kubeadm's does, list the first member alone.
+//! The command runs once for each new member, and each run sees only its own flags. Flags that were
+//! copied from a cluster that grew member by member, as kubeadm's does, list the first member
+//! alone.
 
 use anyhow::Result;
 use synod_api::etcdserverpb as pb;
@@ -9,7 +10,8 @@ use synod_member::config::{InitialCluster, Values};
 
 use super::usage::Usage;
 
-/// Whether the new cluster may keep some members of the source and leave out others (`--fewer-members`).
+/// Whether the new cluster may keep some members of the source and leave out others
+/// (`--fewer-members`).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FewerMembers {
     Intended,
@@ -24,8 +26,14 @@ pub(super) fn check_flags(values: &Values) -> Result<()> {
         ["discovery-srv", "discovery-token"].into_iter().find(|flag| !values.get(flag).is_empty());
     let flag = match discovery {
         Some(flag) => flag,
-        None if values.get("initial-cluster-state") == "existing" => "initial-cluster-state=existing",
-        None if synod_front::values::boolean("force-new-cluster", values.get("force-new-cluster"))? => {
+        None if values.get("initial-cluster-state") == "existing" => {
+            "initial-cluster-state=existing"
+        }
+        None if synod_front::values::boolean(
+            "force-new-cluster",
+            values.get("force-new-cluster"),
+        )? =>
+        {
             "force-new-cluster"
         }
         None => return Ok(()),
@@ -36,11 +44,17 @@ pub(super) fn check_flags(values: &Values) -> Result<()> {
     .into())
 }
 
-/// Refuses a smaller cluster that takes over members of the source; warns of other lists that leave some out.
-pub(super) fn check_members(source: &[pb::Member], new: &InitialCluster, fewer: FewerMembers) -> Result<()> {
+/// Refuses a smaller cluster that takes over members of the source; warns of other lists that leave
+/// some out.
+pub(super) fn check_members(
+    source: &[pb::Member],
+    new: &InitialCluster,
+    fewer: FewerMembers,
+) -> Result<()> {
     let voters: Vec<_> = source.iter().filter(|member| !member.is_learner).collect();
     let is_kept = |member: &pb::Member| {
-        let has_url = new.members.values().flatten().any(|url| member.peer_urls.contains(&url.to_string()));
+        let has_url =
+            new.members.values().flatten().any(|url| member.peer_urls.contains(&url.to_string()));
         has_url || new.members.contains_key(&member.name)
     };
     let kept = voters.iter().filter(|member| is_kept(member)).count();
@@ -48,8 +62,9 @@ pub(super) fn check_members(source: &[pb::Member], new: &InitialCluster, fewer: 
     if fewer == FewerMembers::Intended || (!is_smaller && (kept == 0 || kept == voters.len())) {
         return Ok(());
     }
-    let urls =
-        voters.iter().flat_map(|member| member.peer_urls.iter().map(|url| format!("{}={url}", member.name)));
+    let urls = voters
+        .iter()
+        .flat_map(|member| member.peer_urls.iter().map(|url| format!("{}={url}", member.name)));
     let difference = format!(
         "the source has {} members ({}), but --initial-cluster lists {}",
         voters.len(),
@@ -63,6 +78,8 @@ pub(super) fn check_members(source: &[pb::Member], new: &InitialCluster, fewer: 
         ))
         .into());
     }
-    eprintln!("warning: {difference}. Members with different lists form separate clusters: {SAME_LIST}");
+    eprintln!(
+        "warning: {difference}. Members with different lists form separate clusters: {SAME_LIST}"
+    );
     Ok(())
 }

@@ -31,8 +31,8 @@ pub fn system_resolver() -> Result<TokioResolver> {
     resolver.context("cannot read the DNS configuration (/etc/resolv.conf)")
 }
 
-/// Looks up the records of a domain; `suffix` is appended to the services' names. Without a final dot, the search list
-/// applies to the domain.
+/// Looks up the records of a domain; `suffix` is appended to the services' names. Without a final
+/// dot, the search list applies to the domain.
 ///
 /// # Errors
 /// If no record is found.
@@ -43,8 +43,8 @@ pub async fn look_up(
     services: [(&str, &str); 2],
 ) -> Result<Records> {
     let suffix = if suffix.is_empty() { String::new() } else { format!("-{suffix}") };
-    let names =
-        services.map(|(service, scheme)| (format!("_{service}{suffix}._tcp.{}", domain.trim()), scheme));
+    let names = services
+        .map(|(service, scheme)| (format!("_{service}{suffix}._tcp.{}", domain.trim()), scheme));
     let (mut urls, mut failure) = (Vec::new(), None);
     for (name, scheme) in &names {
         match resolver.srv_lookup(name.as_str()).await {
@@ -68,7 +68,9 @@ pub async fn look_up(
     urls.dedup();
     match failure {
         Some(failure) if urls.is_empty() => bail!(failure),
-        None if urls.is_empty() => bail!("there are no SRV records for {} or {}", names[0].0, names[1].0),
+        None if urls.is_empty() => {
+            bail!("there are no SRV records for {} or {}", names[0].0, names[1].0)
+        }
         failure => Ok(Records { urls, failure }),
     }
 }

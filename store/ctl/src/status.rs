@@ -39,8 +39,8 @@ pub(super) async fn run(connection: &Connection, asked: &Asked) -> Result<ExitCo
     let backup = backup(connection, &answers).await;
     // New columns go to the end, because scripts select columns by their position.
     let head = [
-        "endpoint", "id", "version", "db size", "leads", "learner", "term", "index", "applied", "errors",
-        "protocol", "release",
+        "endpoint", "id", "version", "db size", "leads", "learner", "term", "index", "applied",
+        "errors", "protocol", "release",
     ];
     let rows = answers.iter().zip(software).map(|(answer, software)| status_row(answer, software));
     print::rows(connection.format, &head, rows.collect());
@@ -71,7 +71,8 @@ fn status_row((endpoint, answer): &Answer, software: Option<Software>) -> Vec<St
     row
 }
 
-/// Prints the answers for a program. Only plain JSON under the name `synod` has room for the protocol and the release.
+/// Prints the answers for a program. Only plain JSON under the name `synod` has room for the
+/// protocol and the release.
 fn print_json(answers: &[Answer], software: &[Option<Software>]) -> Result<()> {
     if Style::get().is_etcdctl || Style::get().format != Format::Json {
         return print::json_of_each("Status", Method::Status, answers);
@@ -88,12 +89,14 @@ fn print_json(answers: &[Answer], software: &[Option<Software>]) -> Result<()> {
     Ok(())
 }
 
-/// The state of the continuous backup, if there is one. The leader knows it, and need not be among the endpoints.
+/// The state of the continuous backup, if there is one. The leader knows it, and need not be among
+/// the endpoints.
 async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
     let ask = async |endpoint: &str| {
         let mut client = connection.connect_at(&Endpoint::parse(endpoint).ok()?).await.ok()?;
-        let answer =
-            connection.ask::<StatusExtension>(&mut client, Method::Status, &pb::StatusRequest {}).await;
+        let answer = connection
+            .ask::<StatusExtension>(&mut client, Method::Status, &pb::StatusRequest {})
+            .await;
         answer.ok().map(|answer| answer.backup).filter(|line| !line.is_empty())
     };
     let mut has_backup = false;
@@ -108,7 +111,9 @@ async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
     }
     let may_upload = |id| answers.iter().any(|(_, answer)| [0, id].contains(&answer.leader));
     let members = connection.members().await.unwrap_or_default();
-    for url in members.iter().filter(|member| may_upload(member.id)).flat_map(|member| &member.client_urls) {
+    for url in
+        members.iter().filter(|member| may_upload(member.id)).flat_map(|member| &member.client_urls)
+    {
         if let Some(line) = ask(url).await.filter(|line| line != STANDBY) {
             return Some(line);
         }
@@ -150,7 +155,11 @@ pub(super) async fn of_endpoints(connection: &Connection, asked: &Asked) -> Resu
         row.extend([format!("{unused}%"), print::size(answer.db_size_quota)]);
         row.extend(raft_columns(&answer));
         let downgrade = answer.downgrade_info.unwrap_or_default();
-        row.extend([answer.errors.join(", "), downgrade.target_version, downgrade.enabled.to_string()]);
+        row.extend([
+            answer.errors.join(", "),
+            downgrade.target_version,
+            downgrade.enabled.to_string(),
+        ]);
         row
     };
     let (answers, code) = ask(connection, asked).await?;
@@ -178,12 +187,18 @@ fn raft_columns(answer: &pb::StatusResponse) -> [String; 5] {
 /// Asks the endpoints; a success if all have answered.
 async fn ask(connection: &Connection, asked: &Asked) -> Result<(Vec<Answer>, ExitCode)> {
     let endpoints = asked.selection.endpoints(connection).await?;
-    let (answers, _) = ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
+    let (answers, _) =
+        ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
     let code = all_of(answers.len(), &endpoints);
     Ok((answers, code))
 }
 
-fn show(format: Format, answers: Vec<Answer>, head: &[&str], row: fn(Answer) -> Vec<String>) -> Result<()> {
+fn show(
+    format: Format,
+    answers: Vec<Answer>,
+    head: &[&str],
+    row: fn(Answer) -> Vec<String>,
+) -> Result<()> {
     if format == Format::Json {
         return print::json_of_each("Status", Method::Status, &answers);
     }
@@ -195,8 +210,9 @@ fn show(format: Format, answers: Vec<Answer>, head: &[&str], row: fn(Answer) -> 
 fn status_fields(endpoint: &str, answer: &pb::StatusResponse) -> String {
     let header = answer.header.unwrap_or_default();
     let downgrade = answer.downgrade_info.clone().unwrap_or_default();
-    let id =
-        |id: u64| if Style::get().hex && Style::get().is_etcdctl { print::hex(id) } else { id.to_string() };
+    let id = |id: u64| {
+        if Style::get().hex && Style::get().is_etcdctl { print::hex(id) } else { id.to_string() }
+    };
     let fields = [
         ("ClusterID", id(header.cluster_id)),
         ("MemberID", id(header.member_id)),

@@ -20,7 +20,8 @@ pub enum Format {
 }
 
 impl Format {
-    /// What commands distinguish: JSON stands for all formats that [`response`](super::response) writes.
+    /// What commands distinguish: JSON stands for all formats that [`response`](super::response)
+    /// writes.
     pub(super) fn of_rows(self) -> Format {
         match self {
             Format::Fields | Format::Protobuf => Format::Json,
@@ -48,6 +49,10 @@ impl Style {
     }
 
     pub(super) fn get() -> Style {
-        STYLE.get().copied().unwrap_or(Style { format: Format::Json, hex: false, is_etcdctl: false })
+        STYLE.get().copied().unwrap_or(Style {
+            format: Format::Json,
+            hex: false,
+            is_etcdctl: false,
+        })
     }
 }

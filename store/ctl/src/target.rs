@@ -63,7 +63,8 @@ pub struct Target {
     pub(super) defaults: Defaults,
 }
 
-/// The flags that the user has left at their defaults. Beside a demo, a command may choose better values for them.
+/// The flags that the user has left at their defaults. Beside a demo, a command may choose better
+/// values for them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Defaults {
     pub(super) has_endpoints: bool,
@@ -74,14 +75,17 @@ impl Target {
     /// Notes which flags were set neither on this command line nor by a variable.
     pub fn note_defaults(&mut self, matches: &ArgMatches) {
         let is_default = |flag| matches.value_source(flag) == Some(ValueSource::DefaultValue);
-        self.defaults =
-            Defaults { has_endpoints: is_default("endpoints"), has_timeout: is_default("command_timeout") };
+        self.defaults = Defaults {
+            has_endpoints: is_default("endpoints"),
+            has_timeout: is_default("command_timeout"),
+        };
     }
 }
 
 /// Parses seconds, or a duration with a unit as etcdctl accepts it.
 pub(super) fn seconds(word: &str) -> Result<f64, String> {
     let plain = word.parse().ok().filter(|seconds: &f64| seconds.is_finite());
-    let seconds = plain.or_else(|| Some(synod_front::values::duration("", word).ok()?.as_secs_f64()));
+    let seconds =
+        plain.or_else(|| Some(synod_front::values::duration("", word).ok()?.as_secs_f64()));
     seconds.ok_or_else(|| "expected a duration such as 10, 10s, 500ms or 1m".to_owned())
 }

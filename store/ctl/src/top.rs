@@ -1,8 +1,9 @@
-//! The `top` command: a live view of members with roles, terms, indexes, rates, latencies, sync times and watchers.
+//! The `top` command: a live view of members with roles, terms, indexes, rates, latencies, sync
+//! times and watchers.
 //!
-//! All but the clients comes from the status call, the member list and the metrics page under etcd's names, so that it works with
-//! etcd, too. Rates are differences between two polls. Read latency is measured here: each poll reads a key as a client
-//! would.
+//! All but the clients comes from the status call, the member list and the metrics page under
+//! etcd's names, so that it works with etcd, too. Rates are differences between two polls. Read
+//! latency is measured here: each poll reads a key as a client would.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -58,7 +59,9 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
         bail!("standard output is not a terminal; --once prints one table");
     }
     if std::env::var_os("TERM").is_none_or(|name| name == "dumb") {
-        bail!("this terminal does not support full-screen output (see TERM); --once prints one table");
+        bail!(
+            "this terminal does not support full-screen output (see TERM); --once prints one table"
+        );
     }
     let mut signals = StopSignals::new()?;
     let mut terminal = ratatui::try_init().context("the terminal cannot be used")?;
@@ -81,7 +84,9 @@ fn write(connection: &Connection, content: ScreenContent) {
             print::say("Busiest clients:");
             print::table(&client_head, content.clients.into_iter().map(Vec::from).collect());
         } else {
-            eprintln!("No clients are listed: only Synod lists them, and with authentication only for root.");
+            eprintln!(
+                "No clients are listed: only Synod lists them, and with authentication only for root."
+            );
         }
         return;
     }
@@ -178,16 +183,19 @@ impl Cluster {
         let mut all = connection.endpoints.clone();
         let mut polls = look_at(connection, &all).await;
         self.learn(&polls);
-        let others =
-            self.members.iter().filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
+        let others = self
+            .members
+            .iter()
+            .filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
         let others: Vec<Endpoint> =
             others.filter_map(Endpoint::of_member).filter(|at| !all.contains(at)).collect();
         polls.append(&mut look_at(connection, &others).await);
         all.extend(others);
         self.learn(&polls);
         for at in &all {
-            let rate =
-                polls.get(at).and_then(|poll| rate(self.polls.get(at), poll, "grpc_server_handled_total"));
+            let rate = polls
+                .get(at)
+                .and_then(|poll| rate(self.polls.get(at), poll, "grpc_server_handled_total"));
             let calls = self.calls.entry(at.clone()).or_default();
             calls.push(rate.map_or(0, |rate| rate.round() as u64));
             calls.drain(..calls.len().saturating_sub(POLLS_KEPT));
@@ -195,7 +203,8 @@ impl Cluster {
         let calls = all.iter().map(|at| self.calls[at].clone()).collect();
         let rows = all.iter().map(|at| self.row(at, self.polls.get(at), polls.get(at)));
         // They already count for the majority.
-        let unstarted = self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
+        let unstarted =
+            self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
         let rows: Vec<Cells> = rows.chain(unstarted).collect();
         let clients = busiest::rows(
             all.iter().zip(&rows).filter_map(|(at, row)| Some((&*row[0], &polls.get(at)?.clients))),
@@ -215,29 +224,41 @@ impl Cluster {
         }
     }
 
-    /// The id of the member at an endpoint: the one that responded there, or the one that lists it as its client URL.
+    /// The id of the member at an endpoint: the one that responded there, or the one that lists it
+    /// as its client URL.
     fn id(&self, endpoint: &Endpoint) -> Option<u64> {
-        let says =
-            || self.members.iter().find(|member| Endpoint::of_member(member).as_ref() == Some(endpoint));
+        let says = || {
+            self.members
+                .iter()
+                .find(|member| Endpoint::of_member(member).as_ref() == Some(endpoint))
+        };
         self.ids.get(endpoint).copied().or_else(|| says().map(|member| member.id))
     }
 
-    fn row(&self, endpoint: &Endpoint, before: Option<&PollResult>, now: Option<&PollResult>) -> Cells {
+    fn row(
+        &self,
+        endpoint: &Endpoint,
+        before: Option<&PollResult>,
+        now: Option<&PollResult>,
+    ) -> Cells {
         let nothing = || "-".to_owned();
         let id = self.id(endpoint);
         let member = self.members.iter().find(|member| Some(member.id) == id);
         let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());
         let name = name.unwrap_or_else(|| endpoint.to_string());
         let mut row = std::array::from_fn(|_| nothing());
-        (row[0], row[1], row[2]) = (name, endpoint.to_string(), id.map_or_else(nothing, print::hex));
+        (row[0], row[1], row[2]) =
+            (name, endpoint.to_string(), id.map_or_else(nothing, print::hex));
         let Some(poll) = now else {
             row[ROLE] = "silent".to_owned();
             return row;
         };
         let gained = |name: &str| gained(before, poll, name);
         let rate = |name: &str| rate(before, poll, name);
-        let whole = |figure: Option<f64>| figure.map_or_else(nothing, |figure| format!("{figure:.0}"));
-        let millis = |seconds: Option<f64>| seconds.map_or_else(nothing, |s| format!("{:.2} ms", s * 1e3));
+        let whole =
+            |figure: Option<f64>| figure.map_or_else(nothing, |figure| format!("{figure:.0}"));
+        let millis =
+            |seconds: Option<f64>| seconds.map_or_else(nothing, |s| format!("{:.2} ms", s * 1e3));
         let role = match () {
             () if poll.status.is_learner => "learns",
             () if poll.figures.get("synod_is_miner").is_some_and(|is| *is > 0.0) => "mines",
@@ -245,8 +266,10 @@ impl Cluster {
             () if poll.status.leader == 0 => "alone",
             () => "follows",
         };
-        let sync = gained("etcd_disk_wal_fsync_duration_seconds_count").filter(|syncs| *syncs > 0.0);
-        let sync = sync.and_then(|syncs| Some(gained("etcd_disk_wal_fsync_duration_seconds_sum")? / syncs));
+        let sync =
+            gained("etcd_disk_wal_fsync_duration_seconds_count").filter(|syncs| *syncs > 0.0);
+        let sync = sync
+            .and_then(|syncs| Some(gained("etcd_disk_wal_fsync_duration_seconds_sum")? / syncs));
         let cells = [
             role.to_owned(),
             poll.status.raft_term.to_string(),
@@ -256,21 +279,24 @@ impl Cluster {
             whole(rate("etcd_server_proposals_committed_total")),
             millis(poll.read.map(|read| read.as_secs_f64())),
             millis(sync),
-            rate("etcd_network_peer_sent_bytes_total").map_or_else(nothing, |rate| print::size(rate as i64)),
+            rate("etcd_network_peer_sent_bytes_total")
+                .map_or_else(nothing, |rate| print::size(rate as i64)),
             whole(poll.figures.get("etcd_debugging_mvcc_watcher_total").copied()),
             print::size(poll.status.db_size),
             whole(poll.figures.get("etcd_debugging_mvcc_keys_total").copied()),
             poll.figures
                 .get("process_resident_memory_bytes")
                 .map_or_else(nothing, |bytes| print::size(*bytes as i64)),
-            rate("process_cpu_seconds_total").map_or_else(nothing, |share| format!("{:.1} %", share * 100.0)),
+            rate("process_cpu_seconds_total")
+                .map_or_else(nothing, |share| format!("{:.1} %", share * 100.0)),
         ];
         row[ROLE..].clone_from_slice(&cells);
         row
     }
 }
 
-/// By how much a metric has grown since the last poll; `None` if there was none, or if the metric is missing.
+/// By how much a metric has grown since the last poll; `None` if there was none, or if the metric
+/// is missing.
 fn gained(before: Option<&PollResult>, now: &PollResult, name: &str) -> Option<f64> {
     Some((now.figures.get(name)? - before?.figures.get(name)?).max(0.0))
 }

@@ -1,7 +1,7 @@
 //! The `txn` command: reads a transaction from standard input, in the syntax of etcdctl.
 //!
-//! It has three parts, separated by empty lines: the comparisons, the operations if all hold, and the operations
-//! otherwise.
+//! It has three parts, separated by empty lines: the comparisons, the operations if all hold, and
+//! the operations otherwise.
 //!
 //! ```text
 //! value("key") = "old"
@@ -73,7 +73,8 @@ enum Operation {
 pub(super) async fn run(target: &Target, caller: &Caller, txn: &Txn) -> Result<ExitCode> {
     let request = parse(&text(txn).context("reading the transaction from standard input")?);
     let request = request.map_err(|error| with_status(etcdctl_status::INVALID_INPUT, error))?;
-    let answer: pb::TxnResponse = caller.change(target, CallKind::Transaction, Method::Txn, &request).await?;
+    let answer: pb::TxnResponse =
+        caller.change(target, CallKind::Transaction, Method::Txn, &request).await?;
     if target.write_out.of_rows() == Format::Json {
         print::json(Method::Txn, &answer)?;
         return Ok(ExitCode::SUCCESS);
@@ -176,7 +177,9 @@ fn comparison(line: &str) -> Result<pb::Compare> {
     };
     let number = || value.parse::<i64>().map_err(|_| anyhow!("'{value}' is not a whole number"));
     let (target, union) = match target.trim() {
-        "value" | "val" => (CompareTarget::Value, TargetUnion::Value(Bytes::copy_from_slice(bytes))),
+        "value" | "val" => {
+            (CompareTarget::Value, TargetUnion::Value(Bytes::copy_from_slice(bytes)))
+        }
         "create" | "c" => (CompareTarget::Create, TargetUnion::CreateRevision(number()?)),
         "mod" | "m" => (CompareTarget::Mod, TargetUnion::ModRevision(number()?)),
         "version" | "ver" => (CompareTarget::Version, TargetUnion::Version(number()?)),
@@ -208,12 +211,14 @@ fn operation(line: &str) -> Result<pb::RequestOp> {
     })?;
     let request = match operation {
         Operation::Put(put) => {
-            let missing = || Err(anyhow!("'{line}' needs a VALUE: standard input is the transaction itself"));
+            let missing =
+                || Err(anyhow!("'{line}' needs a VALUE: standard input is the transaction itself"));
             Request::RequestPut(put.request(missing)?)
         }
-        Operation::Get { select, consistency } => {
-            Request::RequestRange(pb::RangeRequest { serializable: consistency == "s", ..select.request()? })
-        }
+        Operation::Get { select, consistency } => Request::RequestRange(pb::RangeRequest {
+            serializable: consistency == "s",
+            ..select.request()?
+        }),
         Operation::Del(del) => Request::RequestDeleteRange(del.request()?),
     };
     Ok(pb::RequestOp { request: Some(request) })
@@ -226,14 +231,16 @@ mod tests {
     /// All parts are parsed, including quotes.
     #[test]
     fn a_whole_transaction() {
-        let text = "value(\"a b\") = \"x\"\nmod(\"k\") > \"3\"\n\nput k \"two words\"\nget a z\n\ndel k\n";
+        let text =
+            "value(\"a b\") = \"x\"\nmod(\"k\") > \"3\"\n\nput k \"two words\"\nget a z\n\ndel k\n";
         let txn = parse(text).unwrap();
         assert_eq!((txn.compare.len(), txn.success.len(), txn.failure.len()), (2, 2, 1));
         assert_eq!(txn.compare[0].key, "a b");
         assert_eq!(txn.compare[1].target_union, Some(TargetUnion::ModRevision(3)));
         let Some(Request::RequestPut(put)) = &txn.success[0].request else { panic!("{txn:?}") };
         assert_eq!(put.value, "two words");
-        let txn = parse("\nget k --prefix --limit 3\nput k v --lease 1f\ndel k --prefix --prev-kv").unwrap();
+        let txn = parse("\nget k --prefix --limit 3\nput k v --lease 1f\ndel k --prefix --prev-kv")
+            .unwrap();
         let Some(Request::RequestRange(get)) = &txn.success[0].request else { panic!("{txn:?}") };
         assert_eq!((&get.range_end[..], get.limit), (&b"l"[..], 3));
         let Some(Request::RequestPut(put)) = &txn.success[1].request else { panic!("{txn:?}") };

@@ -1,4 +1,5 @@
-//! Exit statuses. `synod` has 2 for wrong usage and 1 for any other failure; etcdctl has several more.
+//! Exit statuses. `synod` has 2 for wrong usage and 1 for any other failure; etcdctl has several
+//! more.
 
 use std::process::ExitCode;
 

@@ -90,7 +90,8 @@ pub(super) async fn auth(connection: &Connection, auth: &Auth) -> Result<ExitCod
         Auth::Enable => enable(connection, client).await?,
         Auth::Disable => {
             let done = |_: &pb::AuthDisableResponse| "Authentication Disabled".to_owned();
-            change(connection, client, Method::AuthDisable, &pb::AuthDisableRequest {}, done).await?;
+            change(connection, client, Method::AuthDisable, &pb::AuthDisableRequest {}, done)
+                .await?;
         }
         Auth::Status => {
             let answer: pb::AuthStatusResponse =
@@ -121,7 +122,9 @@ async fn enable(connection: &Connection, client: &mut Client) -> Result<()> {
         _ => {}
     }
     let grant = pb::AuthUserGrantRoleRequest { user: ROOT.to_owned(), role: ROOT.to_owned() };
-    connection.change::<pb::AuthUserGrantRoleResponse>(client, Method::UserGrantRole, &grant).await?;
+    connection
+        .change::<pb::AuthUserGrantRoleResponse>(client, Method::UserGrantRole, &grant)
+        .await?;
     change(connection, client, Method::AuthEnable, &request, done).await
 }
 
@@ -155,13 +158,16 @@ pub(super) async fn user(connection: &Connection, user: &User) -> Result<ExitCod
         }
         User::GrantRole { name, role } => {
             let request = pb::AuthUserGrantRoleRequest { user: name.clone(), role: role.clone() };
-            let done = |_: &pb::AuthUserGrantRoleResponse| format!("Role {role} is granted to user {name}");
+            let done = |_: &pb::AuthUserGrantRoleResponse| {
+                format!("Role {role} is granted to user {name}")
+            };
             change(connection, client, Method::UserGrantRole, &request, done).await?;
         }
         User::RevokeRole { name, role } => {
             let request = pb::AuthUserRevokeRoleRequest { name: name.clone(), role: role.clone() };
-            let done =
-                |_: &pb::AuthUserRevokeRoleResponse| format!("Role {role} is revoked from user {name}");
+            let done = |_: &pb::AuthUserRevokeRoleResponse| {
+                format!("Role {role} is revoked from user {name}")
+            };
             change(connection, client, Method::UserRevokeRole, &request, done).await?;
         }
     }

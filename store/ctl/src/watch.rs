@@ -1,6 +1,7 @@
 //! The `watch` command.
 //!
-//! If its member fails, it continues at another one, or at the same one after its restart, and misses no event.
+//! If its member fails, it continues at another one, or at the same one after its restart, and
+//! misses no event.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -28,7 +29,8 @@ use super::signals::describe_exit;
 use super::style::{Format, Style};
 use super::usage::{etcdctl_status, with_status};
 
-/// A longer value is passed to the command by standard input only, because systems limit the size of variables.
+/// A longer value is passed to the command by standard input only, because systems limit the size
+/// of variables.
 const VARIABLE_MAX: usize = 64 << 10;
 
 /// `synod watch`
@@ -55,8 +57,8 @@ pub struct Watch {
     /// Exit after this number of events
     #[arg(long, value_parser = value_parser!(u64).range(1..))]
     events: Option<u64>,
-    /// Run this command for each event. Its standard input is the value; ETCD_WATCH_EVENT_TYPE, _KEY, _VALUE and
-    /// _REVISION are set and quoted as by etcdctl
+    /// Run this command for each event. Its standard input is the value; ETCD_WATCH_EVENT_TYPE,
+    /// _KEY, _VALUE and _REVISION are set and quoted as by etcdctl
     #[arg(last = true, index = 3)]
     command: Vec<OsString>,
 }
@@ -148,7 +150,11 @@ async fn one(
     let on_response = |answer: pb::WatchResponse| {
         outcome = print_events(connection, watch, &answer);
         left = left.saturating_sub(answer.events.len() as u64);
-        if left == 0 || outcome.is_err() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if left == 0 || outcome.is_err() {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     };
     Session::open(connection).await?.watch_with(create, asked, on_response).await?;
     outcome.map(|()| ExitCode::SUCCESS)
@@ -163,7 +169,9 @@ fn cancelled(connection: &Connection, answer: &pb::WatchResponse) -> Result<()> 
             "the watch was cancelled: the history before revision {compacted} was compacted; start there, with --rev={compacted}"
         ),
         (true, 0) => eprintln!("watch was canceled ({reason})"),
-        (true, _) => eprintln!("watch was canceled (etcdserver: mvcc: required revision has been compacted)"),
+        (true, _) => {
+            eprintln!("watch was canceled (etcdserver: mvcc: required revision has been compacted)")
+        }
     }
     if connection.format == Format::Json {
         print::json(Method::Watch, answer)?;
@@ -178,8 +186,9 @@ fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchRespon
     let (json, is_etcdctl) = (connection.format == Format::Json, Style::get().is_etcdctl);
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);
     // An answer to `progress` has no watch's id.
-    let is_progress =
-        (watch.progress_notify || answer.watch_id == -1) && answer.events.is_empty() && !answer.created;
+    let is_progress = (watch.progress_notify || answer.watch_id == -1)
+        && answer.events.is_empty()
+        && !answer.created;
     if is_progress && (!json || is_etcdctl) {
         print::say(&format!("progress notify: {revision}"));
     }
@@ -201,7 +210,8 @@ fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchRespon
             let status = run_for(program, words, event, pair, revision)
                 .with_context(|| format!("cannot run {}", program.to_string_lossy()))?;
             if is_etcdctl && !status.success() {
-                let words = watch.command.iter().map(|word| response::quoted(word.as_encoded_bytes()));
+                let words =
+                    watch.command.iter().map(|word| response::quoted(word.as_encoded_bytes()));
                 let words = words.collect::<Vec<_>>().join(" ");
                 eprintln!("command [{words}] error ({})", describe_exit(status));
                 std::process::exit(1);

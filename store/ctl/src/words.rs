@@ -1,7 +1,7 @@
 //! Rewrites a command line so that clap accepts what the flag parser of etcd's tools accepts.
 //!
-//! There a command's flag may stand before the command, a switch may have a value (`--prefix=true`), a value may start
-//! with a hyphen, and a command may be abbreviated.
+//! There a command's flag may stand before the command, a switch may have a value
+//! (`--prefix=true`), a value may start with a hyphen, and a command may be abbreviated.
 
 use std::ffi::OsString;
 
@@ -15,7 +15,8 @@ const RESTORE_SWITCHES: [&str; 2] = ["mark-compacted", "skip-hash-check"];
 /// Whose command line it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// No abbreviations; only a password may start with a hyphen; the flags after `lock NAME PROGRAM` are the program's.
+    /// No abbreviations; only a password may start with a hyphen; the flags after
+    /// `lock NAME PROGRAM` are the program's.
     Synod,
     /// etcdctl and etcdutl.
     Etcd,
@@ -34,9 +35,14 @@ impl<'a> Flag<'a> {
         let body = word.to_str()?.strip_prefix('-').filter(|body| !body.is_empty())?;
         let Some(body) = body.strip_prefix('-') else {
             let (name, value) = body.split_at_checked(1)?;
-            return Some(Flag { name, is_long: false, value: Some(value).filter(|value| !value.is_empty()) });
+            return Some(Flag {
+                name,
+                is_long: false,
+                value: Some(value).filter(|value| !value.is_empty()),
+            });
         };
-        let (name, value) = body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
+        let (name, value) =
+            body.split_once('=').map_or((body, None), |(name, value)| (name, Some(value)));
         Some(Flag { name, is_long: true, value })
     }
 
@@ -63,7 +69,8 @@ fn needs_value(arg: &Arg) -> bool {
     arg.get_action().takes_values() && !is_optional
 }
 
-/// Whether a word is a flag that clap does not know, and the next word is its value. A member's flags may have one hyphen.
+/// Whether a word is a flag that clap does not know, and the next word is its value. A member's
+/// flags may have one hyphen.
 fn is_foreign_flag_with_value(word: &OsString) -> bool {
     let Some(name) = word.to_str().and_then(|word| word.strip_prefix('-')) else { return false };
     let name = name.strip_prefix('-').unwrap_or(name);
@@ -76,7 +83,8 @@ fn is_foreign_flag_with_value(word: &OsString) -> bool {
 fn subcommand<'c>(command: &'c Command, word: &OsString, dialect: Dialect) -> Option<&'c Command> {
     command.find_subcommand(word).or_else(|| {
         let word = word.to_str().filter(|word| dialect == Dialect::Etcd && !word.is_empty())?;
-        let mut matching = command.get_subcommands().filter(|inner| inner.get_name().starts_with(word));
+        let mut matching =
+            command.get_subcommands().filter(|inner| inner.get_name().starts_with(word));
         matching.next().filter(|_| matching.next().is_none())
     })
 }
@@ -94,7 +102,9 @@ pub fn rewrite(root: &Command, words: Vec<OsString>, dialect: Dialect) -> Vec<Os
             head.push(inner.get_name().into());
             continue;
         }
-        let Some(word) = words.next_if(|word| word != "--" && Flag::parse(word).is_some()) else { break };
+        let Some(word) = words.next_if(|word| word != "--" && Flag::parse(word).is_some()) else {
+            break;
+        };
         let Some(flag) = Flag::parse(&word) else { break };
         let known = flag.find(&path);
         let has_value = match known {
@@ -104,7 +114,8 @@ pub fn rewrite(root: &Command, words: Vec<OsString>, dialect: Dialect) -> Vec<Os
                 let is_next_no_value = words.peek().is_none_or(|next| {
                     Flag::parse(next).is_some() || subcommand(command, next, dialect).is_some()
                 });
-                is_foreign_flag_with_value(&word) && !(flag.is_switch_below(command) && is_next_no_value)
+                is_foreign_flag_with_value(&word)
+                    && !(flag.is_switch_below(command) && is_next_no_value)
             }
         };
         let stays = dialect == Dialect::Synod
@@ -123,15 +134,18 @@ pub fn rewrite(root: &Command, words: Vec<OsString>, dialect: Dialect) -> Vec<Os
 fn rewrite_flags(path: &[&Command], words: Vec<OsString>, dialect: Dialect) -> Vec<OsString> {
     let command = path[path.len() - 1];
     let is_restore = command.get_name() == "restore";
-    // Everything from this argument on is passed to a program or to a member, so the known flags must come first.
+    // Everything from this argument on is passed to a program or to a member, so the known flags
+    // must come first.
     let trailing = command.get_positionals().position(Arg::is_trailing_var_arg_set);
     let (mut result, mut arguments, mut foreign) = (Vec::new(), Vec::new(), Vec::new());
     let mut words = words.into_iter().peekable();
     while let Some(word) = words.next() {
         let flag = Flag::parse(&word);
         // `-data-dir` is a member's flag, not `-d` with a value.
-        let is_members = is_restore && flag.as_ref().is_some_and(|flag| !flag.is_long && flag.name != "w");
-        let known = flag.as_ref().filter(|_| !is_members).and_then(|flag| Some((flag, flag.find(path)?)));
+        let is_members =
+            is_restore && flag.as_ref().is_some_and(|flag| !flag.is_long && flag.name != "w");
+        let known =
+            flag.as_ref().filter(|_| !is_members).and_then(|flag| Some((flag, flag.find(path)?)));
         match known {
             Some((flag, arg)) if matches!(arg.get_action(), ArgAction::SetTrue) && flag.is_long => {
                 let plain = OsString::from(format!("--{}", flag.name));
@@ -144,7 +158,9 @@ fn rewrite_flags(path: &[&Command], words: Vec<OsString>, dialect: Dialect) -> V
             Some((flag, arg)) if flag.value.is_none() && needs_value(arg) => {
                 let may_have_hyphen = dialect == Dialect::Etcd || flag.name.ends_with("password");
                 match words.next() {
-                    Some(value) if may_have_hyphen && value.as_encoded_bytes().starts_with(b"-") => {
+                    Some(value)
+                        if may_have_hyphen && value.as_encoded_bytes().starts_with(b"-") =>
+                    {
                         result.push([word, value].join("=".as_ref()));
                     }
                     value => result.extend([word].into_iter().chain(value)),
@@ -180,7 +196,9 @@ mod tests {
     use super::*;
 
     fn check(root: &Command, dialect: Dialect, lines: &[(&str, &str)]) {
-        let split = |line: &str| ["program"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+        let split = |line: &str| {
+            ["program"].into_iter().chain(line.split(' ')).map(OsString::from).collect()
+        };
         for (given, expected) in lines {
             let expected: Vec<OsString> = split(expected);
             assert_eq!(rewrite(root, split(given), dialect), expected, "{given}");

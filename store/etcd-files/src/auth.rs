@@ -1,8 +1,9 @@
 //! Users and roles while a log is replayed: what may be done, and what changes them.
 //!
-//! etcd checks each request once more when it applies it, because users may have changed since it was proposed. So whether an entry had an
-//! effect follows from the users at that point of the log. Every change raises the revision of the users; a request that was proposed at an
-//! earlier one is refused.
+//! etcd checks each request once more when it applies it, because users may have changed since it
+//! was proposed. So whether an entry had an effect follows from the users at that point of the log.
+//! Every change raises the revision of the users; a request that was proposed at an earlier one is
+//! refused.
 
 use base64::Engine;
 use base64::alphabet;
@@ -89,10 +90,14 @@ impl Auth {
         false
     }
 
-    /// A put under a lease is for those who could delete the lease's keys: else they could revoke it and delete them so.
+    /// A put under a lease is for those who could delete the lease's keys: else they could revoke
+    /// it and delete them so.
     fn allows_lease(&self, who: &RequestHeader, store: &Store, lease: i64) -> bool {
         self.is_admin(who)
-            || store.leases().keys_after(lease, b"").all(|key| self.allows(who, Access::Write, key, b""))
+            || store
+                .leases()
+                .keys_after(lease, b"")
+                .all(|key| self.allows(who, Access::Write, key, b""))
     }
 
     fn allows_put(&self, who: &RequestHeader, store: &Store, put: &pb::PutRequest) -> bool {
@@ -109,7 +114,9 @@ impl Auth {
     fn allows_txn(&self, who: &RequestHeader, store: &Store, txn: &pb::TxnRequest) -> bool {
         use pb::request_op::Request;
         let allows_op = |op: &pb::RequestOp| match &op.request {
-            Some(Request::RequestRange(it)) => self.allows(who, Access::Read, &it.key, &it.range_end),
+            Some(Request::RequestRange(it)) => {
+                self.allows(who, Access::Read, &it.key, &it.range_end)
+            }
             Some(Request::RequestPut(it)) => self.allows_put(who, store, it),
             Some(Request::RequestDeleteRange(it)) => self.allows_delete(who, it),
             Some(Request::RequestTxn(it)) => self.allows_txn(who, store, it),
@@ -245,8 +252,9 @@ fn is_valid(permission: &Permission) -> bool {
     !key.is_empty() && (end.is_empty() || end == b"\0" || key < end)
 }
 
-/// The password's hash. Up to 3.4 the log has the password itself, and each member hashed it with a salt of its own. Here the salt follows from
-/// the entry: a new cluster begins with the same state on all its members.
+/// The password's hash. Up to 3.4 the log has the password itself, and each member hashed it with a
+/// salt of its own. Here the salt follows from the entry: a new cluster begins with the same state
+/// on all its members.
 fn hashed(password: &str, hash: &str, salt: Salt) -> Option<Bytes> {
     if password.is_empty() || !hash.is_empty() {
         return STANDARD.decode(hash).ok().map(Bytes::from);
@@ -274,8 +282,10 @@ mod tests {
             key: Bytes::copy_from_slice(key.as_bytes()),
             range_end: Bytes::copy_from_slice(end.as_bytes()),
         };
-        let role =
-            |permissions: &[Permission]| Role { key_permission: permissions.to_vec(), ..Role::default() };
+        let role = |permissions: &[Permission]| Role {
+            key_permission: permissions.to_vec(),
+            ..Role::default()
+        };
         let user = |roles: &[&str]| User {
             roles: roles.iter().map(|role| role.to_string()).collect(),
             ..User::default()
@@ -283,20 +293,30 @@ mod tests {
         Auth {
             enabled: true,
             revision: 5,
-            users: [("root".to_owned(), user(&["root"])), ("one".to_owned(), user(&["a", "b", "gone"]))]
-                .into(),
+            users: [
+                ("root".to_owned(), user(&["root"])),
+                ("one".to_owned(), user(&["a", "b", "gone"])),
+            ]
+            .into(),
             roles: [
-                ("a".to_owned(), role(&[permission("a", "f", Type::Read), permission("w", "", Type::Write)])),
+                (
+                    "a".to_owned(),
+                    role(&[permission("a", "f", Type::Read), permission("w", "", Type::Write)]),
+                ),
                 (
                     "b".to_owned(),
-                    role(&[permission("d", "k", Type::Readwrite), permission("x", "\0", Type::Read)]),
+                    role(&[
+                        permission("d", "k", Type::Readwrite),
+                        permission("x", "\0", Type::Read),
+                    ]),
                 ),
             ]
             .into(),
         }
     }
 
-    /// An interval may be covered by several permissions together; users that changed since make a request void.
+    /// An interval may be covered by several permissions together; users that changed since make a
+    /// request void.
     #[test]
     fn permissions_are_what_etcd_says() {
         let auth = users();
@@ -323,11 +343,15 @@ mod tests {
         assert!(!auth.allows(&who("one", 4), Access::Read, b"a", b""), "proposed before a change");
         assert!(!auth.allows(&who("", 0), Access::Read, b"a", b""), "asked without a name");
         assert!(!auth.allows(&who("two", 5), Access::Read, b"a", b""), "not a user any more");
-        assert!(auth.allows(&who("root", 5), Access::Write, b"\0", b"\0"), "root may do everything");
+        assert!(
+            auth.allows(&who("root", 5), Access::Write, b"\0", b"\0"),
+            "root may do everything"
+        );
         assert!(Auth { enabled: false, ..auth }.allows(&who("", 0), Access::Write, b"a", b""));
     }
 
-    /// Only root changes users while they are checked, and cannot do away with itself; each change that counts raises the revision.
+    /// Only root changes users while they are checked, and cannot do away with itself; each change
+    /// that counts raises the revision.
     #[test]
     fn changes_are_what_etcd_makes_of_them() {
         let mut auth = users();

@@ -1,7 +1,8 @@
 //! What a member of etcd knows apart from its versions, in plain terms.
 //!
-//! Versions are [`synod_kv::history::Written`], one after the other, by ascending revision: neither side has to hold them all. Everything
-//! else is small, and is here. Users, roles and members are the messages that etcd's interface has for them.
+//! Versions are [`synod_kv::history::Written`], one after the other, by ascending revision: neither
+//! side has to hold them all. Everything else is small, and is here. Users, roles and members are
+//! the messages that etcd's interface has for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,8 @@ use synod_kv::history::Rest;
 use synod_kv::op::{Alarm, MemberAttributes};
 use synod_kv::quota::QuotaTable;
 
-/// The storage that is written: 3.7 takes it for the one before its own, 3.6 for its own, and older versions do not look. An etcd that is
-/// older than what it finds here would not start.
+/// The storage that is written: 3.7 takes it for the one before its own, 3.6 for its own, and older
+/// versions do not look. An etcd that is older than what it finds here would not start.
 const STORAGE_VERSION: &str = "3.6.0";
 
 /// Everything but the versions.
@@ -111,7 +112,11 @@ impl Contents {
         Rest {
             revision: self.revision,
             compacted: self.compacted,
-            leases: self.leases.iter().map(|(id, lease)| (*id, lease.ttl, lease.remaining)).collect(),
+            leases: self
+                .leases
+                .iter()
+                .map(|(id, lease)| (*id, lease.ttl, lease.remaining))
+                .collect(),
             alarms: self.alarms.clone(),
             auth: (&self.auth).into(),
             quotas: self.quotas.clone(),

@@ -1,11 +1,13 @@
 //! A member's data directory: `member/snap/db` and `member/wal`.
 //!
-//! What the storage file holds is a little old, because etcd writes to it every now and then. The log has the rest: the entries above the
-//! file's consistent index, as far as they were committed. A member that is alone commits what else its log holds when it starts; where
-//! there are others, only they know whether those entries count, and the caller decides ([`Until`]).
+//! What the storage file holds is a little old, because etcd writes to it every now and then. The
+//! log has the rest: the entries above the file's consistent index, as far as they were committed.
+//! A member that is alone commits what else its log holds when it starts; where there are others,
+//! only they know whether those entries count, and the caller decides ([`Until`]).
 //!
-//! A member that got its state from the leader and crashed at once still has the new storage file next to the old one, as
-//! `INDEX.snap.db`. `*.snap` files hold nothing that a store of today needs.
+//! A member that got its state from the leader and crashed at once still has the new storage file
+//! next to the old one, as `INDEX.snap.db`. `*.snap` files hold nothing that a store of today
+//! needs.
 
 use std::path::{Path, PathBuf};
 
@@ -53,13 +55,14 @@ pub struct MemberData {
 }
 
 impl MemberDirectory {
-    /// Recognises a data directory of etcd (`--data-dir`), or its part `member`; nothing when it is none.
+    /// Recognises a data directory of etcd (`--data-dir`), or its part `member`; nothing when it is
+    /// none.
     #[must_use]
     pub fn find(path: &Path) -> Option<MemberDirectory> {
         [path.join("member"), path.to_owned()].into_iter().find_map(|member| {
             let directory = MemberDirectory { snap: member.join("snap"), wal: member.join("wal") };
-            let is_etcd =
-                directory.snap.join("db").is_file() || matches!(Log::find(&directory.wal), Ok(Some(_)));
+            let is_etcd = directory.snap.join("db").is_file()
+                || matches!(Log::find(&directory.wal), Ok(Some(_)));
             is_etcd.then_some(directory)
         })
     }
@@ -70,8 +73,8 @@ impl MemberDirectory {
         MemberDirectory { wal: wal.to_owned(), ..self }
     }
 
-    /// Whether `etcdctl snapshot restore` or `etcdutl snapshot restore` made the directory, and no member has run on it
-    /// yet: its log holds the members alone, and nothing was ever elected.
+    /// Whether `etcdctl snapshot restore` or `etcdutl snapshot restore` made the directory, and no
+    /// member has run on it yet: its log holds the members alone, and nothing was ever elected.
     ///
     /// # Errors
     /// What is damaged, with file and place.
@@ -90,7 +93,8 @@ impl MemberDirectory {
         Ok(Log::find(&self.wal)?.is_some())
     }
 
-    /// The members that a restore has named. Only the log has them in every version: the storage file of 3.4 does not.
+    /// The members that a restore has named. Only the log has them in every version: the storage
+    /// file of 3.4 does not.
     ///
     /// # Errors
     /// What is damaged, with file and place.
@@ -102,8 +106,8 @@ impl MemberDirectory {
         Ok(replay.end().1.members.into_values().collect())
     }
 
-    /// Reads everything; nothing in the directory changes. The member must not run: what it writes meanwhile would be
-    /// seen in part.
+    /// Reads everything; nothing in the directory changes. The member must not run: what it writes
+    /// meanwhile would be seen in part.
     ///
     /// # Errors
     /// What is missing or damaged, with file and place.
@@ -119,14 +123,18 @@ impl MemberDirectory {
         let entries = entries_after(&log, base)?;
         let end = base + entries.len() as u64;
         if state.commit > end {
-            let what = format!("entries up to {} were committed, and the log ends with {end}", state.commit);
+            let what = format!(
+                "entries up to {} were committed, and the log ends with {end}",
+                state.commit
+            );
             return Err(Error::unfit(what).within(&self.wal));
         }
         let mut replay = Replay::new(store, contents, metadata.cluster);
         let committed = entries.iter().take_while(|entry| entry.index <= state.commit).count();
         let (committed, open) = entries.split_at(committed);
-        let apply =
-            |replay: &mut Replay, entry: &Entry| replay.apply(entry).map_err(|error| error.within(&self.wal));
+        let apply = |replay: &mut Replay, entry: &Entry| {
+            replay.apply(entry).map_err(|error| error.within(&self.wal))
+        };
         committed.iter().try_for_each(|entry| apply(&mut replay, entry))?;
         let mut replayed = committed.len();
         if until == Until::End || replay.contents.is_sole_voter(metadata.node) {
@@ -215,7 +223,10 @@ fn entries_after(log: &Log, base: u64) -> Result<Vec<Entry>, Error> {
         let place = entry.index - base - 1;
         if place > entries.len() as u64 {
             let expected = base + 1 + entries.len() as u64;
-            return Err(Error::unfit(format!("found entry {} where {expected} was expected", entry.index)));
+            return Err(Error::unfit(format!(
+                "found entry {} where {expected} was expected",
+                entry.index
+            )));
         }
         entries.truncate(place as usize);
         entries.push(entry);
@@ -272,7 +283,8 @@ mod tests {
     /// A storage file that contains the log up to `index`, of a cluster with so many voters.
     fn storage(index: u64, voters: u64) -> Vec<u8> {
         let member = |id| (id, Member { id, ..Member::default() });
-        let contents = Contents { index, members: (1..=voters).map(member).collect(), ..Contents::default() };
+        let contents =
+            Contents { index, members: (1..=voters).map(member).collect(), ..Contents::default() };
         Image::new(Store::new().freeze_view(), contents).saved().flat_map(Result::unwrap).collect()
     }
 
@@ -282,14 +294,18 @@ mod tests {
             std::fs::create_dir_all(dir.path().join(part)).expect("a folder");
         }
         std::fs::write(dir.path().join("member/snap/db"), db).expect("it can be written");
-        std::fs::write(dir.path().join("member/wal").join(FILE), log_of(records)).expect("it can be written");
+        std::fs::write(dir.path().join("member/wal").join(FILE), log_of(records))
+            .expect("it can be written");
         let directory = MemberDirectory::find(dir.path()).expect("it is recognised");
         (dir, directory)
     }
 
     fn keys(holding: &MemberData) -> Vec<String> {
-        let all =
-            synod_kv::op::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        let all = synod_kv::op::RangeRequest {
+            key: "\0".into(),
+            range_end: "\0".into(),
+            ..Default::default()
+        };
         let reply = holding.store.range(&all).expect("the present can be read");
         reply.kvs.iter().map(|pair| String::from_utf8_lossy(pair.key).into_owned()).collect()
     }
@@ -309,10 +325,20 @@ mod tests {
         }
     }
 
-    /// What others may not have counts only when it is asked for, unless there are no others; an entry that was overwritten never counts.
+    /// What others may not have counts only when it is asked for, unless there are no others; an
+    /// entry that was overwritten never counts.
     #[test]
     fn entries_count_once_they_are_committed() {
-        let log = [metadata(1), snapshot(0), put(1, 1), put(2, 1), put(3, 1), put(4, 1), put(3, 2), state(2)];
+        let log = [
+            metadata(1),
+            snapshot(0),
+            put(1, 1),
+            put(2, 1),
+            put(3, 1),
+            put(4, 1),
+            put(3, 2),
+            state(2),
+        ];
         for (voters, until, expected, beyond) in [
             (3, Until::Committed, &["2/1"][..], 1),
             (3, Until::End, &["2/1", "3/2"], 0),
@@ -331,8 +357,12 @@ mod tests {
     fn a_newer_storage_file_takes_the_old_ones_place() {
         let log = [metadata(1), state(7), snapshot(7), put(8, 2), state(8), snapshot(9)];
         let (dir, directory) = directory(&storage(3, 3), &log);
-        let missing = directory.read(Until::Committed).expect_err("entries 4 to 7 are nowhere").to_string();
-        assert!(missing.contains("entry 7") && missing.contains("0000000000000007.snap.db"), "{missing}");
+        let missing =
+            directory.read(Until::Committed).expect_err("entries 4 to 7 are nowhere").to_string();
+        assert!(
+            missing.contains("entry 7") && missing.contains("0000000000000007.snap.db"),
+            "{missing}"
+        );
         let newer = dir.path().join("member/snap/0000000000000007.snap.db");
         std::fs::write(newer, storage(7, 3)).expect("it can be written");
         assert_eq!(keys(&directory.read(Until::Committed).expect("it is there now")), ["8/2"]);
@@ -356,7 +386,8 @@ mod tests {
         let wal = dir.path().join("member/wal");
         std::fs::write(wal.join("0000000000000002-0000000000000005.wal"), log_of(&[]))
             .expect("it can be written");
-        let error = directory.read(Until::Committed).expect_err("the second file is missing").to_string();
+        let error =
+            directory.read(Until::Committed).expect_err("the second file is missing").to_string();
         assert!(error.contains("a file of the log is missing"), "{error}");
         std::fs::remove_dir_all(wal).expect("it can be removed");
         let error = directory.read(Until::Committed).expect_err("the log is missing").to_string();

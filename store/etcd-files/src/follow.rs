@@ -1,8 +1,10 @@
-//! A store that follows a running etcd cluster: it begins with a snapshot, and applies watch events after that.
+//! A store that follows a running etcd cluster: it begins with a snapshot, and applies watch events
+//! after that.
 //!
-//! Every write raises etcd's revision by one, and a watch of all keys reports all changes of a write in their order. So the
-//! store applies each write again and gets the same revisions and versions; HashKV shows that it did. Events say nothing of
-//! leases, compactions and users: those are told separately.
+//! Every write raises etcd's revision by one, and a watch of all keys reports all changes of a
+//! write in their order. So the store applies each write again and gets the same revisions and
+//! versions; HashKV shows that it did. Events say nothing of leases, compactions and users: those
+//! are told separately.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,15 +48,16 @@ impl Follower {
         &self.store
     }
 
-    /// The leases that these events refer to and that the store does not have yet: see [`Follower::grant`].
+    /// The leases that these events refer to and that the store does not have yet: see
+    /// [`Follower::grant`].
     #[must_use]
     pub fn missing_leases(&self, events: &[Event]) -> BTreeSet<i64> {
         let leases = events.iter().filter_map(|event| Some(event.kv.as_ref()?.lease));
         leases.filter(|id| *id != 0 && self.store.leases().get(*id).is_none()).collect()
     }
 
-    /// Adds a lease, or corrects its time to live: a lease may have been revoked and granted again with the same id.
-    /// `ttl` is 0 for a lease that the source no longer has.
+    /// Adds a lease, or corrects its time to live: a lease may have been revoked and granted again
+    /// with the same id. `ttl` is 0 for a lease that the source no longer has.
     pub fn grant(&mut self, id: i64, ttl: i64) {
         match self.store.leases().get(id) {
             None => self.apply(Op::LeaseGrant { id, ttl: ttl.max(1) }),
@@ -63,33 +66,42 @@ impl Follower {
         }
     }
 
-    /// Removes the leases that are not in `alive`, if no key is attached to them. A lease that ended while it had keys has
-    /// deleted them, and the events of that come first.
+    /// Removes the leases that are not in `alive`, if no key is attached to them. A lease that
+    /// ended while it had keys has deleted them, and the events of that come first.
     pub fn retain_leases(&mut self, alive: &BTreeSet<i64>) {
-        let ended =
-            self.store.leases().iter().filter(|(id, lease)| lease.keys.is_empty() && !alive.contains(id));
+        let ended = self
+            .store
+            .leases()
+            .iter()
+            .filter(|(id, lease)| lease.keys.is_empty() && !alive.contains(id));
         let ended: Vec<i64> = ended.map(|(id, _)| id).collect();
         ended.into_iter().for_each(|id| self.apply(Op::LeaseRevoke { id }));
     }
 
-    /// Applies the next events of a watch of all keys; those that the store contains already are skipped.
+    /// Applies the next events of a watch of all keys; those that the store contains already are
+    /// skipped.
     ///
     /// # Errors
     /// When a revision is missing between the store's and the first event's.
     pub fn follow(&mut self, events: Vec<Event>) -> Result<(), Error> {
-        let mut events = events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();
+        let mut events =
+            events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();
         while let Some((kind, first)) = events.next() {
             let revision = first.mod_revision;
             let step = |kind, pair: synod_api::mvccpb::KeyValue| match kind {
-                EventType::Put => {
-                    TxnOp::Put(Put { key: pair.key, value: pair.value, lease: pair.lease, ..Put::default() })
-                }
+                EventType::Put => TxnOp::Put(Put {
+                    key: pair.key,
+                    value: pair.value,
+                    lease: pair.lease,
+                    ..Put::default()
+                }),
                 EventType::Delete => {
                     TxnOp::DeleteRange(DeleteRange { key: pair.key, ..DeleteRange::default() })
                 }
             };
             let mut steps = vec![step(kind, first)];
-            while let Some((kind, pair)) = events.next_if(|(_, pair)| pair.mod_revision == revision) {
+            while let Some((kind, pair)) = events.next_if(|(_, pair)| pair.mod_revision == revision)
+            {
                 steps.push(step(kind, pair));
             }
             if revision <= self.store.revision() {
@@ -120,8 +132,9 @@ impl Follower {
         }
     }
 
-    /// Removes the deletions of the compacted revision, which the store keeps and older versions of etcd do not. A copy
-    /// that has followed such a compaction then equals one that was taken after it.
+    /// Removes the deletions of the compacted revision, which the store keeps and older versions of
+    /// etcd do not. A copy that has followed such a compaction then equals one that was taken after
+    /// it.
     ///
     /// # Errors
     /// If the history is inconsistent.
@@ -147,7 +160,8 @@ impl Follower {
         Ok(())
     }
 
-    /// The store to found a cluster with: the same one wherever the source was followed to the same revision.
+    /// The store to found a cluster with: the same one wherever the source was followed to the same
+    /// revision.
     #[must_use]
     pub fn finish(mut self) -> Store {
         let leases = self.store.leases().iter().map(|(id, _)| (id, 0)).collect();
@@ -181,13 +195,18 @@ mod tests {
         Event { r#type: kind.into(), kv: Some(kv), prev_kv: None }
     }
 
-    /// Writes of one and of several keys, repeated events, leases and compaction lead to the same store as the operations did.
+    /// Writes of one and of several keys, repeated events, leases and compaction lead to the same
+    /// store as the operations did.
     #[test]
     fn events_repeat_the_writes() {
         let mut source = Follower::new(Store::new());
         source.grant(7, 60);
-        let put =
-            |key: &'static str, lease| Put { key: key.into(), value: "v".into(), lease, ..Put::default() };
+        let put = |key: &'static str, lease| Put {
+            key: key.into(),
+            value: "v".into(),
+            lease,
+            ..Put::default()
+        };
         source.apply(Op::Put(put("a", 7)));
         source.apply(Op::Txn(Txn {
             success: vec![TxnOp::Put(put("b", 0)), TxnOp::Put(put("c", 7))],
@@ -203,7 +222,8 @@ mod tests {
         copy.grant(7, 60);
         copy.follow(first.clone()).expect("they are in order");
         copy.follow(first).expect("repeated events are skipped");
-        copy.follow(vec![event(delete, 4, "a", 0), event(delete, 4, "c", 0)]).expect("they are in order");
+        copy.follow(vec![event(delete, 4, "a", 0), event(delete, 4, "c", 0)])
+            .expect("they are in order");
         copy.retain_leases(&BTreeSet::new());
         copy.compact(0);
         assert!(copy.store().compacted() < 0, "nothing was compacted");
@@ -216,19 +236,23 @@ mod tests {
     #[test]
     fn alarms_are_dropped() {
         let mut source = Follower::new(Store::new());
-        source.apply(Op::Alarm(AlarmAction::Activate(Alarm { member: 1, kind: AlarmKind::NoSpace })));
+        source
+            .apply(Op::Alarm(AlarmAction::Activate(Alarm { member: 1, kind: AlarmKind::NoSpace })));
         let mut copy = Follower::new(source.store);
-        copy.follow(vec![event(EventType::Put, 2, "a", 0)]).expect("the alarm was disarmed meanwhile");
+        copy.follow(vec![event(EventType::Put, 2, "a", 0)])
+            .expect("the alarm was disarmed meanwhile");
         assert!(Contents::of(copy.store()).alarms.is_empty());
     }
 
-    /// Without the deletion at the compacted revision, a copy does not depend on which key was deleted there.
+    /// Without the deletion at the compacted revision, a copy does not depend on which key was
+    /// deleted there.
     #[test]
     fn compacted_deletions_are_dropped() {
         let copy = |key| {
             let mut copy = Follower::new(Store::new());
             let (put, delete) = (EventType::Put, EventType::Delete);
-            let events = vec![event(put, 2, "kept", 0), event(put, 3, key, 0), event(delete, 4, key, 0)];
+            let events =
+                vec![event(put, 2, "kept", 0), event(put, 3, key, 0), event(delete, 4, key, 0)];
             copy.follow(events).expect("they are in order");
             copy.compact(4);
             copy
@@ -242,7 +266,8 @@ mod tests {
         assert_eq!(one.finish().digest(), other.finish().digest());
     }
 
-    /// A gap, and a deletion of a key that does not exist, show that the copy is not what the source has.
+    /// A gap, and a deletion of a key that does not exist, show that the copy is not what the
+    /// source has.
     #[test]
     fn what_does_not_fit_is_refused() {
         let mut copy = Follower::new(Store::new());

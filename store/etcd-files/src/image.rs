@@ -1,7 +1,7 @@
 //! Saved snapshots: the storage file and its SHA-256, as `etcdctl snapshot save` leaves them.
 //!
-//! A file whose length is 32 more than a multiple of 512 ends with a hash: so decides `etcdutl`, because a storage file alone is made of
-//! whole pages.
+//! A file whose length is 32 more than a multiple of 512 ends with a hash: so decides `etcdutl`,
+//! because a storage file alone is made of whole pages.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Write};
@@ -33,8 +33,8 @@ const SECTOR_BYTES: u64 = 512;
 pub enum Hash {
     /// It must be there, and right.
     Checked,
-    /// It need not be there, and is not looked at (`--skip-hash-check`): for a storage file that was copied out of a
-    /// data directory.
+    /// It need not be there, and is not looked at (`--skip-hash-check`): for a storage file that
+    /// was copied out of a data directory.
     Skipped,
 }
 
@@ -47,7 +47,8 @@ pub fn is_etcd(first: &[u8]) -> bool {
 /// Opens a snapshot.
 ///
 /// # Errors
-/// When it cannot be read, is none, is in use or cut off, or its hash is missing or wrong. The file is named.
+/// When it cannot be read, is none, is in use or cut off, or its hash is missing or wrong. The file
+/// is named.
 pub fn open(path: &Path, hash: Hash) -> Result<Db, Error> {
     let opened = File::open(path).map_err(Error::Io).and_then(|file| open_file(file, hash));
     opened.map_err(|error| error.within(path))
@@ -148,10 +149,12 @@ pub fn status(db: &Db) -> Result<Status, Error> {
             return Ok(());
         }
         let wrong = |what: &str| Error::entry(bucket, &entry.key, what);
-        let (main, _, tombstone) = schema::revision_of(&entry.key).ok_or_else(|| wrong("not a revision"))?;
+        let (main, _, tombstone) =
+            schema::revision_of(&entry.key).ok_or_else(|| wrong("not a revision"))?;
         status.revision = main;
         let pair = schema::pair_of(&entry.value).map_err(|error| wrong(&error.to_string()))?;
-        let key = KeyValue::parse(&pair).ok_or_else(|| wrong("its value is not a key-value pair"))?.key;
+        let key =
+            KeyValue::parse(&pair).ok_or_else(|| wrong("its value is not a key-value pair"))?.key;
         if tombstone {
             keys.remove(key);
         } else if !keys.contains(key) {
@@ -163,8 +166,8 @@ pub fn status(db: &Db) -> Result<Status, Error> {
     Ok(status)
 }
 
-/// Reads a snapshot: the store with all versions that are kept, and everything that the store does not hold. Long
-/// values go to temporary files.
+/// Reads a snapshot: the store with all versions that are kept, and everything that the store does
+/// not hold. Long values go to temporary files.
 ///
 /// # Errors
 /// What is damaged, and where.
@@ -210,8 +213,10 @@ impl Image {
     pub fn writer(&self) -> Writer {
         let few = |(name, pairs)| Bucket { name, pairs: Box::new(Few { pairs, next: 0 }) };
         let mut buckets: Vec<Bucket> = self.contents.buckets().into_iter().map(few).collect();
-        let versions =
-            Versions { history: History::new(self.view.clone()).measuring(), key: Default::default() };
+        let versions = Versions {
+            history: History::new(self.view.clone()).measuring(),
+            key: Default::default(),
+        };
         buckets.push(Bucket { name: schema::KEY, pairs: Box::new(versions) });
         buckets.sort_by_key(|bucket| bucket.name);
         Writer::new(buckets)
@@ -277,7 +282,10 @@ pub fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     match std::fs::File::open(directory).and_then(|it| it.sync_all()) {
         // A write-only directory cannot be opened, and some network file systems cannot sync one.
         Err(error)
-            if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) =>
+            if matches!(
+                error.kind(),
+                io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput
+            ) =>
         {
             Ok(())
         }
@@ -305,7 +313,8 @@ pub struct Saved {
 }
 
 impl Saved {
-    /// Looks at so many versions, to find out how long it will be; gives the length, hash included, when it is known.
+    /// Looks at so many versions, to find out how long it will be; gives the length, hash included,
+    /// when it is known.
     ///
     /// # Errors
     /// As [`Writer::plan`].

@@ -1,12 +1,16 @@
 //! etcd's files, in and out.
 //!
-//! - [`image`]: snapshots as `etcdctl snapshot save` leaves them: opened, checked, read into a store, and made from one piece by piece
-//! - [`directory`]: a member's data directory: recognised, read, and brought to where the member would be after its restart
+//! - [`image`]: snapshots as `etcdctl snapshot save` leaves them: opened, checked, read into a
+//!   store, and made from one piece by piece
+//! - [`directory`]: a member's data directory: recognised, read, and brought to where the member
+//!   would be after its restart
 //! - [`follow`]: a store that follows a running cluster
 //! - [`contents`]: what is in them apart from the versions of keys, in plain terms
-//! - [`bolt`]: the storage file below both: pages and B+ trees; `schema`: which of its buckets holds what
+//! - [`bolt`]: the storage file below both: pages and B+ trees; `schema`: which of its buckets
+//!   holds what
 //! - `users`: users and roles as the store has them
-//! - `log`, `replay`, `request`, `auth`, `proto`: etcd's write-ahead log, its entries, and what they do
+//! - `log`, `replay`, `request`, `auth`, `proto`: etcd's write-ahead log, its entries, and what
+//!   they do
 //!
 //! ```no_run
 //! # use std::path::Path;

@@ -4,11 +4,12 @@
 //! file `SEQUENCE-INDEX.wal`: records, then zeros
 //! record: length 8 (highest byte: 0x80 + padding, if there is any) · walpb.Record · padding to 8 bytes
 //! ```
-//! Each record carries a CRC-32C of all data of the log up to it. A file begins with the sum of its predecessors, whose log it is, and Raft's
-//! state.
+//! Each record carries a CRC-32C of all data of the log up to it. A file begins with the sum of its
+//! predecessors, whose log it is, and Raft's state.
 //!
-//! A crash can leave the last record of the last file half written: some of its sectors are still zeros, or the file ends within it. etcd cuts
-//! it off, and so it is passed over here. Anything else that is wrong is damage, and an error.
+//! A crash can leave the last record of the last file half written: some of its sectors are still
+//! zeros, or the file ends within it. etcd cuts it off, and so it is passed over here. Anything
+//! else that is wrong is damage, and an error.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -66,16 +67,17 @@ impl Log {
         let mut files = Vec::new();
         for entry in entries {
             let path = entry.map_err(|error| Error::Io(error).within(directory))?.path();
-            if let Some((sequence, first)) = path.file_name().and_then(|name| numbers_of(name.to_str()?)) {
+            if let Some((sequence, first)) =
+                path.file_name().and_then(|name| numbers_of(name.to_str()?))
+            {
                 files.push((sequence, Segment { path, first }));
             }
         }
         files.sort_by_key(|(sequence, _)| *sequence);
         for pair in files.windows(2) {
             if pair[0].0 + 1 != pair[1].0 {
-                return Err(
-                    Error::unfit("a file of the log is missing before this one").within(&pair[1].1.path)
-                );
+                return Err(Error::unfit("a file of the log is missing before this one")
+                    .within(&pair[1].1.path));
             }
         }
         let files: Vec<Segment> = files.into_iter().map(|(_, segment)| segment).collect();
@@ -184,7 +186,8 @@ fn read_file(
                 SNAPSHOT => Message::decode(record.data).map(LogItem::Snapshot),
                 other => return Err(wrong(format!("a record of unknown kind {other}"))),
             };
-            let said = said.map_err(|error| wrong(format!("a record's data is corrupt: {error}")))?;
+            let said =
+                said.map_err(|error| wrong(format!("a record's data is corrupt: {error}")))?;
             each(said).map_err(|error| match error {
                 Error::Unfit(what) => wrong(what),
                 other => other,

@@ -1,6 +1,7 @@
 //! etcd's messages that its interface does not have: those of its files.
 //!
-//! Only the fields that matter here. Upstream some are `optional` with presence; a missing one reads as zero either way.
+//! Only the fields that matter here. Upstream some are `optional` with presence; a missing one
+//! reads as zero either way.
 
 use bytes::Bytes;
 use prost::Message;

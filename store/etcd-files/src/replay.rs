@@ -1,7 +1,8 @@
 //! Applying the log's entries to what the storage file holds, as a member does that starts again.
 //!
-//! The store is Synod's own, whose rules for transactions, leases and compaction are etcd's. What it does not know is looked after here: who
-//! may do what (`auth`), who is a member, and that etcd carries a write out that goes over the quota and raises the alarm afterwards.
+//! The store is Synod's own, whose rules for transactions, leases and compaction are etcd's. What
+//! it does not know is looked after here: who may do what (`auth`), who is a member, and that etcd
+//! carries a write out that goes over the quota and raises the alarm afterwards.
 
 use prost::Message;
 use sha2::{Digest, Sha256};
@@ -24,7 +25,8 @@ const REMOVE_NODE: i32 = 1;
 const UPDATE_NODE: i32 = 2;
 const ADD_LEARNER: i32 = 3;
 
-/// The shortest lease with etcd's default timing: one and a half election timeouts, in whole seconds.
+/// The shortest lease with etcd's default timing: one and a half election timeouts, in whole
+/// seconds.
 const LEASE_TTL_MIN: i64 = 2;
 
 /// A member's state between two entries of its log.
@@ -52,7 +54,8 @@ impl Replay {
     }
 
     pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(), Error> {
-        let wrong = |what: String| Error::unfit(format!("entry {} of the log: {what}", entry.index));
+        let wrong =
+            |what: String| Error::unfit(format!("entry {} of the log: {what}", entry.index));
         match entry.kind {
             // A leader begins its term with an empty one.
             NORMAL if entry.data.is_empty() => {}
@@ -66,8 +69,8 @@ impl Replay {
                 },
             },
             CONF_CHANGE => {
-                let change =
-                    ConfChange::decode(entry.data.clone()).map_err(|error| wrong(error.to_string()))?;
+                let change = ConfChange::decode(entry.data.clone())
+                    .map_err(|error| wrong(error.to_string()))?;
                 self.apply_change(&change).map_err(|error| wrong(error.to_string()))?;
             }
             other => return Err(wrong(format!("it is of unknown kind {other}"))),
@@ -78,8 +81,9 @@ impl Replay {
 
     fn apply_request(&mut self, index: u64, request: &Request) {
         let salt = || {
-            let hash =
-                Sha256::new().chain_update(self.cluster.to_be_bytes()).chain_update(index.to_be_bytes());
+            let hash = Sha256::new()
+                .chain_update(self.cluster.to_be_bytes())
+                .chain_update(index.to_be_bytes());
             *hash.finalize().first_chunk().expect("it has 32 bytes")
         };
         self.contents.auth.apply(request, salt);
@@ -107,7 +111,9 @@ impl Replay {
             let alarm = kind_of(it.alarm).map(|kind| Alarm { member: it.member_id, kind });
             match (alarm, Action::try_from(it.action)) {
                 (Some(alarm), Ok(Action::Activate)) => op(Op::Alarm(AlarmAction::Activate(alarm))),
-                (Some(alarm), Ok(Action::Deactivate)) => op(Op::Alarm(AlarmAction::Deactivate(alarm))),
+                (Some(alarm), Ok(Action::Deactivate)) => {
+                    op(Op::Alarm(AlarmAction::Deactivate(alarm)))
+                }
                 _ => {}
             }
         }
@@ -134,7 +140,8 @@ impl Replay {
             self.contents.cluster_version.clone_from(&old.value);
             return;
         }
-        let id = old.path.strip_prefix("/0/members/").and_then(|rest| rest.strip_suffix("/attributes"));
+        let id =
+            old.path.strip_prefix("/0/members/").and_then(|rest| rest.strip_suffix("/attributes"));
         let id = id.and_then(|id| u64::from_str_radix(id, 16).ok());
         if let Some(member) = id.and_then(|id| self.contents.members.get_mut(&id))
             && let Ok(attributes) = serde_json::from_str::<MemberJson>(&old.value)

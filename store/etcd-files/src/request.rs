@@ -1,6 +1,7 @@
 //! Requests as etcd's log has them, in the store's own words.
 //!
-//! They were checked before they were proposed. What a replay does not need is left out: the order and filters of reads, and earlier pairs.
+//! They were checked before they were proposed. What a replay does not need is left out: the order
+//! and filters of reads, and earlier pairs.
 
 use synod_api::etcdserverpb as pb;
 use synod_kv::op::{
@@ -12,7 +13,11 @@ pub(crate) fn put(from: &pb::PutRequest) -> Put {
         key: from.key.clone(),
         value: from.value.clone(),
         lease: from.lease,
-        flags: PutFlags { prev_kv: false, ignore_value: from.ignore_value, ignore_lease: from.ignore_lease },
+        flags: PutFlags {
+            prev_kv: false,
+            ignore_value: from.ignore_value,
+            ignore_lease: from.ignore_lease,
+        },
     }
 }
 

@@ -13,8 +13,8 @@
 //!           scheduledCompactRev, finishedCompactRev               revision
 //! synod     quotas (only if there are any; etcd ignores them)     as in Synod's own snapshots
 //! ```
-//! Numbers are big-endian, so that they sort. A compaction counts from the moment when it is scheduled; some of what it does away with may
-//! still be there.
+//! Numbers are big-endian, so that they sort. A compaction counts from the moment when it is
+//! scheduled; some of what it does away with may still be there.
 
 use std::borrow::Cow;
 
@@ -97,7 +97,11 @@ pub(crate) struct MemberJson {
     pub(crate) is_learner: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) name: String,
-    #[serde(rename = "clientURLs", skip_serializing_if = "Vec::is_empty", deserialize_with = "or_null")]
+    #[serde(
+        rename = "clientURLs",
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "or_null"
+    )]
     pub(crate) client_urls: Vec<String>,
     /// In a change of the members: a learner becomes a voter, and nothing else changes.
     #[serde(rename = "isPromote", skip_serializing)]
@@ -124,7 +128,8 @@ struct DowngradeJson {
     enabled: bool,
 }
 
-/// Reads everything in one pass. Versions go to `each`, those included that a compaction has done away with and etcd has not removed yet.
+/// Reads everything in one pass. Versions go to `each`, those included that a compaction has done
+/// away with and etcd has not removed yet.
 ///
 /// # Errors
 /// What is damaged or no storage of etcd; or what `each` said.
@@ -143,7 +148,8 @@ pub(crate) fn read(
         if bucket != KEY.as_bytes() {
             return contents.take(bucket, entry);
         }
-        let (main, sub, tombstone) = revision_of(&entry.key).ok_or_else(|| wrong("not a revision"))?;
+        let (main, sub, tombstone) =
+            revision_of(&entry.key).ok_or_else(|| wrong("not a revision"))?;
         contents.revision = contents.revision.max(main);
         // `--bump-revision` leaves an empty value behind, which counts as a revision and is no key.
         if entry.value.is_empty() {
@@ -175,13 +181,16 @@ impl Contents {
                 .map(u64::from_be_bytes)
                 .map_err(|_| wrong("its value is not a number"))
         };
-        let member = || text(key).and_then(|id| u64::from_str_radix(&id, 16).map_err(|_| wrong("not an ID")));
+        let member = || {
+            text(key).and_then(|id| u64::from_str_radix(&id, 16).map_err(|_| wrong("not an ID")))
+        };
         match (bucket, &key[..]) {
             (b"meta", b"consistent_index") => self.index = number()?,
             (b"meta", b"term") => self.term = number()?,
             (b"meta", b"storageVersion") => self.storage_version = text(value)?,
             (b"meta", b"scheduledCompactRev" | b"finishedCompactRev") => {
-                let (main, ..) = revision_of(value).ok_or_else(|| wrong("its value is not a revision"))?;
+                let (main, ..) =
+                    revision_of(value).ok_or_else(|| wrong("its value is not a revision"))?;
                 self.compacted = self.compacted.max(main);
             }
             (b"cluster", b"clusterVersion") => self.cluster_version = text(value)?,
@@ -193,8 +202,9 @@ impl Contents {
             (b"auth", b"authEnabled") => self.auth.enabled = value[..] == [1],
             (b"auth", b"authRevision") => self.auth.revision = number()?,
             (b"synod", b"quotas") => {
-                self.quotas =
-                    Some(Wire::decode_all(value.clone()).map_err(|error| wrong(&error.to_string()))?);
+                self.quotas = Some(
+                    Wire::decode_all(value.clone()).map_err(|error| wrong(&error.to_string()))?,
+                );
             }
             (b"authUsers", _) => {
                 let user = Message::decode(value.clone()).map_err(garbled)?;
@@ -210,7 +220,9 @@ impl Contents {
             }
             (b"alarm", _) => {
                 let alarm = AlarmMember::decode(key.clone()).map_err(garbled)?;
-                self.alarms.extend(kind_of(alarm.alarm).map(|kind| Alarm { member: alarm.member_id, kind }));
+                self.alarms.extend(
+                    kind_of(alarm.alarm).map(|kind| Alarm { member: alarm.member_id, kind }),
+                );
             }
             (b"members", _) => {
                 let it: MemberJson =
@@ -233,8 +245,9 @@ impl Contents {
         let json = |value: &serde_json::Value| value.to_string().into_bytes();
         let mut meta = Vec::new();
         if !self.members.is_empty() {
-            let of =
-                |learner| self.members.values().filter(move |it| it.is_learner == learner).map(|it| it.id);
+            let of = |learner| {
+                self.members.values().filter(move |it| it.is_learner == learner).map(|it| it.id)
+            };
             let (voters, learners): (Vec<_>, Vec<_>) = (of(false).collect(), of(true).collect());
             let mut state = serde_json::json!({ "voters": voters, "auto_leave": false });
             if !learners.is_empty() {
@@ -246,8 +259,12 @@ impl Contents {
             meta.push(("consistent_index", number(self.index)));
         }
         if self.compacted > 0 {
-            let revision = revision_key(self.compacted, 0, false, &mut [0; REVISION_BYTES + 1]).to_vec();
-            meta.extend([("finishedCompactRev", revision.clone()), ("scheduledCompactRev", revision)]);
+            let revision =
+                revision_key(self.compacted, 0, false, &mut [0; REVISION_BYTES + 1]).to_vec();
+            meta.extend([
+                ("finishedCompactRev", revision.clone()),
+                ("scheduledCompactRev", revision),
+            ]);
         }
         if !self.storage_version.is_empty() {
             meta.push(("storageVersion", self.storage_version.clone().into_bytes()));
@@ -260,8 +277,10 @@ impl Contents {
             cluster.push(("clusterVersion", self.cluster_version.clone().into_bytes()));
         }
         if let Some(target) = &self.downgrade {
-            cluster
-                .push(("downgrade", json(&serde_json::json!({ "target-version": target, "enabled": true }))));
+            cluster.push((
+                "downgrade",
+                json(&serde_json::json!({ "target-version": target, "enabled": true })),
+            ));
         }
         let auth = vec![
             ("authEnabled", vec![u8::from(self.auth.enabled)]),
@@ -276,11 +295,15 @@ impl Contents {
                 AlarmKind::NoSpace => AlarmType::Nospace,
                 AlarmKind::Corrupt => AlarmType::Corrupt,
             };
-            (AlarmMember { member_id: alarm.member, alarm: kind.into() }.encode_to_vec(), Vec::new())
+            (
+                AlarmMember { member_id: alarm.member, alarm: kind.into() }.encode_to_vec(),
+                Vec::new(),
+            )
         };
         let member = |it: &Member| {
             let Member { id, name, peer_urls, client_urls, is_learner } = it.clone();
-            let it = MemberJson { id, name, peer_urls, client_urls, is_learner, is_promotion: false };
+            let it =
+                MemberJson { id, name, peer_urls, client_urls, is_learner, is_promotion: false };
             (hex(id), serde_json::to_vec(&it).expect("texts and numbers are JSON"))
         };
         let named = |entries: Vec<(&str, Vec<u8>)>| {
@@ -300,7 +323,10 @@ impl Contents {
             ("cluster", named(cluster)),
             ("lease", self.leases.iter().map(lease).collect()),
             ("members", self.members.values().map(member).collect()),
-            ("members_removed", self.removed.iter().map(|id| (hex(*id), b"removed".to_vec())).collect()),
+            (
+                "members_removed",
+                self.removed.iter().map(|id| (hex(*id), b"removed".to_vec())).collect(),
+            ),
             ("meta", named(meta)),
         ];
         if let Some(quotas) = &self.quotas {

@@ -1,4 +1,5 @@
-//! Users and roles between the store, which judges by them, and etcd's messages, which its files hold.
+//! Users and roles between the store, which judges by them, and etcd's messages, which its files
+//! hold.
 
 use bytes::Bytes;
 use synod_api::authpb;
@@ -29,8 +30,10 @@ impl From<AuthState> for Auth {
                 key: it.key,
                 range_end: it.range_end,
             });
-            let told =
-                authpb::Role { name: Bytes::from(name.clone()), key_permission: key_permission.collect() };
+            let told = authpb::Role {
+                name: Bytes::from(name.clone()),
+                key_permission: key_permission.collect(),
+            };
             (name, told)
         };
         Auth {
@@ -46,7 +49,10 @@ impl From<&Auth> for AuthState {
     fn from(told: &Auth) -> AuthState {
         let user = |(name, user): (&String, &authpb::User)| {
             let no_password = user.options.is_some_and(|options| options.no_password);
-            (name.clone(), User { password: user.password.clone(), no_password, roles: user.roles.clone() })
+            (
+                name.clone(),
+                User { password: user.password.clone(), no_password, roles: user.roles.clone() },
+            )
         };
         let role = |(name, role): (&String, &authpb::Role)| {
             let permission = |it: &authpb::Permission| Permission {

@@ -1,17 +1,18 @@
 //! The interface between the services (RPC handlers) and the replica.
 //!
-//! The services know requests, replies and errors; the node knows the protocol, the disk and the peers. [`Backend`] is
-//! a trait because it has several implementors: the node, the proxy, and an in-process fake for the tests of the
-//! services.
+//! The services know requests, replies and errors; the node knows the protocol, the disk and the
+//! peers. [`Backend`] is a trait because it has several implementors: the node, the proxy, and an
+//! in-process fake for the tests of the services.
 //!
 //! Guarantees that the signatures do not show:
 //!
-//! - Every future resolves: after the proposal timeout (5 s + 2 election timeouts) with [`Failure::TimedOut`] and the
-//!   known cause. The services add a timer only where a client sets a deadline.
+//! - Every future resolves: after the proposal timeout (5 s + 2 election timeouts) with
+//!   [`Failure::TimedOut`] and the known cause. The services add a timer only where a client sets a
+//!   deadline.
 //! - Dropping a future cancels the wait, not necessarily the command.
 //! - [`Failure::Busy`] means that a command was not proposed, because its client exceeds its share.
-//! - After applying, and outside the store's lock, the node wakes ([`Backend::wakers`]) the watch streams that have
-//!   events.
+//! - After applying, and outside the store's lock, the node wakes ([`Backend::wakers`]) the watch
+//!   streams that have events.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -74,8 +75,8 @@ impl Drop for HubStream {
     }
 }
 
-/// Whether the next message of a stream waits for values on disk, so that the stream must not be polled yet. Another
-/// thread reads them then, and wakes the stream.
+/// Whether the next message of a stream waits for values on disk, so that the stream must not be
+/// polled yet. Another thread reads them then, and wakes the stream.
 pub fn awaits_values(hub: &mut Hub, stream: StreamId, wakers: &Arc<WatchWakers>) -> bool {
     let Some(batches) = hub.take_unread(stream) else { return false };
     if !batches.is_empty() {
@@ -103,11 +104,12 @@ pub trait Backend: Send + Sync + 'static {
     /// The guarantees of the protocol; constant.
     fn contract(&self) -> &Contract;
 
-    /// The position up to which this replica has applied, for session tokens. It covers everything read from the store
-    /// before the call.
+    /// The position up to which this replica has applied, for session tokens. It covers everything
+    /// read from the store before the call.
     fn place(&self) -> Place;
 
-    /// Waits until this replica has applied up to all of these positions; [`Failure::Behind`] on timeout.
+    /// Waits until this replica has applied up to all of these positions; [`Failure::Behind`] on
+    /// timeout.
     fn reach(&self, places: Vec<Place>) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// The member's role, leader, term and log positions. Cheap: read for every response header.
@@ -138,33 +140,41 @@ pub trait Backend: Send + Sync + 'static {
         self.submit(op, waiter);
     }
 
-    /// Waits until the store includes every write acknowledged by any member before the call (a linearizable read's
-    /// read barrier). Concurrent read barriers share one round.
+    /// Waits until the store includes every write acknowledged by any member before the call (a
+    /// linearizable read's read barrier). Concurrent read barriers share one round.
     fn read_barrier(&self) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// Waits until this member has freed the memory of everything compacted at `revision`.
     fn compacted(&self, revision: i64) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Renews a lease at the leader; a follower forwards. Returns the granted TTL in seconds, `None` for an unknown
-    /// lease.
+    /// Renews a lease at the leader; a follower forwards. Returns the granted TTL in seconds,
+    /// `None` for an unknown lease.
     fn renew_lease(&self, id: i64) -> impl Future<Output = Result<Option<i64>, Failure>> + Send;
 
-    /// The remaining and granted TTL of a lease by the leader's clock; a follower asks the leader. `None` for an
-    /// unknown lease.
-    fn lease_time(&self, id: i64) -> impl Future<Output = Result<Option<LeaseTime>, Failure>> + Send;
+    /// The remaining and granted TTL of a lease by the leader's clock; a follower asks the leader.
+    /// `None` for an unknown lease.
+    fn lease_time(
+        &self,
+        id: i64,
+    ) -> impl Future<Output = Result<Option<LeaseTime>, Failure>> + Send;
 
     /// All leases, ordered by expiry; by id where this member does not keep the leases' time.
     fn leases(&self) -> impl Future<Output = Result<Vec<i64>, Failure>> + Send;
 
-    /// Has the coordinator check and make a membership change, and waits until it is in force there.
-    fn change_members(&self, change: MemberChange) -> impl Future<Output = Result<(), Failure>> + Send;
+    /// Has the coordinator check and make a membership change, and waits until it is in force
+    /// there.
+    fn change_members(
+        &self,
+        change: MemberChange,
+    ) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// One line about the continuous backup, if there is one.
     fn backup_status(&self) -> Option<String> {
         None
     }
 
-    /// The page `/chain`: the best chain's blocks from a height downward, as JSON. `None` for a protocol without blocks.
+    /// The page `/chain`: the best chain's blocks from a height downward, as JSON. `None` for a
+    /// protocol without blocks.
     fn chain(&self, _height: u64) -> impl Future<Output = Option<String>> + Send {
         std::future::ready(None)
     }
@@ -189,8 +199,8 @@ pub trait Backend: Send + Sync + 'static {
         std::future::pending()
     }
 
-    /// Transfers leadership to `to` and waits until it has taken over. [`Failure::NotLeader`] on any member but the
-    /// leader, [`Failure::BadTransferee`] for a target that cannot lead.
+    /// Transfers leadership to `to` and waits until it has taken over. [`Failure::NotLeader`] on
+    /// any member but the leader, [`Failure::BadTransferee`] for a target that cannot lead.
     fn move_leader(&self, to: NodeId) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// The members, by ascending id.
@@ -202,11 +212,12 @@ pub trait Backend: Send + Sync + 'static {
     /// The current coordinator and its changes; see [`MemberStatus::coordinator`].
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>>;
 
-    /// Takes a consistent snapshot of the state, to be read in pieces while the replica goes on applying.
+    /// Takes a consistent snapshot of the state, to be read in pieces while the replica goes on
+    /// applying.
     fn snapshot(&self) -> impl Future<Output = Result<Image, Failure>> + Send;
 
-    /// Tells the node that the store has work without a proposal: watchers that lag behind must catch up, and their
-    /// streams be woken. Cheap, and does nothing when there is no such work.
+    /// Tells the node that the store has work without a proposal: watchers that lag behind must
+    /// catch up, and their streams be woken. Cheap, and does nothing when there is no such work.
     fn nudge(&self);
 
     /// The wakers of the watch streams.
@@ -215,9 +226,14 @@ pub trait Backend: Send + Sync + 'static {
     /// Turns true when the member shuts down; streams end then.
     fn stopping(&self) -> watch::Receiver<bool>;
 
-    /// Answers a unary call in place of the services, for a backend without a store (the proxy). `None` leaves it to
-    /// the services.
-    fn answer<'a>(&'a self, _options: &'a Options, _method: Method, _body: &Bytes) -> Option<Answer<'a>> {
+    /// Answers a unary call in place of the services, for a backend without a store (the proxy).
+    /// `None` leaves it to the services.
+    fn answer<'a>(
+        &'a self,
+        _options: &'a Options,
+        _method: Method,
+        _body: &Bytes,
+    ) -> Option<Answer<'a>> {
         None
     }
 
@@ -248,7 +264,8 @@ pub enum Waiter {
 }
 
 impl Waiter {
-    /// Delivers the outcome; ignored if the receiver is gone. An unread reply is completed on another thread first.
+    /// Delivers the outcome; ignored if the receiver is gone. An unread reply is completed on
+    /// another thread first.
     pub fn complete(self, outcome: Outcome) {
         match outcome {
             Ok(Reply { revision, result: Ok(mut reply) }) if reply.is_unread() => {
@@ -296,8 +313,8 @@ pub struct MemberStatus {
     pub role: Role,
     /// The leader, possibly itself.
     pub leader: Option<NodeId>,
-    /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise the first live
-    /// member. `None` without a known quorum.
+    /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise
+    /// the first live member. `None` without a known quorum.
     pub coordinator: Option<NodeId>,
     /// Its term.
     pub term: u64,
@@ -324,11 +341,15 @@ pub struct MemberInfo {
     pub is_learner: bool,
 }
 
-/// Peer URLs as text, each as a member spells the same address, if one does: the node compares texts.
+/// Peer URLs as text, each as a member spells the same address, if one does: the node compares
+/// texts.
 #[must_use]
 pub fn spelled_as_known(addresses: &[Address], members: &[MemberInfo]) -> Vec<String> {
-    let known: Vec<Address> =
-        members.iter().flat_map(|member| &member.peer_urls).filter_map(|url| url.parse().ok()).collect();
+    let known: Vec<Address> = members
+        .iter()
+        .flat_map(|member| &member.peer_urls)
+        .filter_map(|url| url.parse().ok())
+        .collect();
     addresses
         .iter()
         .map(|address| known.iter().find(|known| *known == address).unwrap_or(address).to_string())
@@ -344,8 +365,8 @@ pub struct LeaseTime {
     pub granted: i64,
 }
 
-/// A consistent snapshot of the state. A thread of its own writes it, so that a slow reader blocks nothing else; the
-/// writer waits for the reader.
+/// A consistent snapshot of the state. A thread of its own writes it, so that a slow reader blocks
+/// nothing else; the writer waits for the reader.
 pub struct Image {
     /// The total length in bytes.
     pub bytes: u64,

@@ -1,9 +1,11 @@
-//! Background threads for work that would block the member's event loop, and with it clients, peers and the disk.
+//! Background threads for work that would block the member's event loop, and with it clients, peers
+//! and the disk.
 //!
-//! [`run_long`] starts a thread for work that may take seconds. [`run_short`] queues small pieces of work, such as the
-//! next piece of a large response, to a small pool, so that ten thousand clients with large reads do not need ten
-//! thousand threads. [`run_reading`] has a larger pool, for work that may wait for the disk. [`run_upkeep`] has one thread,
-//! for work that no client waits for. All of them run at a lower priority than the event loop.
+//! [`run_long`] starts a thread for work that may take seconds. [`run_short`] queues small pieces
+//! of work, such as the next piece of a large response, to a small pool, so that ten thousand
+//! clients with large reads do not need ten thousand threads. [`run_reading`] has a larger pool,
+//! for work that may wait for the disk. [`run_upkeep`] has one thread, for work that no client
+//! waits for. All of them run at a lower priority than the event loop.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -24,13 +26,15 @@ pub const AT_A_TIME: usize = 1000;
 /// The niceness of the background threads.
 const PATIENT: i32 = 5;
 
-/// The niceness of upkeep. It leaves a tenth of a contended core, so that a busy member still frees its disk.
+/// The niceness of upkeep. It leaves a tenth of a contended core, so that a busy member still frees
+/// its disk.
 const UPKEEP_NICENESS: i32 = 10;
 
 /// The size of the pool for small pieces of work.
 const THREADS_MAX: usize = 4;
 
-/// The size of the pool for work that may wait for the disk: so many requests wait before one delays another.
+/// The size of the pool for work that may wait for the disk: so many requests wait before one
+/// delays another.
 const READERS: usize = 16;
 
 /// The status for background work that panicked, which is a bug.
@@ -42,7 +46,9 @@ pub fn failed(error: impl std::fmt::Display) -> Status {
 ///
 /// # Errors
 /// If `work` panics, which is a bug.
-pub async fn run_long<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+pub async fn run_long<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
     let done = tokio::task::spawn_blocking(|| {
         lower_priority();
         work()
@@ -50,22 +56,31 @@ pub async fn run_long<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     done.await.map_err(failed)
 }
 
-/// Runs a small piece of work on the pool. The channel closes without a result if it panics, which is a bug.
-pub fn run_short<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+/// Runs a small piece of work on the pool. The channel closes without a result if it panics, which
+/// is a bug.
+pub fn run_short<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> oneshot::Receiver<T> {
     POOL.run(work)
 }
 
 /// As [`run_short`], for work that may wait for the disk.
-pub fn run_reading<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+pub fn run_reading<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> oneshot::Receiver<T> {
     READING.run(work)
 }
 
-/// As [`run_short`], for long work that no client waits for, such as that after a compaction. One piece runs at a time.
-pub fn run_upkeep<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+/// As [`run_short`], for long work that no client waits for, such as that after a compaction. One
+/// piece runs at a time.
+pub fn run_upkeep<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> oneshot::Receiver<T> {
     UPKEEP.run(work)
 }
 
-/// Runs `work` with [`run_short`] if its input is larger than [`AT_ONCE_BYTES`], and inline otherwise.
+/// Runs `work` with [`run_short`] if its input is larger than [`AT_ONCE_BYTES`], and inline
+/// otherwise.
 ///
 /// # Errors
 /// If `work` panics, which is a bug.
@@ -84,7 +99,8 @@ pub fn drop_later<T: Send + 'static>(last: T) {
     POOL.take(Box::new(move || drop(last)));
 }
 
-/// Whether small pieces of work wait or run. They have a lower priority, so a thread that polls takes their processor.
+/// Whether small pieces of work wait or run. They have a lower priority, so a thread that polls
+/// takes their processor.
 #[must_use]
 pub fn has_short_work() -> bool {
     UNFINISHED.load(Relaxed) > 0
@@ -110,7 +126,8 @@ static POOL: LazyLock<Pool> = LazyLock::new(|| {
 static READING: LazyLock<Pool> = LazyLock::new(|| Pool::start(&READING, "read", READERS, PATIENT));
 
 /// The thread for upkeep.
-static UPKEEP: LazyLock<Pool> = LazyLock::new(|| Pool::start(&UPKEEP, "upkeep", 1, UPKEEP_NICENESS));
+static UPKEEP: LazyLock<Pool> =
+    LazyLock::new(|| Pool::start(&UPKEEP, "upkeep", 1, UPKEEP_NICENESS));
 
 #[derive(Default)]
 struct Pool {
@@ -124,14 +141,19 @@ impl Pool {
     /// Starts the threads of `pool`, which wait until it is set to the result.
     fn start(pool: &'static LazyLock<Pool>, name: &str, count: usize, niceness: i32) -> Pool {
         let begin = |number| {
-            std::thread::Builder::new().name(format!("{name}-{number}")).spawn(move || pool.work(niceness))
+            std::thread::Builder::new()
+                .name(format!("{name}-{number}"))
+                .spawn(move || pool.work(niceness))
         };
         // Fewer threads than planned are enough.
         let has_threads = (0..count).filter(|number| begin(*number).is_ok()).count() > 0;
         Pool { has_threads, ..Pool::default() }
     }
 
-    fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
+    fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
         let (sender, done) = oneshot::channel();
         // The receiver may be gone.
         self.take(Box::new(move || drop(sender.send(work()))));
@@ -154,7 +176,8 @@ impl Pool {
             let waiting = self.ready.wait_while(queue, |queue| queue.is_empty());
             let work = waiting.unwrap_or_else(PoisonError::into_inner).pop_front();
             // The panic hook has reported the panic, and the receiver sees a closed channel.
-            let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work.map(|work| work())));
+            let _ =
+                std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work.map(|work| work())));
             UNFINISHED.fetch_sub(1, Relaxed);
         }
     }
@@ -174,7 +197,8 @@ fn lower_priority() {
 mod tests {
     use super::*;
 
-    /// All pieces complete although there are more of them than threads; a panic fails its own piece only.
+    /// All pieces complete although there are more of them than threads; a panic fails its own
+    /// piece only.
     #[tokio::test]
     async fn pieces_take_turns() {
         let done: Vec<_> = (0..100).map(|number| run_short(move || number * 2)).collect();

@@ -1,8 +1,10 @@
-//! The contract of a protocol: which guarantees it gives, and the error message for each that it lacks.
+//! The contract of a protocol: which guarantees it gives, and the error message for each that it
+//! lacks.
 //!
-//! A protocol states what it lacks once, in its [`Offer`]. Every service calls [`Contract::check`] first, and `synod
-//! contract` prints the result of the same function for every [`Call`] and [`Level`]. A guarantee that a protocol
-//! cannot give is refused with the reason, never silently weakened.
+//! A protocol states what it lacks once, in its [`Offer`]. Every service calls [`Contract::check`]
+//! first, and `synod contract` prints the result of the same function for every [`Call`] and
+//! [`Level`]. A guarantee that a protocol cannot give is refused with the reason, never silently
+//! weakened.
 
 use crate::status::{Code, Status};
 
@@ -13,7 +15,8 @@ pub enum Cell {
     Yes,
     /// Yes, with a restriction or remark.
     Noted(&'static str),
-    /// No; the text says what the protocol lacks, for example `there is no single order to read up to`.
+    /// No; the text says what the protocol lacks, for example
+    /// `there is no single order to read up to`.
     No(&'static str),
 }
 
@@ -32,8 +35,8 @@ pub struct Offer {
     pub compares: Cell,
     /// Transactions of several writes without comparisons.
     pub groups: Cell,
-    /// Global revisions: the same revision is the same state on all replicas. Needed for reads and watches at a
-    /// revision, and for compaction.
+    /// Global revisions: the same revision is the same state on all replicas. Needed for reads and
+    /// watches at a revision, and for compaction.
     pub revisions: Cell,
     /// Leases: keys expire when their lease is not renewed, never early.
     pub leases: Cell,
@@ -45,8 +48,8 @@ pub struct Offer {
     pub alarms: Cell,
     /// Users, roles and permissions.
     pub users: Cell,
-    /// The number of confirming blocks, including its own, at which a write is acknowledged; `None` if commits are
-    /// final. Responses to writes carry it as `synod-confirmations`.
+    /// The number of confirming blocks, including its own, at which a write is acknowledged; `None`
+    /// if commits are final. Responses to writes carry it as `synod-confirmations`.
     pub confirmations: Option<u64>,
 }
 
@@ -84,7 +87,8 @@ pub enum Level {
 
 impl Level {
     /// All levels, the strongest first.
-    pub const ALL: [Level; 4] = [Level::Linearizable, Level::Sequential, Level::Causal, Level::Eventual];
+    pub const ALL: [Level; 4] =
+        [Level::Linearizable, Level::Sequential, Level::Causal, Level::Eventual];
 
     /// The name, as in `synod-consistency`.
     #[must_use]
@@ -129,7 +133,8 @@ pub enum Call {
     WatchFrom,
     /// LeaseGrant, LeaseRevoke, LeaseKeepAlive, LeaseTimeToLive, LeaseLeases.
     Lease,
-    /// Lock, Unlock, Campaign, Proclaim, Leader, Observe, Resign: they need keys ordered by creation.
+    /// Lock, Unlock, Campaign, Proclaim, Leader, Observe, Resign: they need keys ordered by
+    /// creation.
     Queue,
     /// MemberAdd, MemberRemove, MemberUpdate, MemberPromote.
     Reconfigure,
@@ -157,7 +162,8 @@ pub struct Contract {
 }
 
 impl Contract {
-    /// The guarantee that a call needs, by name, and whether the protocol gives it. Only reads depend on the level.
+    /// The guarantee that a call needs, by name, and whether the protocol gives it. Only reads
+    /// depend on the level.
     #[must_use]
     pub fn cell(&self, call: Call, level: Level) -> (&'static str, Cell) {
         let offer = &self.offer;
@@ -181,7 +187,10 @@ impl Contract {
             Call::Lease => ("leases", offer.leases),
             Call::Queue => {
                 let compares = ("comparisons in transactions", offer.compares);
-                worse(compares, worse(("leases", offer.leases), ("linearizable reads", offer.linearizable)))
+                worse(
+                    compares,
+                    worse(("leases", offer.leases), ("linearizable reads", offer.linearizable)),
+                )
             }
             Call::Reconfigure => ("membership changes", offer.reconfigure),
             Call::Transfer => ("leadership transfer", offer.transfer),

@@ -15,8 +15,9 @@ pub fn json(bytes: &[u8]) {
 
 /// A request in protobuf, for the search of the key that the log names.
 pub fn logged_key(message: &[u8]) {
-    for key in
-        [Method::Put, Method::Txn, Method::Watch].into_iter().filter_map(|method| first_key(method, message))
+    for key in [Method::Put, Method::Txn, Method::Watch]
+        .into_iter()
+        .filter_map(|method| first_key(method, message))
     {
         assert!(!printable(key).contains(char::is_control));
     }

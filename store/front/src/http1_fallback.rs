@@ -1,8 +1,9 @@
 //! HTTP/1 for a system clock that HTTP cannot express: before 1970 or after 9999.
 //!
-//! hyper's server formats the date whenever it is polled, even with its `Date` header off, and panics on such a clock.
-//! This server keeps health checks, metrics and the JSON gateway available until the clock is corrected. It answers one
-//! request on each connection, and needs a `Content-Length` for a body.
+//! hyper's server formats the date whenever it is polled, even with its `Date` header off, and
+//! panics on such a clock. This server keeps health checks, metrics and the JSON gateway available
+//! until the clock is corrected. It answers one request on each connection, and needs a
+//! `Content-Length` for a body.
 
 use std::convert::Infallible;
 use std::io;
@@ -44,7 +45,8 @@ pub(crate) async fn serve<B: Backend>(
     };
     request.extensions_mut().insert(remote);
     let (frames, mut received) = mpsc::channel(1);
-    let body = StreamBody::new(futures_util::stream::poll_fn(move |context| received.poll_recv(context)));
+    let body =
+        StreamBody::new(futures_util::stream::poll_fn(move |context| received.poll_recv(context)));
     let responding = async {
         let method = request.method().clone();
         let response = route(front, request.map(|()| body)).await;
@@ -76,8 +78,9 @@ fn parse(head: &[u8]) -> Result<(Request<()>, u64), StatusCode> {
     if !parsed.parse(head).is_ok_and(|status| status.is_complete()) {
         return Err(StatusCode::BAD_REQUEST);
     }
-    let mut request =
-        Request::builder().method(parsed.method.unwrap_or_default()).uri(parsed.path.unwrap_or_default());
+    let mut request = Request::builder()
+        .method(parsed.method.unwrap_or_default())
+        .uri(parsed.path.unwrap_or_default());
     for header in parsed.headers {
         request = request.header(header.name, header.value);
     }

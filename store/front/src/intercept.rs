@@ -1,4 +1,5 @@
-//! The hook through which `synod demo` records the calls of clients, and makes a member lie to them.
+//! The hook through which `synod demo` records the calls of clients, and makes a member lie to
+//! them.
 //!
 //! No flag sets an interceptor, so a member of `synod serve` never has one.
 
@@ -13,20 +14,28 @@ use crate::status::Status;
 
 /// Sees the reads and writes of keys at one client port, and may change their responses.
 pub trait Interceptor: Debug + Send + Sync {
-    /// Whether calls should be intercepted now. Intercepted calls cannot take the fast path of the client port.
+    /// Whether calls should be intercepted now. Intercepted calls cannot take the fast path of the
+    /// client port.
     fn is_active(&self) -> bool;
 
     /// Sees a put, range, deletion or transaction before it is checked or executed.
-    fn begin(&self, method: Method, metadata: &Metadata, request: &Bytes) -> Box<dyn InterceptedCall>;
+    fn begin(
+        &self,
+        method: Method,
+        metadata: &Metadata,
+        request: &Bytes,
+    ) -> Box<dyn InterceptedCall>;
 
-    /// Returns what the member signs for a proxy, given the true [`Reply`](synod_kv::op::Reply) in its wire encoding.
+    /// Returns what the member signs for a proxy, given the true [`Reply`](synod_kv::op::Reply) in
+    /// its wire encoding.
     fn reply_to_sign(&self, reply: Bytes) -> Bytes;
 
     /// The page to which `/dashboard` redirects.
     fn dashboard_url(&self) -> &str;
 }
 
-/// A call in flight. It is dropped without [`InterceptedCall::end`] if its client leaves or its deadline passes.
+/// A call in flight. It is dropped without [`InterceptedCall::end`] if its client leaves or its
+/// deadline passes.
 pub trait InterceptedCall: Send {
     /// Sees the true result of the call, and returns the result that the client gets.
     ///

@@ -1,7 +1,7 @@
 //! The client port: the etcd v3 API over gRPC and JSON, for any replica.
 //!
-//! [`backend::Backend`] is the interface to the replica. A call passes through these modules from top to bottom; each
-//! one uses only those below it.
+//! [`backend::Backend`] is the interface to the replica. A call passes through these modules from
+//! top to bottom; each one uses only those below it.
 //!
 //! | module | what |
 //! |---|---|

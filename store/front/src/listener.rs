@@ -1,7 +1,7 @@
 //! Connections: accepts them, detects HTTP/2 or HTTP/1.1, and shuts them down gracefully.
 //!
-//! The limits stop abuse without harm to regular clients: cancelling thousands of calls a second is regular use, a
-//! connection that never sends a request is not.
+//! The limits stop abuse without harm to regular clients: cancelling thousands of calls a second is
+//! regular use, a connection that never sends a request is not.
 
 use std::io;
 
@@ -34,7 +34,8 @@ use crate::http::{Front, Scope, date, route};
 use crate::tls::{self, PlainText, Stream};
 use crate::{http1_fallback, websocket};
 
-/// The pause after a failed `accept`: usually the process is out of file descriptors, and a retry at once would spin.
+/// The pause after a failed `accept`: usually the process is out of file descriptors, and a retry
+/// at once would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// On shutdown, an idle client may still send a request for this long.
@@ -44,13 +45,13 @@ const LAST_WORD: Duration = Duration::from_millis(200);
 const IDLE: Duration = Duration::from_secs(60);
 const ASKING: Duration = Duration::from_secs(10);
 
-/// An HTTP/1 connection is closed when its client has read nothing of a pending response for this long, because the
-/// response holds memory. HTTP/2 has timeouts for its own streams.
+/// An HTTP/1 connection is closed when its client has read nothing of a pending response for this
+/// long, because the response holds memory. HTTP/2 has timeouts for its own streams.
 #[cfg(target_os = "linux")]
 const UNTAKEN: Duration = Duration::from_secs(600);
 
-/// Bytes of one read from an HTTP/1 connection. hyper doubles its buffer whenever a read fills it, up to 400 KiB, and
-/// the memory budget for incomplete requests does not count that buffer.
+/// Bytes of one read from an HTTP/1 connection. hyper doubles its buffer whenever a read fills it,
+/// up to 400 KiB, and the memory budget for incomplete requests does not count that buffer.
 const HTTP1_READ_MAX: usize = 16_000;
 
 /// A listening socket with its TLS settings.
@@ -82,7 +83,9 @@ pub async fn serve_listener<B: Backend>(
     let serving = stopping.clone();
     let serve = |connections: &mut tokio::task::JoinSet<()>, stream: Accepted, peer: String| {
         while connections.try_join_next().is_some() {}
-        let Some(slot) = kind.admit(&peer, connections.len(), front.limits.connections_max) else { return };
+        let Some(slot) = kind.admit(&peer, connections.len(), front.limits.connections_max) else {
+            return;
+        };
         let (front, tls, stopping) = (front.clone(), tls.clone(), serving.clone());
         connections.spawn(async move {
             serve_connection(&front, tls, plain, stream, peer, stopping).await;
@@ -103,8 +106,8 @@ pub async fn serve_listener<B: Backend>(
             }
         }
     }
-    // The kernel has accepted more connections already. Closing them would leave their clients unsure whether a request
-    // was executed.
+    // The kernel has accepted more connections already. Closing them would leave their clients
+    // unsure whether a request was executed.
     tokio::task::yield_now().await;
     while let Some(Ok((stream, peer))) = poll_once(listener.accept()).await {
         serve(&mut connections, stream, peer);
@@ -125,13 +128,15 @@ async fn serve_connection<B: Backend>(
     if let Accepted::Tcp(stream) = &stream {
         // Small responses must not wait for Nagle's algorithm.
         let _ = stream.set_nodelay(true);
-        // Detects clients that vanished without closing. HTTP/2 sends pings, HTTP/1 relies on TCP: without it a stream
-        // with nothing to send would stay forever.
+        // Detects clients that vanished without closing. HTTP/2 sends pings, HTTP/1 relies on TCP:
+        // without it a stream with nothing to send would stay forever.
         let asking = TcpKeepalive::new().with_time(IDLE).with_interval(ASKING).with_retries(3);
         let _ = SockRef::from(stream).set_tcp_keepalive(&asking);
     }
     let socket = match (stream, &tls) {
-        (Accepted::Tcp(stream), None) => return serve_stream(front, stream, None, &peer, stopping).await,
+        (Accepted::Tcp(stream), None) => {
+            return serve_stream(front, stream, None, &peer, stopping).await;
+        }
         (Accepted::Tcp(stream), Some(_)) => Socket::from(stream),
         (Accepted::Unix(stream), _) => Socket::from(stream),
     };
@@ -144,7 +149,8 @@ async fn serve_connection<B: Backend>(
     };
     if let Some(stream) = secured {
         let name = tls::common_name(&stream);
-        let front = if matches!(stream, Either::Right(_)) { &Arc::new(front.over_tls()) } else { front };
+        let front =
+            if matches!(stream, Either::Right(_)) { &Arc::new(front.over_tls()) } else { front };
         serve_stream(front, stream, name, &peer, stopping).await;
     }
 }
@@ -158,10 +164,12 @@ async fn serve_stream<B: Backend, S: Stream>(
     mut stopping: watch::Receiver<bool>,
 ) {
     let mut said = Vec::new();
-    let deciding = tokio::time::timeout(front.limits.header_timeout, speaks_http2(&mut stream, &mut said));
+    let deciding =
+        tokio::time::timeout(front.limits.header_timeout, speaks_http2(&mut stream, &mut said));
     let decided = tokio::select! {
         decided = deciding => decided,
-        // On shutdown, a new client gets a moment to send its first request; an idle one does not delay the shutdown.
+        // On shutdown, a new client gets a moment to send its first request; an idle one does not
+        // delay the shutdown.
         () = last_word(&mut stopping) => return,
     };
     let remote = Remote::new(&front.service.clients, peer, certificate_name);
@@ -170,12 +178,13 @@ async fn serve_stream<B: Backend, S: Stream>(
         Err(_) | Ok(Err(_)) => return,
         Ok(Ok(true)) => {
             let begun = said.split_off(PREFACE.len());
-            // `begun` holds the bytes read so far. The HTTP/2 connection reads the rest, and yields to other tasks
-            // itself.
+            // `begun` holds the bytes read so far. The HTTP/2 connection reads the rest, and yields
+            // to other tasks itself.
             let serving = crate::http2::serve(front, stream, remote, &begun, stopping);
             tokio::task::unconstrained(serving).await.map_err(|fault| fault.to_string())
         }
-        // Closed without a response, as by etcd: a client with an invalid HTTP/2 preface could not read one of HTTP/1.
+        // Closed without a response, as by etcd: a client with an invalid HTTP/2 preface could not
+        // read one of HTTP/1.
         Ok(Ok(false)) if is_other_protocol(&said) => return,
         Ok(Ok(false)) => {
             tls::log_refused_tls(&said, peer);
@@ -194,7 +203,10 @@ async fn last_word(stopping: &mut watch::Receiver<bool>) {
 }
 
 /// Reads until the HTTP version is known; `said` gets the bytes read.
-async fn speaks_http2(stream: &mut (impl AsyncRead + Unpin), said: &mut Vec<u8>) -> io::Result<bool> {
+async fn speaks_http2(
+    stream: &mut (impl AsyncRead + Unpin),
+    said: &mut Vec<u8>,
+) -> io::Result<bool> {
     loop {
         if stream.read_buf(said).await? == 0 {
             return Ok(false);
@@ -211,9 +223,10 @@ async fn speaks_http2(stream: &mut (impl AsyncRead + Unpin), said: &mut Vec<u8>)
 
 /// Whether the bytes begin with a complete line of text that is not an HTTP/1 request.
 fn is_other_protocol(said: &[u8]) -> bool {
-    let line = said.trim_ascii_start().split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-    let is_text =
-        line.ends_with(b"\n") && line.trim_ascii_end().iter().all(|byte| matches!(byte, b' '..=b'~'));
+    let line =
+        said.trim_ascii_start().split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+    let is_text = line.ends_with(b"\n")
+        && line.trim_ascii_end().iter().all(|byte| matches!(byte, b' '..=b'~'));
     is_text && !line.windows(8).any(|part| part == b" HTTP/1.")
 }
 
@@ -252,14 +265,19 @@ async fn serve_http1<B: Backend>(
             let mut response = route(front, request).await;
             if *closing.borrow() {
                 // Announces the close: without it, the client's next request could be lost.
-                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                response
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, std::convert::Infallible>(response)
         }
     });
     let mut builder = http1::Builder::new();
     // `route` sets Date, because it works with a simulated clock as well.
-    builder.auto_date_header(false).timer(TokioTimer::new()).header_read_timeout(front.limits.header_timeout);
+    builder
+        .auto_date_header(false)
+        .timer(TokioTimer::new())
+        .header_read_timeout(front.limits.header_timeout);
     let mut connection =
         std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
     tokio::select! {

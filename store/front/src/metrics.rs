@@ -1,8 +1,9 @@
 //! Metrics for `/metrics`, in the Prometheus text format, under etcd's names.
 //!
-//! A registry of our own, for two reasons: etcd has gauges whose names end in `_total`, which client libraries refuse
-//! or rename; and a counter on the hot path is one relaxed addition to an array, without a lookup of labels. The node
-//! writes its own metrics (disk, peers, protocol) to the same [`Page`].
+//! A registry of our own, for two reasons: etcd has gauges whose names end in `_total`, which
+//! client libraries refuse or rename; and a counter on the hot path is one relaxed addition to an
+//! array, without a lookup of labels. The node writes its own metrics (disk, peers, protocol) to
+//! the same [`Page`].
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -51,7 +52,11 @@ pub(crate) fn write_connections(page: &mut Page) {
 /// Writes when the certificates in use expire. Reads their files.
 pub(crate) fn write_certificates(page: &mut Page) {
     let name = "synod_certificate_expiry_timestamp_seconds";
-    page.family(name, Kind::Gauge, "When the first certificate in a file expires, in seconds since 1970.");
+    page.family(
+        name,
+        Kind::Gauge,
+        "When the first certificate in a file expires, in seconds since 1970.",
+    );
     for (file, expiry) in synod_tls::certificate_expiries() {
         page.sample(name, &[("file", &file.to_string_lossy())], expiry);
     }
@@ -104,12 +109,18 @@ impl Metrics {
         let handling = match detail {
             Detail::Basic => None,
             Detail::Extensive => Some(
-                Method::ALL.iter().map(|_| Histogram::doubling(Duration::from_micros(100), 17)).collect(),
+                Method::ALL
+                    .iter()
+                    .map(|_| Histogram::doubling(Duration::from_micros(100), 17))
+                    .collect(),
             ),
         };
         Metrics {
             started: Method::ALL.iter().map(|_| AtomicU64::new(0)).collect(),
-            handled: Method::ALL.iter().map(|_| std::array::from_fn(|_| AtomicU64::new(0))).collect(),
+            handled: Method::ALL
+                .iter()
+                .map(|_| std::array::from_fn(|_| AtomicU64::new(0)))
+                .collect(),
             handling,
             read_latency: Histogram::doubling(Duration::from_micros(25), 20),
             write_latency: Histogram::doubling(Duration::from_micros(25), 20),
@@ -129,7 +140,11 @@ impl Metrics {
     }
 
     /// As [`Metrics::start`], with the call's version and span, if it has them.
-    pub(crate) fn start_call(self: &std::sync::Arc<Self>, method: Method, metadata: &Metadata) -> Tally {
+    pub(crate) fn start_call(
+        self: &std::sync::Arc<Self>,
+        method: Method,
+        metadata: &Metadata,
+    ) -> Tally {
         let mut tally = self.start(method, metadata.client_version());
         tally.record.origin = metadata.origin.clone();
         if let Some(tracer) = &self.tracer {
@@ -139,12 +154,17 @@ impl Metrics {
     }
 
     /// Counts a call as started; the returned tally counts it as handled.
-    pub fn start(self: &std::sync::Arc<Self>, method: Method, client_version: Option<&str>) -> Tally {
+    pub fn start(
+        self: &std::sync::Arc<Self>,
+        method: Method,
+        client_version: Option<&str>,
+    ) -> Tally {
         let number = self.started[method as usize].fetch_add(1, Relaxed);
         if let Some(version) = client_version {
             self.count_client(method, version);
         }
-        let begun = (self.handling.is_some() || number.is_multiple_of(TIMED_EVERY)).then(Instant::now);
+        let begun =
+            (self.handling.is_some() || number.is_multiple_of(TIMED_EVERY)).then(Instant::now);
         Tally {
             metrics: self.clone(),
             record: Record::new(method, Origin::default()),
@@ -165,8 +185,11 @@ impl Metrics {
         let mut versions = self.client_versions.lock();
         // Bounds the memory for versions, which are client input.
         let full = versions.len() >= CLIENT_VERSIONS_MAX;
-        let version =
-            if full && !versions.iter().any(|known| &*known.1 == version) { "other" } else { version };
+        let version = if full && !versions.iter().any(|known| &*known.1 == version) {
+            "other"
+        } else {
+            version
+        };
         match versions.iter_mut().find(|known| known.0 == kind && &*known.1 == version) {
             Some(known) => known.2 += 1,
             None => versions.push((kind, version.into(), 1)),
@@ -224,7 +247,11 @@ impl Metrics {
             histogram "synod_write_duration_seconds" = &self.write_latency;
         }
         if let Some(handling) = &self.handling {
-            page.family("grpc_server_handling_seconds", Kind::Histogram, "Response latency of RPCs.");
+            page.family(
+                "grpc_server_handling_seconds",
+                Kind::Histogram,
+                "Response latency of RPCs.",
+            );
             for &method in Method::ALL {
                 page.histogram_samples(
                     "grpc_server_handling_seconds",
@@ -279,7 +306,11 @@ pub enum Detail {
 
 /// In the order of their names, as Go's library writes labels: scripts compare whole lines.
 fn labels(method: Method) -> [(&'static str, &'static str); 3] {
-    [("grpc_method", method.name()), ("grpc_service", method.service()), ("grpc_type", method.shape().name())]
+    [
+        ("grpc_method", method.name()),
+        ("grpc_service", method.service()),
+        ("grpc_type", method.shape().name()),
+    ]
 }
 
 /// Milliseconds of a clock that costs next to nothing, and is some milliseconds late.
@@ -291,7 +322,8 @@ fn coarse_millis() -> u32 {
     (now.tv_sec as u32).wrapping_mul(1000).wrapping_add((now.tv_nsec / 1_000_000) as u32)
 }
 
-/// A call in progress; counted as handled when dropped, and as cancelled unless [`Tally::end`] gave another code.
+/// A call in progress; counted as handled when dropped, and as cancelled unless [`Tally::end`] gave
+/// another code.
 pub struct Tally {
     metrics: std::sync::Arc<Metrics>,
     pub(crate) record: Record,
@@ -344,7 +376,9 @@ impl Drop for Tally {
             }
             match self.record.method {
                 Method::Range => self.metrics.read_latency.observe(took),
-                Method::Put | Method::DeleteRange | Method::Txn => self.metrics.write_latency.observe(took),
+                Method::Put | Method::DeleteRange | Method::Txn => {
+                    self.metrics.write_latency.observe(took)
+                }
                 _ => {}
             }
         }
@@ -383,7 +417,8 @@ mod tests {
         }
     }
 
-    /// A call counts as started at once and as handled at its end; a dropped one counts as cancelled.
+    /// A call counts as started at once and as handled at its end; a dropped one counts as
+    /// cancelled.
     #[test]
     fn calls_are_tallied() {
         let metrics = Arc::new(Metrics::new(Detail::Basic));
@@ -401,12 +436,13 @@ mod tests {
         assert!(!before.contains("grpc_code=\"Canceled\""));
         drop(watch);
         assert!(
-            text(&metrics).contains(&format!("handled_total{{grpc_code=\"Canceled\",{watch_labels}}} 1"))
+            text(&metrics)
+                .contains(&format!("handled_total{{grpc_code=\"Canceled\",{watch_labels}}} 1"))
         );
         assert!(before.contains("grpc_code=\"OK\",grpc_method=\"Put\""));
-        assert!(
-            before.contains("etcd_server_client_requests_total{client_api_version=\"3.6\",type=\"unary\"} 1")
-        );
+        assert!(before.contains(
+            "etcd_server_client_requests_total{client_api_version=\"3.6\",type=\"unary\"} 1"
+        ));
     }
 
     /// Reads and writes are timed by sample, or all of them with extensive metrics.
@@ -417,7 +453,8 @@ mod tests {
             for method in [Method::Range, Method::Status].into_iter().chain([Method::Put; 17]) {
                 metrics.start(method, None).end(Code::Ok);
             }
-            let count = |histogram: &Histogram| histogram.buckets().map(|(_, count)| count).sum::<u64>();
+            let count =
+                |histogram: &Histogram| histogram.buckets().map(|(_, count)| count).sum::<u64>();
             assert_eq!((count(&metrics.read_latency), count(&metrics.write_latency)), (1, writes));
         }
     }

@@ -15,12 +15,13 @@ pub struct Options {
     pub txn_ops_max: usize,
     /// The election timeout, which determines the shortest lease.
     pub election_timeout: Duration,
-    /// Whether to refuse membership changes that leave too few running members (`--strict-reconfig-check`).
+    /// Whether to refuse membership changes that leave too few running members
+    /// (`--strict-reconfig-check`).
     pub strict_reconfig: bool,
     /// The interval of progress notifications on an idle watch.
     pub progress_interval: Duration,
-    /// Concurrent calls of the JSON gateway; further ones wait. etcd's gateway is a gRPC client of its own server, so
-    /// the limit is the number of streams of that client's connection.
+    /// Concurrent calls of the JSON gateway; further ones wait. etcd's gateway is a gRPC client of
+    /// its own server, so the limit is the number of streams of that client's connection.
     pub gateway_calls_max: u32,
     /// The most learners (`--max-learners`).
     pub learners_max: usize,
@@ -61,7 +62,8 @@ pub struct ConnectionLimits {
     pub connections_max: usize,
     /// The time for requests in flight to finish on shutdown.
     pub drain: Duration,
-    /// The time for a connection to show its protocol, and for an HTTP/1 request to complete its headers.
+    /// The time for a connection to show its protocol, and for an HTTP/1 request to complete its
+    /// headers.
     pub header_timeout: Duration,
 }
 

@@ -13,7 +13,8 @@ impl From<Failure> for Status {
     fn from(failure: Failure) -> Status {
         match failure {
             Failure::NoLeader => no_leader(),
-            // etcd's Go client retries a write at its next endpoint after exactly this message, and after no other.
+            // etcd's Go client retries a write at its next endpoint after exactly this message, and
+            // after no other.
             Failure::Isolated => Status::new(Code::Unavailable, "there is no connection available"),
             Failure::NotLeader => not_leader(),
             Failure::LeaderChanged => leader_changed(),
@@ -36,9 +37,10 @@ impl From<Failure> for Status {
             Failure::UrlTaken => {
                 Status::new(Code::FailedPrecondition, "etcdserver: Peer URLs already exists")
             }
-            Failure::TooManyLearners => {
-                Status::new(Code::FailedPrecondition, "etcdserver: too many learner members in cluster")
-            }
+            Failure::TooManyLearners => Status::new(
+                Code::FailedPrecondition,
+                "etcdserver: too many learner members in cluster",
+            ),
             Failure::TooManyMembers => Status::new(
                 Code::FailedPrecondition,
                 format!("synod: a cluster has at most {MEMBERS_MAX} members"),

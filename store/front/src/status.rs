@@ -1,7 +1,7 @@
 //! gRPC status: the code and message of a failed call.
 //!
-//! etcd's clients compare messages letter by letter, so they are part of the API; each is defined here once. An error
-//! that etcd has always keeps etcd's code.
+//! etcd's clients compare messages letter by letter, so they are part of the API; each is defined
+//! here once. An error that etcd has always keeps etcd's code.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -230,9 +230,10 @@ impl From<OpError> for Status {
             OpError::StreamFilter => {
                 Status::new(Code::Unimplemented, "RangeStream does not support revision filters")
             }
-            OpError::AlreadyDone => {
-                Status::new(Code::Unavailable, "synod: this request was already executed, or has expired")
-            }
+            OpError::AlreadyDone => Status::new(
+                Code::Unavailable,
+                "synod: this request was already executed, or has expired",
+            ),
             OpError::AnswerTooLarge => Status::new(
                 Code::ResourceExhausted,
                 "synod: the response exceeds 16 MiB: request less at a time",
@@ -244,7 +245,9 @@ impl From<OpError> for Status {
             OpError::UserEmpty
             | OpError::RoleEmpty
             | OpError::AuthRevisionOld
-            | OpError::InvalidAuthManagement => Status::new(Code::InvalidArgument, error.to_string()),
+            | OpError::InvalidAuthManagement => {
+                Status::new(Code::InvalidArgument, error.to_string())
+            }
             OpError::PermissionDenied => Status::new(Code::PermissionDenied, error.to_string()),
             OpError::TokenInvalid => Status::new(Code::Unauthenticated, error.to_string()),
             OpError::TooManyQuotas

@@ -56,7 +56,8 @@ impl Stream for TcpStream {
     }
 }
 
-/// A connection other than plain TCP: a Unix socket, or plain text on a port with TLS; or TLS over either.
+/// A connection other than plain TCP: a Unix socket, or plain text on a port with TLS; or TLS over
+/// either.
 pub(crate) type Secured = Either<Socket, Box<TlsStream>>;
 
 impl Stream for Secured {

@@ -83,7 +83,10 @@ impl Head {
 pub fn put_head(out: &mut BytesMut, length: usize, kind: u8, flags: u8, stream: u32) {
     assert!(length < 1 << 24, "a frame's payload is shorter than 16 MiB");
     out.put_u64(
-        (length as u64) << 40 | u64::from(kind) << 32 | u64::from(flags) << 24 | u64::from(stream >> 8),
+        (length as u64) << 40
+            | u64::from(kind) << 32
+            | u64::from(flags) << 24
+            | u64::from(stream >> 8),
     );
     out.put_u8(stream as u8);
 }
@@ -158,7 +161,10 @@ mod tests {
         let mut out = BytesMut::new();
         put_head(&mut out, 0x01_02_03, kind::DATA, flag::END_STREAM, 0x7abb_ccdd);
         let head = Head::read(&out).unwrap();
-        assert_eq!(head, Head { length: 0x01_02_03, kind: kind::DATA, flags: 1, stream: 0x7abb_ccdd });
+        assert_eq!(
+            head,
+            Head { length: 0x01_02_03, kind: kind::DATA, flags: 1, stream: 0x7abb_ccdd }
+        );
         out[5] |= 0x80;
         assert_eq!(Head::read(&out), Some(head));
         assert_eq!(Head::read(&out[..8]), None);

@@ -1,5 +1,5 @@
-//! HPACK, the header compression of HTTP/2 (RFC 7541): a complete decoder, and an encoder for the few forms that are
-//! used here.
+//! HPACK, the header compression of HTTP/2 (RFC 7541): a complete decoder, and an encoder for the
+//! few forms that are used here.
 
 use std::collections::VecDeque;
 
@@ -24,7 +24,8 @@ impl Field {
     }
 }
 
-/// Why a header block is invalid. It is a connection error, because the following blocks depend on the table.
+/// Why a header block is invalid. It is a connection error, because the following blocks depend on
+/// the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HpackError {
     /// The block ends within a field.
@@ -230,7 +231,8 @@ pub fn put_remembered(out: &mut BytesMut, name: &[u8], value: &[u8]) {
     put_string(out, value);
 }
 
-/// Appends a table size update that empties the peer's table; valid only before the first field of a block.
+/// Appends a table size update that empties the peer's table; valid only before the first field of
+/// a block.
 pub fn put_table_emptied(out: &mut BytesMut) {
     out.put_u8(0x20);
 }
@@ -335,7 +337,10 @@ mod tests {
 
     fn text(fields: &[Field]) -> Vec<String> {
         let words = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        fields.iter().map(|field| format!("{}: {}", words(&field.name), words(&field.value))).collect()
+        fields
+            .iter()
+            .map(|field| format!("{}: {}", words(&field.name), words(&field.value)))
+            .collect()
     }
 
     fn decode(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<String>, HpackError> {
@@ -343,14 +348,14 @@ mod tests {
         decoder.decode(block, 1 << 16, &mut fields).map(|_| text(&fields))
     }
 
-    /// The Huffman-coded requests of RFC 7541, appendix C.4, each of which depends on the table that the one before
-    /// built.
+    /// The Huffman-coded requests of RFC 7541, appendix C.4, each of which depends on the table
+    /// that the one before built.
     #[test]
     fn requests_of_the_rfc() {
         let mut decoder = Decoder::default();
         let first = [
-            0x82, 0x86, 0x84, 0x41, 0x8c, 0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4,
-            0xff,
+            0x82, 0x86, 0x84, 0x41, 0x8c, 0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab,
+            0x90, 0xf4, 0xff,
         ];
         let site = ":authority: www.example.com";
         let common = [":method: GET", ":scheme: http", ":path: /", site];
@@ -358,8 +363,8 @@ mod tests {
         let second = [0x82, 0x86, 0x84, 0xbe, 0x58, 0x86, 0xa8, 0xeb, 0x10, 0x64, 0x9c, 0xbf];
         assert_eq!(decode(&mut decoder, &second).unwrap()[3..], [site, "cache-control: no-cache"]);
         let third = [
-            0x82, 0x87, 0x85, 0xbf, 0x40, 0x88, 0x25, 0xa8, 0x49, 0xe9, 0x5b, 0xa9, 0x7d, 0x7f, 0x89, 0x25,
-            0xa8, 0x49, 0xe9, 0x5b, 0xb8, 0xe8, 0xb4, 0xbf,
+            0x82, 0x87, 0x85, 0xbf, 0x40, 0x88, 0x25, 0xa8, 0x49, 0xe9, 0x5b, 0xa9, 0x7d, 0x7f,
+            0x89, 0x25, 0xa8, 0x49, 0xe9, 0x5b, 0xb8, 0xe8, 0xb4, 0xbf,
         ];
         let third = decode(&mut decoder, &third).unwrap();
         assert_eq!(third[3..], [site, "custom-key: custom-value"]);
@@ -385,7 +390,8 @@ mod tests {
         assert_eq!((decoder.size, decoder.table.len()), (0, 0));
     }
 
-    /// The table's size may change only at the beginning of a block, and never above the agreed limit.
+    /// The table's size may change only at the beginning of a block, and never above the agreed
+    /// limit.
     #[test]
     fn table_sizes() {
         assert_eq!(decode(&mut Decoder::default(), &[0x20, 0x82]).unwrap(), [":method: GET"]);
@@ -407,7 +413,8 @@ mod tests {
     }
 
     proptest! {
-        /// Encoded fields survive a round trip; any other bytes give an error or fields, never a panic.
+        /// Encoded fields survive a round trip; any other bytes give an error or fields, never a
+        /// panic.
         #[test]
         fn any_bytes(block: Vec<u8>, name in "[a-z-]{1,40}", value in proptest::collection::vec(any::<u8>(), 0..400)) {
             let _ = decode(&mut Decoder::default(), &block);

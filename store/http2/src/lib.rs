@@ -1,9 +1,9 @@
 //! HTTP/2 frames and header compression, without a socket (RFC 9113, RFC 7541).
 //!
-//! Shared by the client port and the load generator: the encoding of frames ([`frame`]) and header blocks ([`hpack`],
-//! [`huffman`]). Streams, flow control and the meaning of requests are left to the users. The encoder covers what gRPC
-//! needs (fields as literals, or with the few table entries that the caller tracks); the decoder covers the whole
-//! standard.
+//! Shared by the client port and the load generator: the encoding of frames ([`frame`]) and header
+//! blocks ([`hpack`], [`huffman`]). Streams, flow control and the meaning of requests are left to
+//! the users. The encoder covers what gRPC needs (fields as literals, or with the few table entries
+//! that the caller tracks); the decoder covers the whole standard.
 //!
 //! All input is validated and bounded: an invalid block or frame is an error, never a panic.
 

@@ -1,16 +1,17 @@
 //! The storage of versions: append-only chunks of memory, in the order of revisions.
 //!
-//! Every version of every key is one record in a chunk: a small header, then the pair as [`KeyValue`] encodes
-//! it. An [`At`] of eight bytes refers to a version. Records are appended in the order of their revisions, and
-//! a chunk that is compacted is replaced *in its place*. So the chunks from first to last are the history in
-//! order: watchers catch up, and the consistency hash is computed, by walking them. The price is that a chunk's
-//! memory is freed only once its live records have been moved (see `scrub`).
+//! Every version of every key is one record in a chunk: a small header, then the pair as
+//! [`KeyValue`] encodes it. An [`At`] of eight bytes refers to a version. Records are appended in
+//! the order of their revisions, and a chunk that is compacted is replaced *in its place*. So the
+//! chunks from first to last are the history in order: watchers catch up, and the consistency hash
+//! is computed, by walking them. The price is that a chunk's memory is freed only once its live
+//! records have been moved (see `scrub`).
 //!
-//! The tombstones of a deferred deletion are the exception: their chunks are inserted later, into a gap that
-//! [`Arena::leave_gap`] has left.
+//! The tombstones of a deferred deletion are the exception: their chunks are inserted later, into a
+//! gap that [`Arena::leave_gap`] has left.
 //!
-//! Sealed chunks are shared and immutable; only the tail, and a chunk that is being moved, are written. So a
-//! frozen copy shares all chunks but those two.
+//! Sealed chunks are shared and immutable; only the tail, and a chunk that is being moved, are
+//! written. So a frozen copy shares all chunks but those two.
 //!
 //! A long value is not in its record, but in [`Values`], under the same revision.
 
@@ -26,8 +27,8 @@ use crate::record::KeyValue;
 use crate::version::Header;
 pub(crate) use crate::version::{Accounts, Record, mix, tombstone_size, version_size};
 
-/// The size of a chunk; a larger record gets a chunk of its own. Just below the size from which common
-/// allocators map pages for each block.
+/// The size of a chunk; a larger record gets a chunk of its own. Just below the size from which
+/// common allocators map pages for each block.
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024 - 64;
 
 /// Things that are prefetched together.
@@ -70,8 +71,9 @@ struct Sealed {
     last: Rev,
 }
 
-/// Takes the content of a buffer as shared bytes. If much of its capacity is unused, it is copied and the buffer stays:
-/// shrinking it would leave a gap in the heap that is too short for the next long value.
+/// Takes the content of a buffer as shared bytes. If much of its capacity is unused, it is copied
+/// and the buffer stays: shrinking it would leave a gap in the heap that is too short for the next
+/// long value.
 fn without_waste(buffer: &mut Vec<u8>) -> Bytes {
     if buffer.capacity() - buffer.len() <= CHUNK_BYTES / 16 {
         return std::mem::take(buffer).into();
@@ -91,8 +93,9 @@ struct Open {
 
 /// All chunks.
 ///
-/// Invariants: `order` names every sealed chunk once, by ascending revisions, and the tail follows them all; an `At` in
-/// the index names a record of a sealed chunk, of the tail, or of the chunk that is being moved.
+/// Invariants: `order` names every sealed chunk once, by ascending revisions, and the tail follows
+/// them all; an `At` in the index names a record of a sealed chunk, of the tail, or of the chunk
+/// that is being moved.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arena {
     chunks: Vec<Option<Bytes>>,
@@ -141,9 +144,11 @@ impl Arena {
 
     /// Looks at the beginning of each record, so that its memory is near when its key is read next.
     pub(crate) fn touch(&self, records: impl Iterator<Item = At>) {
-        let records: Few<&[u8]> = records.map(|at| &self.bytes(at.chunk())[at.offset as usize..]).collect();
+        let records: Few<&[u8]> =
+            records.map(|at| &self.bytes(at.chunk())[at.offset as usize..]).collect();
         // A header with a short key and its revisions may span two cache lines.
-        let sum = records.iter().fold(0, |sum, rest| sum ^ rest[0] ^ rest[(rest.len() - 1).min(48)]);
+        let sum =
+            records.iter().fold(0, |sum, rest| sum ^ rest[0] ^ rest[(rest.len() - 1).min(48)]);
         std::hint::black_box(sum);
     }
 
@@ -156,7 +161,12 @@ impl Arena {
     }
 
     /// Appends a version and returns its size and digest; revisions must ascend.
-    pub(crate) fn append(&mut self, rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> (At, Accounts) {
+    pub(crate) fn append(
+        &mut self,
+        rev: Rev,
+        tombstone: bool,
+        pair: &KeyValue<'_>,
+    ) -> (At, Accounts) {
         let header = if self.values.takes(pair.value.len()) {
             self.values.push(rev, pair.value);
             Header::of_stub(rev, pair)
@@ -243,7 +253,10 @@ impl Arena {
     }
 
     /// The records of a chunk, each with its reference.
-    pub(crate) fn records_of(id: u32, chunk: &[u8]) -> impl Iterator<Item = (At, Record<'_>, &[u8])> {
+    pub(crate) fn records_of(
+        id: u32,
+        chunk: &[u8],
+    ) -> impl Iterator<Item = (At, Record<'_>, &[u8])> {
         let mut rest = chunk;
         std::iter::from_fn(move || {
             let before = rest;
@@ -263,7 +276,10 @@ impl Arena {
     pub(crate) fn move_record(&mut self, record: &Record<'_>, raw: &[u8]) -> At {
         let moving = self.moving.as_mut().expect("a move was begun");
         let rev = record.rev();
-        assert!(moving.bytes.is_empty() || moving.last < rev, "records keep their order when they are moved");
+        assert!(
+            moving.bytes.is_empty() || moving.last < rev,
+            "records keep their order when they are moved"
+        );
         moving.last = rev;
         let at = At::new(moving.id, moving.bytes.len(), record.tombstone);
         moving.bytes.extend_from_slice(raw);
@@ -287,7 +303,8 @@ impl Arena {
     /// Replaces the chunks at `positions` by the open chunk.
     pub(crate) fn end_move(&mut self, positions: std::ops::Range<usize>) {
         let mut moving = self.moving.take().expect("a move was begun");
-        let kept = (!moving.bytes.is_empty()).then_some(Sealed { id: moving.id, last: moving.last });
+        let kept =
+            (!moving.bytes.is_empty()).then_some(Sealed { id: moving.id, last: moving.last });
         for Sealed { id, .. } in self.order.splice(positions, kept) {
             let gone = self.chunks[id as usize].take().expect("a sealed chunk is there");
             self.sealed_bytes -= gone.len();
@@ -308,12 +325,20 @@ impl Arena {
 
     /// The history from a main revision on, in order.
     pub(crate) fn history(&self, from: i64) -> impl Iterator<Item = (At, Record<'_>)> {
-        self.history_at(Rev { main: from, sub: 0 }, 0).skip_while(move |(_, record)| record.main() < from)
+        self.history_at(Rev { main: from, sub: 0 }, 0)
+            .skip_while(move |(_, record)| record.main() < from)
     }
 
     /// The history from an offset of the chunk that has the revision `rev`.
-    pub(crate) fn history_at(&self, rev: Rev, mut offset: usize) -> impl Iterator<Item = (At, Record<'_>)> {
-        let ids = self.order[self.position_of(rev)..].iter().map(|sealed| sealed.id).chain([self.tail.id]);
+    pub(crate) fn history_at(
+        &self,
+        rev: Rev,
+        mut offset: usize,
+    ) -> impl Iterator<Item = (At, Record<'_>)> {
+        let ids = self.order[self.position_of(rev)..]
+            .iter()
+            .map(|sealed| sealed.id)
+            .chain([self.tail.id]);
         ids.flat_map(move |id| {
             let bytes = self.bytes(id);
             let mut rest = &bytes[std::mem::take(&mut offset)..];
@@ -333,7 +358,11 @@ impl Arena {
 
     /// All chunks with their IDs, in the order of the history.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = (u32, &[u8])> {
-        self.order.iter().map(|sealed| sealed.id).chain([self.tail.id]).map(|id| (id, self.bytes(id)))
+        self.order
+            .iter()
+            .map(|sealed| sealed.id)
+            .chain([self.tail.id])
+            .map(|id| (id, self.bytes(id)))
     }
 
     /// The IDs of all chunks, in the order of the history.
@@ -346,7 +375,8 @@ impl Arena {
 mod tests {
     use super::*;
 
-    /// Records of any length are read back, and a half-empty tail is used again instead of being shrunk.
+    /// Records of any length are read back, and a half-empty tail is used again instead of being
+    /// shrunk.
     #[test]
     fn long_records_leave_no_gaps() {
         let (mut arena, mut written) = (Arena::new(None), Vec::new());

@@ -1,4 +1,5 @@
-//! Sorts versions by their values in bounded memory: by a first piece of each, and the ties by the next piece.
+//! Sorts versions by their values in bounded memory: by a first piece of each, and the ties by the
+//! next piece.
 
 use crate::arena::{Arena, At};
 use crate::error::OpError;
@@ -13,17 +14,24 @@ pub(crate) fn sort(arena: &Arena, versions: &mut [At], descends: bool) -> Result
     sort_within(arena, versions, descends, PIECES_BYTES)
 }
 
-fn sort_within(arena: &Arena, versions: &mut [At], descends: bool, bytes: usize) -> Result<(), OpError> {
+fn sort_within(
+    arena: &Arena,
+    versions: &mut [At],
+    descends: bool,
+    bytes: usize,
+) -> Result<(), OpError> {
     // Stretches of versions whose values are equal up to an offset.
     let mut open = vec![(0..versions.len(), 0)];
     while let Some((stretch, offset)) = open.pop() {
         let length = (bytes / stretch.len().max(1)).max(PIECE_BYTES_MIN);
-        let piece = |value: &[u8]| Box::<[u8]>::from(&value[offset..value.len().min(offset + length)]);
+        let piece =
+            |value: &[u8]| Box::<[u8]>::from(&value[offset..value.len().min(offset + length)]);
         let pieces = versions[stretch.clone()]
             .iter()
             .map(|at| Ok((arena.with_value(&arena.record(*at), piece)?, *at)));
         let mut pieces: Vec<_> = pieces.collect::<Result<_, OpError>>()?;
-        pieces.sort_by(|(one, _), (other, _)| if descends { other.cmp(one) } else { one.cmp(other) });
+        pieces
+            .sort_by(|(one, _), (other, _)| if descends { other.cmp(one) } else { one.cmp(other) });
         let mut start = stretch.start;
         for ties in pieces.chunk_by(|(one, _), (other, _)| one == other) {
             let end = start + ties.len();
@@ -45,7 +53,8 @@ mod tests {
     use crate::arena::Rev;
     use crate::record::KeyValue;
 
-    /// Values that differ late, or not at all, are ordered as by one stable sort of the whole values.
+    /// Values that differ late, or not at all, are ordered as by one stable sort of the whole
+    /// values.
     #[test]
     fn pieces_give_the_order_of_whole_values() {
         let (mut arena, mut rng) = (Arena::new(None), Rng::new(1));
@@ -58,7 +67,9 @@ mod tests {
         let written: Vec<_> = (2..300).map(&mut append).collect();
         for descends in [false, true] {
             let mut expected = written.clone();
-            expected.sort_by(|(_, one), (_, other)| if descends { other.cmp(one) } else { one.cmp(other) });
+            expected.sort_by(
+                |(_, one), (_, other)| if descends { other.cmp(one) } else { one.cmp(other) },
+            );
             let mut versions: Vec<At> = written.iter().map(|(at, _)| *at).collect();
             sort_within(&arena, &mut versions, descends, 0).expect("they are in memory");
             assert!(versions.iter().eq(expected.iter().map(|(at, _)| at)));

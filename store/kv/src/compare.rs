@@ -14,7 +14,11 @@ use crate::view::View;
 /// Gives the value of a stub.
 type ReadValue<'a> = &'a mut dyn FnMut(&Record<'_>) -> Result<Bytes, OpError>;
 
-pub(crate) fn all_hold(view: &View, values: &Prefetched, compares: &[Compare]) -> Result<bool, OpError> {
+pub(crate) fn all_hold(
+    view: &View,
+    values: &Prefetched,
+    compares: &[Compare],
+) -> Result<bool, OpError> {
     for compare in compares {
         if !holds(view, compare, &mut |record| values.value(view, record))? {
             return Ok(false);
@@ -28,7 +32,9 @@ pub(crate) fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Resu
         return satisfies(read, compare, view.live(&compare.key));
     }
     let mut any = false;
-    for at in view.live_sample(&compare.key, &compare.range_end, |leaf| leaf_satisfies(compare, leaf)) {
+    for at in
+        view.live_sample(&compare.key, &compare.range_end, |leaf| leaf_satisfies(compare, leaf))
+    {
         any = true;
         if !satisfies(read, compare, Some(view.arena.record(at)))? {
             return Ok(false);
@@ -38,8 +44,8 @@ pub(crate) fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Resu
     Ok(any || satisfies(read, compare, None)?)
 }
 
-/// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a large deletion, such
-/// as "nothing was modified since", need not read every key.
+/// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a
+/// large deletion, such as "nothing was modified since", need not read every key.
 fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
     let (lowest, highest, given) = match compare.target {
         CompareTarget::Create(given) | CompareTarget::Mod(given) => (1, leaf.newest, given),
@@ -56,7 +62,11 @@ fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
     }
 }
 
-fn satisfies(read: ReadValue<'_>, compare: &Compare, record: Option<Record<'_>>) -> Result<bool, OpError> {
+fn satisfies(
+    read: ReadValue<'_>,
+    compare: &Compare,
+    record: Option<Record<'_>>,
+) -> Result<bool, OpError> {
     let pair = record.map(|record| record.stored()).unwrap_or_default();
     let is_equality = matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual);
     let order = match &compare.target {

@@ -1,6 +1,8 @@
-//! Copies pairs from the arena into replies, events and snapshots, with the values that are in files.
+//! Copies pairs from the arena into replies, events and snapshots, with the values that are in
+//! files.
 //!
-//! A copier either waits for the disk, or leaves a [hole](crate::holes) for each value that is not in memory.
+//! A copier either waits for the disk, or leaves a [hole](crate::holes) for each value that is not
+//! in memory.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use synod_values::{Place, Reader};
@@ -46,13 +48,18 @@ impl Copier {
         let to = out.len();
         out.put_slice(record.after_value());
         if value.is_none() {
-            self.holes.push(Hole { bounds: [start, from, to, out.len()], crc: record.crc(), place });
+            self.holes.push(Hole {
+                bounds: [start, from, to, out.len()],
+                crc: record.crc(),
+                place,
+            });
         }
     }
 
     /// The value of a stub, if it can be had.
     pub(crate) fn value(&mut self, record: &Record<'_>, place: &Place) -> Option<Bytes> {
-        let value = if self.waits { self.reader.read(place).ok() } else { self.reader.try_read(place) };
+        let value =
+            if self.waits { self.reader.read(place).ok() } else { self.reader.try_read(place) };
         value.filter(|value| matches!(place, Place::Memory(_)) || record.has_value(value))
     }
 
@@ -80,7 +87,8 @@ impl Arena {
         if record.inline().is_some() {
             return Ok(with(record.stored().value));
         }
-        let value = Copier::waiting(Reader::default()).value(record, &self.values.find(record.rev()));
+        let value =
+            Copier::waiting(Reader::default()).value(record, &self.values.find(record.rev()));
         value.map(|value| with(&value)).ok_or(OpError::Unreadable)
     }
 

@@ -1,7 +1,8 @@
 //! Continues a CRC-32C over bytes of which only the length and the checksum are known.
 //!
-//! Appending n bytes multiplies a checksum by x^(8n) modulo the polynomial, and adds theirs. `crc32c::crc32c_combine`
-//! rebuilds its matrices for each call, which takes longer than reading a value of 100 KB would.
+//! Appending n bytes multiplies a checksum by x^(8n) modulo the polynomial, and adds theirs.
+//! `crc32c::crc32c_combine` rebuilds its matrices for each call, which takes longer than reading a
+//! value of 100 KB would.
 
 /// The polynomial, with x^0 in the highest bit.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -45,7 +46,10 @@ mod tests {
             (0..17_000_000u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
         for length in [0, 1, 255, 256, 10_077, 65_536, 1_500_001, bytes.len()] {
             let (crc, part) = (crc32c::crc32c(b"key"), &bytes[..length]);
-            assert_eq!(append(crc, crc32c::crc32c(part), length as u32), crc32c::crc32c_append(crc, part));
+            assert_eq!(
+                append(crc, crc32c::crc32c(part), length as u32),
+                crc32c::crc32c_append(crc, part)
+            );
         }
     }
 }

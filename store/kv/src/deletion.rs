@@ -1,11 +1,14 @@
-//! Deferred deletions: a large deletion takes effect at once, and its tombstones are written later, in small steps.
+//! Deferred deletions: a large deletion takes effect at once, and its tombstones are written later,
+//! in small steps.
 //!
-//! Applying it only reserves the revisions of its tombstones and adds a [`Deletion`] to the view, which *hides* the
-//! deleted versions from every read (`live`). The steps then write the same records, at the same places in the history,
-//! as an immediate deletion would have. So no result depends on how far a replica has come, or on whether it defers at
-//! all. Whatever reads the whole history (hashes, snapshots, exports) works on a [completed](crate::view::View::completed) copy.
+//! Applying it only reserves the revisions of its tombstones and adds a [`Deletion`] to the view,
+//! which *hides* the deleted versions from every read (`live`). The steps then write the same
+//! records, at the same places in the history, as an immediate deletion would have. So no result
+//! depends on how far a replica has come, or on whether it defers at all. Whatever reads the whole
+//! history (hashes, snapshots, exports) works on a [completed](crate::view::View::completed) copy.
 //!
-//! Deletions are completed in the order of their revisions. Until the last one is, no version is removed or moved.
+//! Deletions are completed in the order of their revisions. Until the last one is, no version is
+//! removed or moved.
 
 use crate::arena::{Record, Rev};
 use crate::interval::Interval;
@@ -24,13 +27,16 @@ pub(crate) struct Deletion {
 }
 
 impl Deletion {
-    /// Whether this deletes a version, if that is its key's newest at the deletion's revision or later.
+    /// Whether this deletes a version, if that is its key's newest at the deletion's revision or
+    /// later.
     pub(crate) fn hides(&self, record: &Record<'_>) -> bool {
         self.keys.contains(record.key()) && self.deletes(record)
     }
 
     /// As [`Deletion::hides`], for a key within the interval.
     pub(crate) fn deletes(&self, record: &Record<'_>) -> bool {
-        !record.tombstone && record.rev() < self.rev && (self.lease == 0 || self.lease == record.lease())
+        !record.tombstone
+            && record.rev() < self.rev
+            && (self.lease == 0 || self.lease == record.lease())
     }
 }

@@ -1,7 +1,7 @@
 //! The errors of the store.
 //!
-//! The texts are etcd's own, because clients compare them letter by letter. The server maps each to a gRPC
-//! code.
+//! The texts are etcd's own, because clients compare them letter by letter. The server maps each to
+//! a gRPC code.
 
 /// Why a request was refused. The state is then unchanged, on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
@@ -34,7 +34,8 @@ pub enum OpError {
     /// The revision lies above the store's.
     #[error("etcdserver: mvcc: required revision is a future revision")]
     FutureRevision,
-    /// The quota of the store, or of a prefix, is exceeded: only operations that free space are allowed.
+    /// The quota of the store, or of a prefix, is exceeded: only operations that free space are
+    /// allowed.
     #[error("etcdserver: mvcc: database space exceeded")]
     NoSpace,
     /// The lease does not exist (any more).
@@ -64,8 +65,8 @@ pub enum OpError {
     /// This release cannot decode the command; a newer one may.
     #[error("synod: the command is unknown to this release")]
     UnknownCommand,
-    /// A request that was carried out before, or is so far behind its client's later ones that it never will
-    /// be.
+    /// A request that was carried out before, or is so far behind its client's later ones that it
+    /// never will be.
     #[error("synod: this request was already executed, or has expired")]
     AlreadyDone,
     /// The reads of a request would return more than every replica is ready to keep.
@@ -121,7 +122,8 @@ pub enum OpError {
         "synod: authentication is enabled, and a proxy cannot prove its client's identity to several members: connect to a member directly"
     )]
     Unnamed,
-    /// A value cannot be read from this replica's disk. A write that only needed it for its reply has taken effect.
+    /// A value cannot be read from this replica's disk. A write that only needed it for its reply
+    /// has taken effect.
     #[error(
         "synod: a value cannot be read from this member's disk, and its log names the file: use another member"
     )]
@@ -129,7 +131,8 @@ pub enum OpError {
     /// There are [`QUOTAS_MAX`](crate::quota::QUOTAS_MAX) quotas already.
     #[error("synod: at most 1024 prefixes can have a quota; remove one first")]
     TooManyQuotas,
-    /// The operation needs a total order of writes, which the protocol does not provide; the text says why.
+    /// The operation needs a total order of writes, which the protocol does not provide; the text
+    /// says why.
     #[error("{0}")]
     NeedsOneOrder(&'static str),
 }

@@ -17,13 +17,21 @@ pub(crate) fn unknown(what: &'static str, value: impl Into<u64>) -> WireError {
 }
 
 /// Reads one of these values: its place in the list is its number.
-pub(crate) fn one_of<T: Copy>(from: &mut Reader, what: &'static str, all: &[T]) -> Result<T, WireError> {
+pub(crate) fn one_of<T: Copy>(
+    from: &mut Reader,
+    what: &'static str,
+    all: &[T],
+) -> Result<T, WireError> {
     let number = from.u8(what)?;
     all.get(usize::from(number)).copied().ok_or_else(|| unknown(what, number))
 }
 
 /// Reads a byte of flags, and refuses any that are not in `allowed`.
-pub(crate) fn flags_from(from: &mut Reader, what: &'static str, allowed: u8) -> Result<u8, WireError> {
+pub(crate) fn flags_from(
+    from: &mut Reader,
+    what: &'static str,
+    allowed: u8,
+) -> Result<u8, WireError> {
     match from.u8(what)? {
         flags if flags & !allowed == 0 => Ok(flags),
         flags => Err(unknown(what, flags)),
@@ -31,7 +39,12 @@ pub(crate) fn flags_from(from: &mut Reader, what: &'static str, allowed: u8) -> 
 }
 
 /// Appends the byte that tells what follows, then the value.
-pub(crate) fn put_tagged<T>(out: &mut BytesMut, tag: u8, value: &T, encode: impl FnOnce(&T, &mut BytesMut)) {
+pub(crate) fn put_tagged<T>(
+    out: &mut BytesMut,
+    tag: u8,
+    value: &T,
+    encode: impl FnOnce(&T, &mut BytesMut),
+) {
     out.put_u8(tag);
     encode(value, out);
 }
@@ -49,7 +62,8 @@ pub(crate) fn text_from(from: &mut Reader, what: &'static str) -> Result<String,
     })
 }
 
-/// Checks that an encoding is refused when it is cut at any length, and that any one flipped bit causes no panic.
+/// Checks that an encoding is refused when it is cut at any length, and that any one flipped bit
+/// causes no panic.
 #[cfg(test)]
 pub(crate) fn refuses_damage<T: synod_core::Wire + std::fmt::Debug>(value: &T) {
     let bytes = value.to_bytes();

@@ -1,14 +1,15 @@
 //! etcd's consistency hash (`HashKV`) over keys and values, bit for bit.
 //!
-//! CRC-32C over the word `key`, then over each version up to a revision, in the order of revisions: its
-//! revision as in etcd's storage (eight bytes main, an underscore, eight bytes sub, and `t` for a tombstone),
-//! then its pair. At and below the compacted revision, only versions count that are their key's latest at the
-//! requested revision (etcd's `Keep`; the transcripts show it). If no key exists then, etcd hashes all versions
-//! that compaction kept, and so does this. Compacted versions that are still in memory make no difference. Values in
-//! files are not read: the checksums of their pairs are known.
+//! CRC-32C over the word `key`, then over each version up to a revision, in the order of revisions:
+//! its revision as in etcd's storage (eight bytes main, an underscore, eight bytes sub, and `t` for
+//! a tombstone), then its pair. At and below the compacted revision, only versions count that are
+//! their key's latest at the requested revision (etcd's `Keep`; the transcripts show it). If no key
+//! exists then, etcd hashes all versions that compaction kept, and so does this. Compacted versions
+//! that are still in memory make no difference. Values in files are not read: the checksums of
+//! their pairs are known.
 //!
-//! A hash changes when the history below its revision is compacted. As in etcd, the hash of the compacted revision itself
-//! is therefore kept as it was before: `CompactionHashes`.
+//! A hash changes when the history below its revision is compacted. As in etcd, the hash of the
+//! compacted revision itself is therefore kept as it was before: `CompactionHashes`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ pub struct HashKv {
 }
 
 impl View {
-    /// Hashes all versions up to a revision; zero and below mean the current one. Reads everything: for a large
-    /// store, call it on a frozen view in another thread.
+    /// Hashes all versions up to a revision; zero and below mean the current one. Reads everything:
+    /// for a large store, call it on a frozen view in another thread.
     ///
     /// # Errors
     /// If the revision is above the current or below the compacted one.
@@ -107,7 +108,10 @@ impl CompactionHashes {
     pub(crate) fn get(&self, revision: i64) -> Option<CompactionHash> {
         let known = self.known.iter().find(|hash| hash.hash_revision == revision);
         let due = || self.due.iter().find(|due| due.revision == revision);
-        known.copied().map(CompactionHash::Known).or_else(|| due().cloned().map(CompactionHash::Due))
+        known
+            .copied()
+            .map(CompactionHash::Known)
+            .or_else(|| due().cloned().map(CompactionHash::Due))
     }
 }
 
@@ -124,7 +128,8 @@ impl DueHash {
     pub fn compute(&self) -> HashKv {
         let (view, revision) = (self.view.completed(), &self.revision);
         // Compaction keeps a deletion at its own revision, which etcd counts as something present.
-        let mut last = view.arena.history(*revision).take_while(|(_, record)| record.main() == *revision);
+        let mut last =
+            view.arena.history(*revision).take_while(|(_, record)| record.main() == *revision);
         let is_empty = !view.has_keys_at(*revision) && !last.any(|(_, record)| record.tombstone);
         view.hash_up_to(*revision, is_empty)
     }
@@ -159,14 +164,15 @@ mod tests {
     use crate::Store;
     use crate::op::{DeleteRange, Op, Put};
 
-    /// The hash of a compacted revision, right after and later. The numbers are those of etcd 3.7.4 after the same
-    /// writes; where the last key was deleted, it differs from the one before.
+    /// The hash of a compacted revision, right after and later. The numbers are those of etcd 3.7.4
+    /// after the same writes; where the last key was deleted, it differs from the one before.
     #[test]
     fn compacted_revisions_keep_their_hash() {
         let mut store = Store::new();
         store.keep_compaction_hashes();
-        let apply =
-            |store: &mut Store, op| store.apply_op(&op, NodeId(1), Audience::None).result.expect("done");
+        let apply = |store: &mut Store, op| {
+            store.apply_op(&op, NodeId(1), Audience::None).result.expect("done")
+        };
         for i in 1..=40 {
             let key = bytes::Bytes::from_static(b"key0");
             let op = match i % 10 {
@@ -187,7 +193,9 @@ mod tests {
             apply(&mut store, Op::Compact { revision });
             while store.scrub(100) {}
             let expected = HashKv { hash: after, compact_revision, hash_revision: revision };
-            let Some(CompactionHash::Due(due)) = store.compaction_hash(revision) else { panic!("it is due") };
+            let Some(CompactionHash::Due(due)) = store.compaction_hash(revision) else {
+                panic!("it is due")
+            };
             assert_eq!(due.compute(), expected);
             store.hash_computed(expected);
             assert!(store.due_hash().is_none());

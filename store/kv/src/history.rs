@@ -1,9 +1,11 @@
-//! Export and import of the whole history, version by version, for the storage format of another server.
+//! Export and import of the whole history, version by version, for the storage format of another
+//! server.
 //!
-//! Both ways the versions come in the order of their revisions, as they are in memory: a pair encoded as
-//! `mvccpb.KeyValue`, or a tombstone, whose pair has only its key. The export contains only versions that
-//! compaction kept. An import may contain compacted ones, because other servers remove them late, too: they are
-//! dropped. Leases come at the end and are attached to their keys by the records.
+//! Both ways the versions come in the order of their revisions, as they are in memory: a pair
+//! encoded as `mvccpb.KeyValue`, or a tombstone, whose pair has only its key. The export contains
+//! only versions that compaction kept. An import may contain compacted ones, because other servers
+//! remove them late, too: they are dropped. Leases come at the end and are attached to their keys
+//! by the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -56,12 +58,21 @@ impl History {
     /// Starts at the oldest version. Completes deferred deletions in a copy, which may take long.
     #[must_use]
     pub fn new(view: Arc<View>) -> History {
-        let view = if view.deletions.is_empty() { view } else { Arc::new(view.completed().into_owned()) };
+        let view =
+            if view.deletions.is_empty() { view } else { Arc::new(view.completed().into_owned()) };
         let copier = Some(Copier::waiting(Reader::passing()));
-        History { chunks: view.arena.chunk_names(), view, chunk: 0, offset: 0, copier, pair: BytesMut::new() }
+        History {
+            chunks: view.arena.chunk_names(),
+            view,
+            chunk: 0,
+            offset: 0,
+            copier,
+            pair: BytesMut::new(),
+        }
     }
 
-    /// Gives zeros instead of the values that are in files, until [`History::rewind`]: for a pass that only measures.
+    /// Gives zeros instead of the values that are in files, until [`History::rewind`]: for a pass
+    /// that only measures.
     #[must_use]
     pub fn measuring(self) -> History {
         History { copier: None, ..self }
@@ -87,8 +98,9 @@ impl History {
             self.offset += record.raw_len();
             let main = record.main();
             let is_kept = main > *compacted || {
-                let newest =
-                    index.get(arena, record.key()).and_then(|slot| slot.version_at(arena, *compacted));
+                let newest = index
+                    .get(arena, record.key())
+                    .and_then(|slot| slot.version_at(arena, *compacted));
                 newest == Some(at) && (!record.tombstone || main == *compacted)
             };
             if !is_kept {
@@ -127,12 +139,17 @@ pub struct Rest {
 }
 
 impl FrozenStore {
-    /// Splits the state into the parts that other servers have, too: the versions, the rest, and the members.
+    /// Splits the state into the parts that other servers have, too: the versions, the rest, and
+    /// the members.
     #[must_use]
     pub fn into_parts(self) -> (View, Rest, BTreeMap<u64, MemberAttributes>) {
         let FrozenStore { view, leases, alarms, members, auth, quotas, .. } = self;
         let (revision, compacted) = (view.revision, view.compacted);
-        (view, Rest { revision, compacted, leases, alarms, auth: auth.state().clone(), quotas }, members)
+        (
+            view,
+            Rest { revision, compacted, leases, alarms, auth: auth.state().clone(), quotas },
+            members,
+        )
     }
 }
 
@@ -190,7 +207,12 @@ impl Builder {
     }
 
     /// Adds the next version, which `append` writes.
-    pub(crate) fn insert(&mut self, rev: Rev, key: &[u8], append: impl FnOnce(&mut Arena) -> (At, Accounts)) {
+    pub(crate) fn insert(
+        &mut self,
+        rev: Rev,
+        key: &[u8],
+        append: impl FnOnce(&mut Arena) -> (At, Accounts),
+    ) {
         assert!(rev > self.last, "revisions ascend");
         let View { arena, index, .. } = &mut self.view;
         let place = index.find(arena, key);
@@ -266,8 +288,8 @@ mod tests {
         store.apply_op(op, NodeId(1), Audience::None).result.expect("it is allowed");
     }
 
-    /// Exporting and importing a store gives the same store, to the byte: with tombstones, leases, several
-    /// changes in one write, and compacted versions that are still in memory.
+    /// Exporting and importing a store gives the same store, to the byte: with tombstones, leases,
+    /// several changes in one write, and compacted versions that are still in memory.
     #[test]
     fn a_history_makes_the_same_store() {
         let mut store = Store::new();
@@ -294,7 +316,8 @@ mod tests {
             while let Some(written) = history.advance().expect("it is in memory") {
                 builder.push(&written).expect("it is in order");
             }
-            let leases = store.leases().iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect();
+            let leases =
+                store.leases().iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect();
             let rest = Rest {
                 revision: store.revision(),
                 compacted: store.compacted(),
@@ -307,7 +330,10 @@ mod tests {
             assert_eq!(again.digest(), store.digest(), "{compacted:?}");
             assert_eq!(again.digest_audited(), store.digest_audited());
             assert_eq!(again.leases(), store.leases());
-            assert!(store.freeze().into_bytes() == again.freeze().into_bytes(), "the same snapshot");
+            assert!(
+                store.freeze().into_bytes() == again.freeze().into_bytes(),
+                "the same snapshot"
+            );
         }
     }
 
@@ -330,6 +356,9 @@ mod tests {
         }
         builder.push(&good).expect("this one can be");
         assert!(builder.push(&good).is_err(), "twice");
-        assert!(builder.finish(Rest { compacted: 9, ..Rest::default() }).is_err(), "compacted in the future");
+        assert!(
+            builder.finish(Rest { compacted: 9, ..Rest::default() }).is_err(),
+            "compacted in the future"
+        );
     }
 }

@@ -1,12 +1,13 @@
 //! The index from keys to versions: a sorted array of sorted arrays.
 //!
-//! Leaves hold up to [`LEAF_SLOTS_MAX`] keys each, in order; above them is one array of the leaves with a
-//! separator key before each. A slot takes sixteen bytes and holds no key: the key is read from the newest
-//! version's record. So a million keys of 16 + 256 bytes take about 324 bytes each, in total; maps that own
-//! their keys need 80 bytes more (`docs/reference/decisions.md`).
+//! Leaves hold up to [`LEAF_SLOTS_MAX`] keys each, in order; above them is one array of the leaves
+//! with a separator key before each. A slot takes sixteen bytes and holds no key: the key is read
+//! from the newest version's record. So a million keys of 16 + 256 bytes take about 324 bytes each,
+//! in total; maps that own their keys need 80 bytes more (`docs/reference/decisions.md`).
 //!
-//! Leaves are shared with frozen copies and copied on write. Each stores the weight of its live keys and the
-//! newest revision in it, so that counting a range at a recent revision reads leaves, not keys.
+//! Leaves are shared with frozen copies and copied on write. Each stores the weight of its live
+//! keys and the newest revision in it, so that counting a range at a recent revision reads leaves,
+//! not keys.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -61,8 +62,8 @@ impl Run<'_> {
 
 /// All keys, in order.
 ///
-/// Invariants: no leaf is empty, except that there is always one leaf; separators ascend strictly, and the first counts as
-/// below everything; `hints` has the [`hint`] of each of the others.
+/// Invariants: no leaf is empty, except that there is always one leaf; separators ascend strictly,
+/// and the first counts as below everything; `hints` has the [`hint`] of each of the others.
 #[derive(Clone, Debug)]
 pub(crate) struct Index {
     branches: Vec<Branch>,
@@ -78,8 +79,8 @@ impl Default for Index {
     }
 }
 
-/// A number that ascends with the keys: the eight bytes after `prefix`, padded with zeros. Keys without the prefix get the
-/// lowest or the highest.
+/// A number that ascends with the keys: the eight bytes after `prefix`, padded with zeros. Keys
+/// without the prefix get the lowest or the highest.
 fn hint(key: &[u8], prefix: &[u8]) -> u64 {
     let (start, rest) = key.split_at(prefix.len().min(key.len()));
     match start.cmp(prefix) {
@@ -99,9 +100,11 @@ impl Index {
         self.find_in(self.find_leaf(key), arena, key)
     }
 
-    /// The same as [`Index::find`], but faster if the key belongs into the leaf of `near`, which may be out of date.
+    /// The same as [`Index::find`], but faster if the key belongs into the leaf of `near`, which
+    /// may be out of date.
     pub(crate) fn find_near(&self, arena: &Arena, key: &[u8], near: Place) -> Result<Place, Place> {
-        let begins_before = |leaf: usize| self.branches.get(leaf).is_some_and(|it| *it.separator <= *key);
+        let begins_before =
+            |leaf: usize| self.branches.get(leaf).is_some_and(|it| *it.separator <= *key);
         match begins_before(near.leaf) && !begins_before(near.leaf + 1) {
             true => self.find_in(near.leaf, arena, key),
             false => self.find(arena, key),
@@ -115,15 +118,17 @@ impl Index {
         }
     }
 
-    /// The likely position of each key, found without reading a record. The searches take their steps in turn, so
-    /// that they wait for memory together.
+    /// The likely position of each key, found without reading a record. The searches take their
+    /// steps in turn, so that they wait for memory together.
     pub(crate) fn guess<'a>(
         &self,
         keys: impl Iterator<Item = &'a [u8]>,
     ) -> impl Iterator<Item = Option<Place>> {
         let leaves: Few<_> = keys.map(|key| (self.find_leaf(key), key)).collect();
-        let mut searches: Few<_> =
-            leaves.iter().map(|&(leaf, key)| (leaf, self.branches[leaf].leaf.search(key))).collect();
+        let mut searches: Few<_> = leaves
+            .iter()
+            .map(|&(leaf, key)| (leaf, self.branches[leaf].leaf.search(key)))
+            .collect();
         for _ in 0..Search::STEPS {
             searches.iter_mut().for_each(|(_, search)| search.step());
         }
@@ -132,11 +137,13 @@ impl Index {
 
     /// Whether the key is at `place`, which may be out of date.
     pub(crate) fn has_at(&self, arena: &Arena, place: Place, key: &[u8]) -> bool {
-        let slot = self.branches.get(place.leaf).and_then(|branch| branch.leaf.slots.get(place.slot));
+        let slot =
+            self.branches.get(place.leaf).and_then(|branch| branch.leaf.slots.get(place.slot));
         slot.is_some_and(|slot| arena.record(slot.head).key() == key)
     }
 
-    /// The leaf that may contain the key: the number of separators, without the first, that are not above it.
+    /// The leaf that may contain the key: the number of separators, without the first, that are not
+    /// above it.
     fn find_leaf(&self, key: &[u8]) -> usize {
         let alike = equal_range(&self.hints[1..], hint(key, &self.prefix));
         alike.start + self.branches[1..][alike].partition_point(|branch| *branch.separator <= *key)
@@ -145,12 +152,15 @@ impl Index {
     fn insert_branch(&mut self, position: usize, branch: Branch) {
         self.hints.insert(position, hint(&branch.separator, &self.prefix));
         self.branches.insert(position, branch);
-        // An eighth at either end has no say: a few stray keys would make the hints of all others equal.
+        // An eighth at either end has no say: a few stray keys would make the hints of all others
+        // equal.
         let strays = (self.branches.len() - 1) / 8;
         let low = &self.branches[1 + strays].separator;
-        let prefix = &low[..common(low, &self.branches[self.branches.len() - 1 - strays].separator)];
+        let prefix =
+            &low[..common(low, &self.branches[self.branches.len() - 1 - strays].separator)];
         if *prefix != *self.prefix {
-            self.hints = self.branches.iter().map(|branch| hint(&branch.separator, prefix)).collect();
+            self.hints =
+                self.branches.iter().map(|branch| hint(&branch.separator, prefix)).collect();
             self.prefix = prefix.into();
         }
     }
@@ -168,8 +178,8 @@ impl Index {
         &self.branches[place.leaf].leaf.slots[place.slot]
     }
 
-    /// Adds a version of the key at `place` (as `find` returned it). It is newer than all others, of which
-    /// `before` is the newest.
+    /// Adds a version of the key at `place` (as `find` returned it). It is newer than all others,
+    /// of which `before` is the newest.
     pub(crate) fn push(
         &mut self,
         arena: &Arena,
@@ -186,7 +196,8 @@ impl Index {
         }
     }
 
-    /// Inserts a tombstone of the write at `main` after the oldest `earlier` versions of the key at `place`.
+    /// Inserts a tombstone of the write at `main` after the oldest `earlier` versions of the key at
+    /// `place`.
     pub(crate) fn insert_tombstone(
         &mut self,
         arena: &Arena,
@@ -232,7 +243,8 @@ impl Index {
         let full = &mut self.branches[place.leaf];
         let seam = full.leaf.seam();
         if seam.is_none() && place.slot == full.leaf.slots.len() {
-            // Keys that are inserted in ascending order fill their leaves: the new key starts a new leaf.
+            // Keys that are inserted in ascending order fill their leaves: the new key starts a new
+            // leaf.
             let last = arena.record(full.leaf.slots[place.slot - 1].head).key();
             let branch = Branch { separator: separator(last, key), leaf: Arc::default() };
             self.insert_branch(place.leaf + 1, branch);
@@ -250,7 +262,8 @@ impl Index {
         let left_last = arena.record(leaf.slots[seam - 1].head).key();
         let separator = separator(left_last, arena.record(right[0].head).key());
         let (prefix, newest) = (leaf.prefix.clone(), leaf.newest);
-        let mut right = Leaf { slots: right, hints, prefix, live: right_live, lease: leaf.lease, newest };
+        let mut right =
+            Leaf { slots: right, hints, prefix, live: right_live, lease: leaf.lease, newest };
         leaf.sharpen(arena);
         right.sharpen(arena);
         // A key between the halves goes where the separator leads the next search.
@@ -259,8 +272,8 @@ impl Index {
         if goes_left { place } else { Place { leaf: place.leaf + 1, slot: place.slot - seam } }
     }
 
-    /// Changes the slot at `place` with `change`. The newest version must stay live or deleted as it was;
-    /// `Emptied` removes the slot.
+    /// Changes the slot at `place` with `change`. The newest version must stay live or deleted as
+    /// it was; `Emptied` removes the slot.
     pub(crate) fn rework(&mut self, place: Place, change: impl FnOnce(&mut Slot) -> Trimmed) {
         let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
         let slot = &mut leaf.slots[place.slot];
@@ -286,7 +299,9 @@ impl Index {
         let end = Place { leaf: self.branches.len(), slot: 0 };
         match bound {
             Bound::Unbounded => end,
-            Bound::Included(key) => self.normal(self.find(arena, key).unwrap_or_else(|place| place)),
+            Bound::Included(key) => {
+                self.normal(self.find(arena, key).unwrap_or_else(|place| place))
+            }
             Bound::Excluded(key) => self.normal(match self.find(arena, key) {
                 Ok(place) => Place { slot: place.slot + 1, ..place },
                 Err(place) => place,
@@ -297,7 +312,9 @@ impl Index {
     /// Turns a position past the end of a leaf into the beginning of the next.
     pub(crate) fn normal(&self, place: Place) -> Place {
         match self.branches.get(place.leaf) {
-            Some(branch) if place.slot >= branch.leaf.slots.len() => Place { leaf: place.leaf + 1, slot: 0 },
+            Some(branch) if place.slot >= branch.leaf.slots.len() => {
+                Place { leaf: place.leaf + 1, slot: 0 }
+            }
             _ => place,
         }
     }
@@ -340,8 +357,8 @@ impl Index {
         })
     }
 
-    /// The number of slots between two positions, dead ones included: a cheap upper bound for a range's size.
-    /// Stops counting above `enough`.
+    /// The number of slots between two positions, dead ones included: a cheap upper bound for a
+    /// range's size. Stops counting above `enough`.
     pub(crate) fn breadth(&self, from: Place, to: Place, enough: usize) -> usize {
         let mut breadth = 0;
         for run in self.runs(from, to) {
@@ -367,7 +384,8 @@ impl Index {
             self.insert_branch(self.branches.len(), branch);
         }
         let last = self.branches.last_mut().expect("there is always a leaf");
-        let leaf = Arc::get_mut(&mut last.leaf).expect("nobody shares an index that is being read back");
+        let leaf =
+            Arc::get_mut(&mut last.leaf).expect("nobody shares an index that is being read back");
         if leaf.slots.capacity() == 0 {
             leaf.slots.reserve_exact(LEAF_SLOTS_MAX);
             leaf.hints.reserve_exact(LEAF_SLOTS_MAX);
@@ -409,7 +427,8 @@ mod tests {
             1 => format!("zebra/{number}"),
             _ => format!("/registry/pods/{:06}", number * 7_919 % 40_009),
         };
-        let keys = || ["/", "/registry/pods"].map(String::from).into_iter().chain((0..40_000).map(key));
+        let keys =
+            || ["/", "/registry/pods"].map(String::from).into_iter().chain((0..40_000).map(key));
         let (arena, index) = inserted(keys());
         assert_eq!(*index.prefix, *b"/registry/pods/0");
         for key in keys() {
@@ -418,13 +437,16 @@ mod tests {
         }
     }
 
-    /// No starting place changes the result: for keys that are there or not, separators, and leaves that are gone.
+    /// No starting place changes the result: for keys that are there or not, separators, and leaves
+    /// that are gone.
     #[test]
     fn searches_from_any_leaf_agree() {
-        let (arena, mut index) = inserted((0..3_000).map(|number| format!("{}/{number}", number % 3)));
+        let (arena, mut index) =
+            inserted((0..3_000).map(|number| format!("{}/{number}", number % 3)));
         for _ in 0..3 {
             let separators = index.branches.iter().map(|branch| branch.separator.to_vec());
-            let keys = (0..4_000).step_by(7).map(|number| format!("{}/{number}", number % 4).into_bytes());
+            let keys =
+                (0..4_000).step_by(7).map(|number| format!("{}/{number}", number % 4).into_bytes());
             for key in keys.chain(separators) {
                 for leaf in 0..index.branches.len() + 2 {
                     let near = Place { leaf, slot: 0 };
@@ -435,23 +457,31 @@ mod tests {
         }
     }
 
-    /// Keys ascend below one key with another prefix, for example when a prefix is filled: that key gets a leaf
-    /// of its own, the others fill theirs, and no search compares more than a few records.
+    /// Keys ascend below one key with another prefix, for example when a prefix is filled: that key
+    /// gets a leaf of its own, the others fill theirs, and no search compares more than a few
+    /// records.
     #[test]
     fn a_stray_key_does_not_blind_the_hints_of_others() {
         for stray in ["zebra", "aardvark"] {
             let ascending = (0..20_000).map(|number| format!("event/{number:012}"));
             let (arena, index) = inserted(std::iter::once(stray.to_owned()).chain(ascending));
             let leaves = 20_000usize.div_ceil(LEAF_SLOTS_MAX) + 2;
-            assert!(index.branches.len() <= leaves, "{} leaves, not {leaves}", index.branches.len());
+            assert!(
+                index.branches.len() <= leaves,
+                "{} leaves, not {leaves}",
+                index.branches.len()
+            );
             for branch in &index.branches {
                 let (hints, slots) = (&branch.leaf.hints, &branch.leaf.slots);
                 let alike = hints.chunk_by(|one, other| one == other).map(<[u32]>::len).max();
                 assert!(alike <= Some(10), "{stray}: {alike:?} of {} look alike", slots.len());
             }
-            let alike = index.hints[1..].chunk_by(|one, other| one == other).map(<[u64]>::len).max();
+            let alike =
+                index.hints[1..].chunk_by(|one, other| one == other).map(<[u64]>::len).max();
             assert!(alike <= Some(2), "{stray}: {alike:?} separators look alike");
-            let keys = index.slots(index.first(), index.end()).map(|(_, slot)| arena.record(slot.head).key());
+            let keys = index
+                .slots(index.first(), index.end())
+                .map(|(_, slot)| arena.record(slot.head).key());
             assert!(keys.is_sorted());
         }
     }

@@ -1,7 +1,8 @@
 //! The records that a snapshot keeps, and the number that each has in it.
 //!
-//! There is one bit for every eight bytes of the arena, set where a kept record begins. A record's number is the count
-//! of the bits before its own, so nothing is sorted or searched. The bits and their counts take a fiftieth of the arena.
+//! There is one bit for every eight bytes of the arena, set where a kept record begins. A record's
+//! number is the count of the bits before its own, so nothing is sorted or searched. The bits and
+//! their counts take a fiftieth of the arena.
 
 use crate::arena::{Arena, At, Record};
 
@@ -41,8 +42,13 @@ impl<'a> Kept<'a> {
             chunks[id as usize].word = words;
             words += words_of(bytes);
         }
-        let mut kept =
-            Kept { arena, chunks, words: vec![0; words], before: Vec::with_capacity(words), count: 0 };
+        let mut kept = Kept {
+            arena,
+            chunks,
+            words: vec![0; words],
+            before: Vec::with_capacity(words),
+            count: 0,
+        };
         records.for_each(|at| {
             let (word, bit) = kept.place(at);
             kept.words[word] |= bit;
@@ -97,7 +103,8 @@ mod tests {
     use crate::arena::{CHUNK_BYTES, Rev};
     use crate::record::KeyValue;
 
-    /// Any choice of records is numbered in order and written whole: the shortest ones, and those longer than a chunk.
+    /// Any choice of records is numbered in order and written whole: the shortest ones, and those
+    /// longer than a chunk.
     #[test]
     fn numbers_follow_the_history() {
         let (mut arena, mut rng, long) = (Arena::new(None), Rng::new(1), vec![7; 3 * CHUNK_BYTES]);
@@ -110,9 +117,14 @@ mod tests {
             let all = arena.chunks().flat_map(|(id, bytes)| Arena::records_of(id, bytes));
             let chosen: Vec<_> = all.filter(|_| rng.below(100) < percent).collect();
             let kept = Kept::of(&arena, chosen.iter().rev().map(|(at, ..)| *at));
-            assert!(chosen.iter().map(|(at, ..)| kept.number(*at)).eq(0..kept.count()), "{percent} %");
             assert!(
-                kept.records().flat_map(|(_, raw)| raw).eq(chosen.iter().flat_map(|(.., raw)| *raw)),
+                chosen.iter().map(|(at, ..)| kept.number(*at)).eq(0..kept.count()),
+                "{percent} %"
+            );
+            assert!(
+                kept.records()
+                    .flat_map(|(_, raw)| raw)
+                    .eq(chosen.iter().flat_map(|(.., raw)| *raw)),
                 "{percent} %"
             );
         }

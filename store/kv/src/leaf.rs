@@ -1,8 +1,8 @@
 //! A leaf of the index: a sorted run of keys.
 //!
-//! The keys are in their records, scattered in memory, so a search that compared keys would miss the cache at
-//! each step. It compares hints first: four bytes of each key, in one array, taken from where the keys of the
-//! leaf begin to differ. It reads records only where hints are equal.
+//! The keys are in their records, scattered in memory, so a search that compared keys would miss
+//! the cache at each step. It compares hints first: four bytes of each key, in one array, taken
+//! from where the keys of the leaf begin to differ. It reads records only where hints are equal.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -18,7 +18,8 @@ pub(crate) const LEAF_SLOTS_MAX: usize = 512;
 
 /// A run of keys.
 ///
-/// Invariants: all keys begin with `prefix`; `hints` has for each slot the four bytes of its key that follow the prefix.
+/// Invariants: all keys begin with `prefix`; `hints` has for each slot the four bytes of its key
+/// that follow the prefix.
 #[derive(Clone, Debug, Default)]
 // In this order, counting and searching each read few cache lines.
 #[repr(C)]
@@ -131,9 +132,9 @@ impl Leaf {
         self.hints.extend(self.slots.iter().map(|slot| hint(arena.record(slot.head).key(), skip)));
     }
 
-    /// Finds where to split off a few keys at one end that share a shorter prefix with the others than the
-    /// others share among themselves. In one leaf they would make nearly all hints equal, and every search
-    /// would have to read records.
+    /// Finds where to split off a few keys at one end that share a shorter prefix with the others
+    /// than the others share among themselves. In one leaf they would make nearly all hints equal,
+    /// and every search would have to read records.
     pub(crate) fn seam(&self) -> Option<usize> {
         let most = *self.hints.get(self.hints.len() / 2)?;
         let from = self.hints.partition_point(|hint| *hint < most);
@@ -143,7 +144,8 @@ impl Leaf {
         (is_most && seam > 0).then_some(seam)
     }
 
-    /// Lengthens the prefix if all keys continue with the same byte, which would make a useless hint.
+    /// Lengthens the prefix if all keys continue with the same byte, which would make a useless
+    /// hint.
     pub(crate) fn sharpen(&mut self, arena: &Arena) {
         let (Some(first), Some(last)) = (self.slots.first(), self.slots.last()) else { return };
         let first = arena.record(first.head).key();
@@ -160,7 +162,9 @@ pub(crate) fn equal_range<T: Copy + Ord>(hints: &[T], wanted: T) -> Range<usize>
     let from = hints.partition_point(|hint| *hint < wanted);
     // Hints seldom repeat, which saves the second search.
     let count = match hints[from..] {
-        [_, second, ..] if second == wanted => hints[from..].partition_point(|hint| *hint == wanted),
+        [_, second, ..] if second == wanted => {
+            hints[from..].partition_point(|hint| *hint == wanted)
+        }
         [first, ..] => usize::from(first == wanted),
         [] => 0,
     };

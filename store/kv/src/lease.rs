@@ -1,11 +1,11 @@
 //! The replicated part of leases: which exist, their time to live, and their keys.
 //!
-//! Expiry is not part of it: only the leader's clock decides that (`lessor`), and revokes the lease through the
-//! log. A key's record contains its lease, so the keys of each lease are rebuilt from the records when a
-//! snapshot is read.
+//! Expiry is not part of it: only the leader's clock decides that (`lessor`), and revokes the lease
+//! through the log. A key's record contains its lease, so the keys of each lease are rebuilt from
+//! the records when a snapshot is read.
 //!
-//! A deferred deletion of a range detaches its keys only as it writes their tombstones. Until then they are *stale*:
-//! still in [`Lease::keys`], but skipped by [`Leases::keys_after`].
+//! A deferred deletion of a range detaches its keys only as it writes their tombstones. Until then
+//! they are *stale*: still in [`Lease::keys`], but skipped by [`Leases::keys_after`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -23,7 +23,8 @@ pub struct Lease {
     pub ttl: i64,
     /// The remaining seconds at the last checkpoint; 0 if there was none since it was renewed.
     pub remaining: i64,
-    /// The attached keys, in order. Includes deleted ones while [`Store::is_deleting`](crate::Store::is_deleting).
+    /// The attached keys, in order. Includes deleted ones while
+    /// [`Store::is_deleting`](crate::Store::is_deleting).
     pub keys: BTreeSet<Box<[u8]>>,
     /// The weight of `keys`.
     pub(crate) weight: Weight,
@@ -142,7 +143,11 @@ impl Leases {
     }
 
     /// The keys of a lease after `key`, in order; none if there is no such lease.
-    pub fn keys_after<'a>(&'a self, id: i64, key: &[u8]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    pub fn keys_after<'a>(
+        &'a self,
+        id: i64,
+        key: &[u8],
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         self.get(id).map(|lease| self.attached(lease, Bound::Excluded(key))).into_iter().flatten()
     }
 
@@ -161,7 +166,9 @@ impl Leases {
                 let Detaching { keys: deleted, newer } = &self.detaching[position];
                 let newer = newer.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next();
                 keys = match newer.or(deleted.to.as_ref()) {
-                    Some(next) => lease.keys.range::<[u8], _>((Bound::Included(&**next), Bound::Unbounded)),
+                    Some(next) => {
+                        lease.keys.range::<[u8], _>((Bound::Included(&**next), Bound::Unbounded))
+                    }
                     None => Default::default(),
                 };
             }
@@ -173,7 +180,8 @@ impl Leases {
         self.detaching.iter().position(|it| it.keys.contains(key) && !it.newer.contains(key))
     }
 
-    /// The weight of a lease without its stale keys. Weighs the stale keys or the others, whichever are fewer.
+    /// The weight of a lease without its stale keys. Weighs the stale keys or the others, whichever
+    /// are fewer.
     pub(crate) fn attached_weight(&self, lease: &Lease, weigh: impl Fn(&[u8]) -> Weight) -> Weight {
         let attached = || self.attached(lease, Bound::Unbounded);
         let stale = || {

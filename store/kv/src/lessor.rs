@@ -1,12 +1,12 @@
 //! The expiry of leases, which only the leader's clock decides (etcd's lessor).
 //!
-//! Nothing here is replicated. But every replica learns of grants and renewals, so it knows by its own clock when
-//! a lease ends at the latest. A new leader continues from there, and adds the time of the election: a lease never
-//! expires early, and outlives its TTL only a little.
-//! The time is an argument; a lease that was granted since the last call starts to run at the next one.
+//! Nothing here is replicated. But every replica learns of grants and renewals, so it knows by its
+//! own clock when a lease ends at the latest. A new leader continues from there, and adds the time
+//! of the election: a lease never expires early, and outlives its TTL only a little. The time is an
+//! argument; a lease that was granted since the last call starts to run at the next one.
 //!
-//! An expired lease can no longer be renewed, even if its revocation has not been decided yet: otherwise a
-//! client could be told that its lease is alive, and still lose its keys.
+//! An expired lease can no longer be renewed, even if its revocation has not been decided yet:
+//! otherwise a client could be told that its lease is alive, and still lose its keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,13 +19,15 @@ use crate::lease::{Lease, Leases};
 use crate::mutants::Mutant;
 use crate::op::Op;
 
-/// Leases that may expire within one second after a new leader took over; the others live a little longer.
+/// Leases that may expire within one second after a new leader took over; the others live a little
+/// longer.
 pub const EXPIRIES_PER_SECOND_MAX: usize = 750;
 
 /// The delay after which a revocation that has not been applied is proposed again.
 pub const REVOKE_RETRY: Duration = Duration::from_secs(3);
 
-/// The interval of checkpoints of a long lease's remaining time, and how long a lease must be to have them.
+/// The interval of checkpoints of a long lease's remaining time, and how long a lease must be to
+/// have them.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The minimum time to live: one and a half election timeouts, in whole seconds.
@@ -48,13 +50,15 @@ struct LeaseTimer {
     noted: bool,
 }
 
-/// Upper bounds for the ends of leases, from the times at which this replica applied their grants and renewals.
+/// Upper bounds for the ends of leases, from the times at which this replica applied their grants
+/// and renewals.
 #[derive(Debug, Default)]
 struct Bounds {
     ends: HashMap<i64, Time, FixedState>,
     /// Leases that were granted or renewed since the last call with the time, with their TTLs.
     fresh: Vec<(i64, i64)>,
-    /// Leases that are not in `ends` may have been renewed until this time; `None`: until the next call with the time.
+    /// Leases that are not in `ends` may have been renewed until this time; `None`: until the next
+    /// call with the time.
     unknown_until: Option<Time>,
 }
 
@@ -94,10 +98,13 @@ impl Lessor {
         self.advance(now);
         self.leading = true;
         let share = if Mutant::LeaseHalfOver.is_on() { 2 } else { 1 };
-        let end = |(id, lease)| (now + self.bounds.end(id, lease, now).since(now) / share + extension, id);
+        let end = |(id, lease)| {
+            (now + self.bounds.end(id, lease, now).since(now) / share + extension, id)
+        };
         let mut ends: Vec<(Time, i64)> = leases.iter().map(end).collect();
         ends.sort_unstable();
-        // Leases that expire in the same second, beyond the maximum for a second, are delayed by whole seconds.
+        // Leases that expire in the same second, beyond the maximum for a second, are delayed by
+        // whole seconds.
         let mut window = Time::ZERO;
         let mut inside = 0;
         for (end, id) in ends {
@@ -165,9 +172,11 @@ impl Lessor {
         for (id, ttl) in std::mem::take(&mut self.bounds.fresh) {
             let end = now + seconds(ttl);
             self.bounds.ends.entry(id).and_modify(|bound| *bound = end);
-            // A renewal may be inherited from the previous leader. It cannot save a lease that is being revoked.
-            let is_extended =
-                |soft: &LeaseTimer| soft.end.is_none_or(|before| before < end && soft.due == before);
+            // A renewal may be inherited from the previous leader. It cannot save a lease that is
+            // being revoked.
+            let is_extended = |soft: &LeaseTimer| {
+                soft.end.is_none_or(|before| before < end && soft.due == before)
+            };
             if self.leases.get(&id).is_some_and(is_extended) {
                 self.start(id, end, now);
             }
@@ -189,8 +198,8 @@ impl Lessor {
         }
     }
 
-    /// Renews a lease to its full time; `None` if it does not exist, has expired, or this replica does not
-    /// lead.
+    /// Renews a lease to its full time; `None` if it does not exist, has expired, or this replica
+    /// does not lead.
     pub fn renew(&mut self, id: i64, now: Time) -> Option<Renewal> {
         self.advance(now);
         let soft = *self.leases.get(&id)?;
@@ -211,12 +220,17 @@ impl Lessor {
         })
     }
 
-    /// Expired leases, at most `count_max`, earliest first, whose revocation is to be proposed. Each is
-    /// returned again after [`REVOKE_RETRY`] if it still exists.
+    /// Expired leases, at most `count_max`, earliest first, whose revocation is to be proposed.
+    /// Each is returned again after [`REVOKE_RETRY`] if it still exists.
     pub fn expired(&mut self, now: Time, count_max: usize) -> Vec<i64> {
         self.advance(now);
-        let due: Vec<(Time, i64)> =
-            self.by_due.iter().take_while(|(due, _)| *due <= now).take(count_max).copied().collect();
+        let due: Vec<(Time, i64)> = self
+            .by_due
+            .iter()
+            .take_while(|(due, _)| *due <= now)
+            .take(count_max)
+            .copied()
+            .collect();
         for entry in &due {
             self.by_due.remove(entry);
             let soft = self.leases.get_mut(&entry.1).expect("what is due exists");
@@ -229,8 +243,13 @@ impl Lessor {
     /// The remaining times of at most `count_max` long leases, to be proposed as a checkpoint.
     pub fn checkpoint(&mut self, now: Time, count_max: usize) -> Option<Op> {
         self.advance(now);
-        let due: Vec<(Time, i64)> =
-            self.by_checkpoint.iter().take_while(|(due, _)| *due <= now).take(count_max).copied().collect();
+        let due: Vec<(Time, i64)> = self
+            .by_checkpoint
+            .iter()
+            .take_while(|(due, _)| *due <= now)
+            .take(count_max)
+            .copied()
+            .collect();
         let mut remaining = Vec::new();
         for entry in &due {
             self.by_checkpoint.remove(entry);
@@ -238,7 +257,8 @@ impl Lessor {
             soft.checkpoint = now + CHECKPOINT_INTERVAL;
             self.by_checkpoint.insert((soft.checkpoint, entry.1));
             // Rounded up, so that a lease never ends early by a checkpoint.
-            let left = soft.end.map_or(soft.ttl, |end| end.since(now).as_millis().div_ceil(1000) as i64);
+            let left =
+                soft.end.map_or(soft.ttl, |end| end.since(now).as_millis().div_ceil(1000) as i64);
             if left > 0 {
                 // A renewal must follow it in the log, also while it is in flight.
                 soft.noted = true;
@@ -286,8 +306,8 @@ mod tests {
         leases
     }
 
-    /// A lease expires when its time is over, and not before; a renewal restarts it; an expired lease cannot be
-    /// renewed.
+    /// A lease expires when its time is over, and not before; a renewal restarts it; an expired
+    /// lease cannot be renewed.
     #[test]
     fn leases_end_in_time_and_never_early() {
         let mut lessor = Lessor::default();
@@ -301,8 +321,16 @@ mod tests {
         assert_eq!(lessor.remaining(1, start + SECOND * 19), Some(SECOND));
         assert_eq!(lessor.expired(start + SECOND * 20, 9), [1]);
         assert_eq!(lessor.renew(1, start + SECOND * 20), None, "its revocation is under way");
-        assert_eq!(lessor.expired(start + SECOND * 22, 9), [2], "lease 1 is not named again at once");
-        assert_eq!(lessor.expired(start + SECOND * 23, 9), [1], "but it is when the revocation got lost");
+        assert_eq!(
+            lessor.expired(start + SECOND * 22, 9),
+            [2],
+            "lease 1 is not named again at once"
+        );
+        assert_eq!(
+            lessor.expired(start + SECOND * 23, 9),
+            [1],
+            "but it is when the revocation got lost"
+        );
         lessor.revoked(1);
         lessor.demote();
         assert_eq!(lessor.renew(2, start), None, "who does not lead renews nothing");
@@ -320,8 +348,8 @@ mod tests {
         assert_eq!(lessor.expired(Time::ZERO + SECOND * 8, 9), [7]);
     }
 
-    /// Thousands of leases that would expire together after a change of leader are spread over seconds, and
-    /// none expires early.
+    /// Thousands of leases that would expire together after a change of leader are spread over
+    /// seconds, and none expires early.
     #[test]
     fn piled_up_ends_are_spread() {
         let lengths: Vec<(i64, i64)> = (1..=3000).map(|id| (id, 5)).collect();
@@ -333,8 +361,12 @@ mod tests {
                 lessor.expired(Time::ZERO + SECOND * second, usize::MAX).len(),
                 EXPIRIES_PER_SECOND_MAX
             );
-            let named: Vec<i64> =
-                lessor.leases.iter().filter(|(_, it)| it.due > it.end.unwrap()).map(|(id, _)| *id).collect();
+            let named: Vec<i64> = lessor
+                .leases
+                .iter()
+                .filter(|(_, it)| it.due > it.end.unwrap())
+                .map(|(id, _)| *id)
+                .collect();
             named.into_iter().for_each(|id| lessor.revoked(id));
         }
     }
@@ -365,7 +397,8 @@ mod tests {
         assert_eq!(ttl_min(Duration::from_millis(5000)), 8);
     }
 
-    /// A new leader continues from the last grant or renewal that it applied, unless renewals may be missing.
+    /// A new leader continues from the last grant or renewal that it applied, unless renewals may
+    /// be missing.
     #[test]
     fn a_new_leader_keeps_the_remaining_time() {
         let leases = leases(&[(1, 10), (2, 10)]);
@@ -375,7 +408,10 @@ mod tests {
         lessor.noted(2, leases.get(2).unwrap());
         lessor.advance(at(5));
         lessor.promote(&leases, at(8), SECOND);
-        assert_eq!([1, 2].map(|id| lessor.remaining(id, at(8))), [Some(SECOND * 3), Some(SECOND * 8)]);
+        assert_eq!(
+            [1, 2].map(|id| lessor.remaining(id, at(8))),
+            [Some(SECOND * 3), Some(SECOND * 8)]
+        );
 
         lessor.assume_renewed(at(7));
         lessor.promote(&leases, at(8), SECOND);

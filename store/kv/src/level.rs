@@ -1,15 +1,15 @@
 //! Feature levels: which release knows which commands.
 //!
-//! Members announce their level when they connect. A command is proposed only when all of them know it, because one
-//! that does not would have to stop.
+//! Members announce their level when they connect. A command is proposed only when all of them know
+//! it, because one that does not would have to stop.
 
 use synod_core::{Level, WireError};
 
 use crate::op_wire::{AUTH, MARK, PREFIX_QUOTA, SIGNED, unsigned};
 use crate::{OpError, Store};
 
-/// The level that the command with this payload needs. Some releases that announce no level know users, but they cannot
-/// be distinguished from the others.
+/// The level that the command with this payload needs. Some releases that announce no level know
+/// users, but they cannot be distinguished from the others.
 #[must_use]
 pub fn of_command(payload: &[u8]) -> Level {
     match payload.first() {
@@ -58,7 +58,8 @@ mod tests {
         Store::is_unknown(&store.apply(Index(1), &command, Audience::None))
     }
 
-    /// A new operation or a new field stops a member; a transaction that is nested too deeply does not.
+    /// A new operation or a new field stops a member; a transaction that is nested too deeply does
+    /// not.
     #[test]
     fn unknown_commands_are_not_skipped() {
         let (mut store, known) = (Store::new(), Op::Compact { revision: 1 }.payload());
@@ -71,7 +72,8 @@ mod tests {
     /// The first role raises the store's level to that of its command.
     #[test]
     fn users_raise_the_level() {
-        let (mut store, role) = (Store::new(), Op::Auth(AuthOp::RoleAdd { role: "r".into() }).payload());
+        let (mut store, role) =
+            (Store::new(), Op::Auth(AuthOp::RoleAdd { role: "r".into() }).payload());
         assert_eq!((store.level(), of_command(&role)), (Level::UNANNOUNCED, Level::USERS));
         stops_the_member(&mut store, &role);
         assert_eq!(store.level(), Level::USERS);

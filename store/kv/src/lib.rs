@@ -1,25 +1,29 @@
 //! The replicated key-value store: MVCC with transactions, leases and watches, as in etcd.
 //!
-//! It is a state machine in the sense of [`synod_core::Machine`], and independent of protocols, protobuf
-//! services, clocks and threads. Commands come in as [`op::Op`]s, in order. Only the expiry of leases
-//! and logins depends on time, which is an argument; neither is replicated.
+//! It is a state machine in the sense of [`synod_core::Machine`], and independent of protocols,
+//! protobuf services, clocks and threads. Commands come in as [`op::Op`]s, in order. Only the
+//! expiry of leases and logins depends on time, which is an argument; neither is replicated.
 //!
 //! From the outside in:
 //! - [`op`], [`validate`], [`error`]: requests, their checks and their errors
-//! - `op_wire`, `txn_wire`, `reply_wire`: their encoding, and that of the replies; `fields`: what these share
+//! - `op_wire`, `txn_wire`, `reply_wire`: their encoding, and that of the replies; `fields`: what
+//!   these share
 //! - [`once`]: exactly-once requests of clients that trust no single replica
-//! - [`store`]: the state machine, also without a total order; [`snapshot`]: the encoding of its state
+//! - [`store`]: the state machine, also without a total order; [`snapshot`]: the encoding of its
+//!   state
 //! - [`history`]: export and import, version by version
 //! - [`range`], [`hash`], [`usage`]: reading a [`view::View`]; `txn`, `compare`: writing
 //! - [`auth`]: users, roles and authorisation; [`quota`]: limits by key prefix
 //! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
 //! - [`watch`]: the watch hub
-//! - `deletion`, `tombstones`, `live`, `weight`, `interval`: large deletions, whose tombstones are written later
+//! - `deletion`, `tombstones`, `live`, `weight`, `interval`: large deletions, whose tombstones are
+//!   written later
 //! - `marks`: which of two writes wins where there is no total order
-//! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and their storage;
-//!   `scrub`: freeing memory after compaction
-//! - [`values`]: long values, in files; [`operands`], `prefetched`: writes that wait for them; `copier`, [`holes`]: replies
-//!   that do; [`linked`]: snapshots that name them; [`repair`]: replacing damaged ones; `search`: finding their copies
+//! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and
+//!   their storage; `scrub`: freeing memory after compaction
+//! - [`values`]: long values, in files; [`operands`], `prefetched`: writes that wait for them;
+//!   `copier`, [`holes`]: replies that do; [`linked`]: snapshots that name them; [`repair`]:
+//!   replacing damaged ones; `search`: finding their copies
 //! - [`salvage`]: a store from damaged files that no peer can repair
 
 mod arena;

@@ -1,12 +1,14 @@
-//! Linked snapshots, which name the files of long values instead of holding them, and their whole form for peers.
+//! Linked snapshots, which name the files of long values instead of holding them, and their whole
+//! form for peers.
 //!
 //! ```text
 //! magic 4 · format 5 · the table of sealed runs, with its length · a snapshot of format 1 to 4, without its checksum
 //! offset of the first record 8 · offset after the last one 8 · length of the whole form 8 · CRC-32C of all before, 4
 //! ```
 //!
-//! The records of sealed values are stubs. The whole form is that snapshot with their values: the bytes that a store
-//! without files writes, which every release reads. It is made while it is read, so it takes neither memory nor disk.
+//! The records of sealed values are stubs. The whole form is that snapshot with their values: the
+//! bytes that a store without files writes, which every release reads. It is made while it is read,
+//! so it takes neither memory nor disk.
 
 use std::io;
 use std::ops::Range;
@@ -32,8 +34,9 @@ fn table(snapshot: &SnapshotRef) -> io::Result<Option<(Table, u64)>> {
     let start = snapshot.read(0, 16)?;
     let Some([FORMAT_LINKED, rest @ ..]) = start.strip_prefix(MAGIC) else { return Ok(None) };
     let mut rest = rest;
-    let length =
-        take_varint(&mut rest).filter(|length| *length < snapshot.bytes).ok_or_else(|| bad("its table"))?;
+    let length = take_varint(&mut rest)
+        .filter(|length| *length < snapshot.bytes)
+        .ok_or_else(|| bad("its table"))?;
     let offset = (start.len() - rest.len()) as u64;
     Ok(Some((Table(snapshot.read(offset, length as usize)?), offset + length)))
 }
@@ -48,7 +51,9 @@ pub fn announce(snapshot: &SnapshotRef, files: &Files) -> io::Result<()> {
 
 /// The whole form of any snapshot.
 pub(crate) fn whole(snapshot: &SnapshotRef, files: Option<&Arc<Files>>) -> io::Result<SnapshotRef> {
-    let (Some(files), Some((table, start))) = (files, table(snapshot)?) else { return Ok(snapshot.clone()) };
+    let (Some(files), Some((table, start))) = (files, table(snapshot)?) else {
+        return Ok(snapshot.clone());
+    };
     let end = snapshot
         .bytes
         .checked_sub((TRAILER_BYTES + CHECKSUM_BYTES) as u64)
@@ -72,7 +77,8 @@ struct Whole {
     records: Range<u64>,
     /// The offset of the trailer.
     end: u64,
-    /// Places where reads have ended, in order: the next read continues at one, and a repeated one goes back to one.
+    /// Places where reads have ended, in order: the next read continues at one, and a repeated one
+    /// goes back to one.
     marks: Mutex<Vec<Mark>>,
 }
 
@@ -85,9 +91,11 @@ struct Mark {
 }
 
 impl Whole {
-    /// Appends the whole form of the record or the stretch at `mark`, and returns its length in the linked form.
+    /// Appends the whole form of the record or the stretch at `mark`, and returns its length in the
+    /// linked form.
     fn piece(&self, mark: Mark, copier: &mut Copier, out: &mut BytesMut) -> io::Result<u64> {
-        let read = |length: u64| -> io::Result<Bytes> { self.linked.read(mark.linked, length as usize) };
+        let read =
+            |length: u64| -> io::Result<Bytes> { self.linked.read(mark.linked, length as usize) };
         if mark.linked > self.end {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -112,7 +120,8 @@ impl SnapshotSource for Whole {
     fn read_at(&self, mut offset: u64, mut buffer: &mut [u8]) -> io::Result<()> {
         let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
         let mut next = marks[marks.partition_point(|mark| mark.whole <= offset) - 1];
-        let (mut mark, mut piece, mut copier) = (next, BytesMut::new(), Copier::waiting(Reader::passing()));
+        let (mut mark, mut piece, mut copier) =
+            (next, BytesMut::new(), Copier::waiting(Reader::passing()));
         while !buffer.is_empty() {
             mark = next;
             piece.clear();

@@ -1,6 +1,8 @@
-//! Which keys exist at a revision: those with a version in the index that no deferred deletion hides.
+//! Which keys exist at a revision: those with a version in the index that no deferred deletion
+//! hides.
 //!
-//! Ranges are judged leaf by leaf, so that counting or skipping millions of deleted keys reads few records.
+//! Ranges are judged leaf by leaf, so that counting or skipping millions of deleted keys reads few
+//! records.
 
 use crate::arena::{At, Record};
 use crate::deletion::Deletion;
@@ -30,7 +32,8 @@ enum Liveness {
 }
 
 impl View {
-    /// The oldest deferred deletion up to a main revision that hides this version, which is its key's newest then.
+    /// The oldest deferred deletion up to a main revision that hides this version, which is its
+    /// key's newest then.
     #[inline]
     pub(crate) fn hidden_by(&self, at: At, main: i64) -> Option<&Deletion> {
         if self.deletions.is_empty() {
@@ -92,7 +95,9 @@ impl View {
         to: Place,
         main: i64,
     ) -> impl Iterator<Item = (Place, At)> {
-        self.index.runs(from, to).flat_map(move |run| self.live_of(run, self.liveness(run.leaf, main), main))
+        self.index
+            .runs(from, to)
+            .flat_map(move |run| self.live_of(run, self.liveness(run.leaf, main), main))
     }
 
     fn live_of<'a>(
@@ -104,7 +109,9 @@ impl View {
         let slots = if liveness == Liveness::None { &[] } else { run.slots };
         slots.iter().enumerate().filter_map(move |(number, slot)| {
             let at = match liveness {
-                Liveness::None | Liveness::Heads => (!slot.head.is_tombstone()).then_some(slot.head),
+                Liveness::None | Liveness::Heads => {
+                    (!slot.head.is_tombstone()).then_some(slot.head)
+                }
                 Liveness::Versions => slot.live_at(&self.arena, main),
                 Liveness::Records => self.live_in(slot, main),
             };
@@ -119,7 +126,11 @@ impl View {
             true => Liveness::Heads,
             false => Liveness::Versions,
         };
-        if self.deletions.is_empty() { stored } else { self.liveness_if_hidden(leaf, main).unwrap_or(stored) }
+        if self.deletions.is_empty() {
+            stored
+        } else {
+            self.liveness_if_hidden(leaf, main).unwrap_or(stored)
+        }
     }
 
     /// `None` if no deferred deletion up to a main revision reaches the leaf.
@@ -171,9 +182,10 @@ impl View {
         let (from, to) = self.span(key, range_end);
         let weigh = |run: Run<'_>| match self.liveness(run.leaf, LATEST) {
             Liveness::Heads if run.is_whole() => run.leaf.live,
-            liveness => {
-                self.live_of(run, liveness, LATEST).map(|(_, at)| Weight::of(&self.arena.record(at))).sum()
-            }
+            liveness => self
+                .live_of(run, liveness, LATEST)
+                .map(|(_, at)| Weight::of(&self.arena.record(at)))
+                .sum(),
         };
         self.index.runs(from, to).map(weigh).sum()
     }

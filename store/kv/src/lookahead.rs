@@ -1,7 +1,7 @@
 //! Looks up the keys of the next writes together, so that their cache misses overlap.
 //!
-//! What is found is a guess: writes may fail, or insert keys and so move others. Each write checks its guess against
-//! the key, and searches the index if it is wrong.
+//! What is found is a guess: writes may fail, or insert keys and so move others. Each write checks
+//! its guess against the key, and searches the index if it is wrong.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -15,19 +15,21 @@ use crate::view::View;
 /// Where the next writes probably go.
 #[derive(Debug, Default)]
 pub(crate) struct Lookahead {
-    /// The likely places of the keys that are written next, in order; `None` for a key that seems to be new.
+    /// The likely places of the keys that are written next, in order; `None` for a key that seems
+    /// to be new.
     guesses: VecDeque<Option<Place>>,
     /// The place of the last key without a right guess: new keys often come in ascending order.
     last: Place,
 }
 
 impl Lookahead {
-    /// Replaces the guesses, and prefetches the versions of these keys. Each pass loads, for all keys, what the next
-    /// pass needs.
+    /// Replaces the guesses, and prefetches the versions of these keys. Each pass loads, for all
+    /// keys, what the next pass needs.
     pub(crate) fn prepare<'a>(&mut self, view: &View, keys: impl Iterator<Item = &'a [u8]>) {
         self.guesses.clear();
         self.guesses.extend(view.index.guess(keys));
-        let slots: Few<&Slot> = self.guesses.iter().flatten().map(|place| view.index.slot(*place)).collect();
+        let slots: Few<&Slot> =
+            self.guesses.iter().flatten().map(|place| view.index.slot(*place)).collect();
         // Short loops without branches: the processor has many of their loads in progress at once.
         black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.head.offset()));
         let older: Few<_> = slots.iter().filter_map(|slot| slot.older.as_ref()).collect();
@@ -76,12 +78,15 @@ mod tests {
         }
     }
 
-    /// Guesses never mislead: not after insertions and splits, a skipped write, or among keys with equal hints.
+    /// Guesses never mislead: not after insertions and splits, a skipped write, or among keys with
+    /// equal hints.
     #[test]
     fn wrong_guesses_are_noticed() {
         let (mut mvcc, mut lookahead, mut rng) = (Mvcc::new(), Lookahead::default(), Rng::new(1));
         for _ in 0..200 {
-            let key = |_| format!("{}{}", rng.below(900), ["", "/same/a", "/same/b"][rng.below(3) as usize]);
+            let key = |_| {
+                format!("{}{}", rng.below(900), ["", "/same/a", "/same/b"][rng.below(3) as usize])
+            };
             let keys: Vec<String> = (0..64).map(key).collect();
             lookahead.prepare(&mvcc.view, keys.iter().map(String::as_bytes));
             for key in keys.iter().filter(|_| rng.below(100) > 0) {

@@ -1,7 +1,7 @@
 //! The marks of the last writes, by which a convergent store decides which of two writes wins.
 //!
-//! A mark is a write's hybrid logical clock and its origin. `store::convergent` explains why deletions leave marks, too,
-//! and why the floor bounds their number.
+//! A mark is a write's hybrid logical clock and its origin. `store::convergent` explains why
+//! deletions leave marks, too, and why the floor bounds their number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,30 +39,31 @@ impl DeletedRange {
     }
 
     fn contains(&self, other: &DeletedRange) -> bool {
-        let reaches =
-            self.range_end == NO_END || other.range_end != NO_END && other.range_end <= self.range_end;
+        let reaches = self.range_end == NO_END
+            || other.range_end != NO_END && other.range_end <= self.range_end;
         self.key <= other.key && reaches
     }
 }
 
 /// The state of a convergent store in addition to its keys.
 ///
-/// Invariant: every mark in `keys` and `ranges` has a clock above `floor`, and `ages` holds exactly those of
-/// `keys`.
+/// Invariant: every mark in `keys` and `ranges` has a clock above `floor`, and `ages` holds exactly
+/// those of `keys`.
 #[derive(Clone, Debug)]
 pub(crate) struct Convergent {
     /// The replica whose history this is.
     pub(crate) node: NodeId,
     /// The number of deliveries of each origin.
     pub(crate) vector: Vector,
-    /// The number of delivered commands of each origin; with the first revision they add up to the store's
-    /// revision.
+    /// The number of delivered commands of each origin; with the first revision they add up to the
+    /// store's revision.
     pub(crate) commands: Vector,
     pub(crate) floor: u64,
     pub(crate) keys: HashMap<Bytes, Mark, FixedState>,
     ages: BTreeSet<(Mark, Bytes)>,
     pub(crate) ranges: Vec<DeletedRange>,
-    /// The last write of each member's attributes: one small entry for each member that ever existed.
+    /// The last write of each member's attributes: one small entry for each member that ever
+    /// existed.
     pub(crate) members: BTreeMap<u64, Mark>,
     bytes: u64,
 }
@@ -87,17 +88,23 @@ impl Convergent {
 
     /// The memory of all marks.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes + self.ranges.iter().map(|range| MARK_BYTES + range.key.len() as u64).sum::<u64>()
+        self.bytes
+            + self.ranges.iter().map(|range| MARK_BYTES + range.key.len() as u64).sum::<u64>()
     }
 
     /// The mark of the last write to a key; `None` if it is at or below the floor.
     pub(crate) fn mark(&self, key: &[u8]) -> Option<Mark> {
         let own = self.keys.get(key).copied();
-        self.ranges.iter().filter(|range| range.covers(key)).map(|range| range.mark).chain(own).max()
+        self.ranges
+            .iter()
+            .filter(|range| range.covers(key))
+            .map(|range| range.mark)
+            .chain(own)
+            .max()
     }
 
-    /// Whether a write wins against the present state; two writes of one command are ordered by their place in
-    /// it.
+    /// Whether a write wins against the present state; two writes of one command are ordered by
+    /// their place in it.
     pub(crate) fn wins(&self, key: &[u8], mark: Mark) -> bool {
         self.mark(key).is_none_or(|known| mark >= known)
     }
@@ -105,7 +112,8 @@ impl Convergent {
     /// Whether a write wins against the present state of every key in an interval.
     pub(crate) fn wins_all(&self, keys: &Interval, mark: Mark) -> bool {
         let mut later = self.ages.iter().rev().take_while(|(known, _)| *known > mark);
-        let overlaps = |range: &DeletedRange| keys.overlaps(&Interval::of(&range.key, &range.range_end));
+        let overlaps =
+            |range: &DeletedRange| keys.overlaps(&Interval::of(&range.key, &range.range_end));
         !later.any(|(_, key)| keys.contains(key))
             && !self.ranges.iter().any(|range| range.mark > mark && overlaps(range))
     }

@@ -1,12 +1,14 @@
 //! Writes versions, and keeps their total size and digest.
 //!
-//! Every write updates two sums: the size of all kept versions, which the quota limits, and their digest. Both
-//! must be equal on every replica at every position, although each frees compacted versions at its own pace. So
-//! each write also notes which versions a later compaction will remove: a version that is superseded at
-//! revision r goes when r is compacted, a tombstone of revision r when r + 1 is. A compaction subtracts these
-//! at once; the memory is freed later (`scrub`).
+//! Every write updates two sums: the size of all kept versions, which the quota limits, and their
+//! digest. Both must be equal on every replica at every position, although each frees compacted
+//! versions at its own pace. So each write also notes which versions a later compaction will
+//! remove: a version that is superseded at revision r goes when r is compacted, a tombstone of
+//! revision r when r + 1 is. A compaction subtracts these at once; the memory is freed later
+//! (`scrub`).
 //!
-//! A deferred deletion (`deletion`) updates the sizes at once, and the digests as its tombstones are written.
+//! A deferred deletion (`deletion`) updates the sizes at once, and the digests as its tombstones
+//! are written.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -44,7 +46,8 @@ pub(crate) struct Change {
 #[derive(Debug)]
 pub(crate) struct Mvcc {
     pub(crate) view: View,
-    /// The size of all versions that are not compacted, whether or not compacted ones are still in memory.
+    /// The size of all versions that are not compacted, whether or not compacted ones are still in
+    /// memory.
     size: u64,
     /// The sum of the digests of those versions.
     digest: u64,
@@ -96,8 +99,8 @@ impl Mvcc {
         }
     }
 
-    /// Takes over versions from a snapshot, whose sizes and digests sum up to `sum`, and notes which are
-    /// superseded.
+    /// Takes over versions from a snapshot, whose sizes and digests sum up to `sum`, and notes
+    /// which are superseded.
     pub(crate) fn of(view: View, sum: Accounts, quotas: Option<QuotaTable>) -> Mvcc {
         let doomed = view.superseded((view.index.first(), view.index.end()));
         let mut mvcc = Mvcc {
@@ -131,8 +134,13 @@ impl Mvcc {
             return Accounts { size: self.size, digest: self.digest };
         }
         let (view, doomed) = (self.view.clone(), self.doomed.clone());
-        let mut copy =
-            Mvcc { view, doomed, lookahead: Lookahead::default(), quotas: Ledger::default(), ..*self };
+        let mut copy = Mvcc {
+            view,
+            doomed,
+            lookahead: Lookahead::default(),
+            quotas: Ledger::default(),
+            ..*self
+        };
         while !copy.view.deletions.is_empty() {
             copy.write_tombstones(usize::MAX, None, |_| {});
         }
@@ -160,13 +168,16 @@ impl Mvcc {
         self.lookahead.prepare(&self.view, keys);
     }
 
-    /// Sets a key. `pair` has the key, value and lease; the other fields follow from the previous version. Also returns
-    /// the previous version if a deferred deletion hides it.
+    /// Sets a key. `pair` has the key, value and lease; the other fields follow from the previous
+    /// version. Also returns the previous version if a deferred deletion hides it.
     pub(crate) fn put(&mut self, rev: Rev, mut pair: KeyValue<'_>) -> (Change, Option<At>) {
         let place = self.lookahead.find(&self.view, pair.key);
-        let head = place.ok().map(|place| Superseded::of(&self.view.arena, self.view.index.slot(place).head));
-        let deleted_at =
-            head.and_then(|head| self.view.hidden_by(head.version.at, LATEST)).map(|it| it.rev.main);
+        let head = place
+            .ok()
+            .map(|place| Superseded::of(&self.view.arena, self.view.index.slot(place).head));
+        let deleted_at = head
+            .and_then(|head| self.view.hidden_by(head.version.at, LATEST))
+            .map(|it| it.rev.main);
         // The deletion has noted a hidden version as superseded already.
         let (old, hidden) = if deleted_at.is_some() { (None, head) } else { (head, None) };
         let before = old.filter(|old| !old.tombstone).map(|old| old.version.at);
@@ -186,7 +197,9 @@ impl Mvcc {
                 accounts.size,
                 old.filter(|old| !old.tombstone).map(|old| old.accounts.size),
             );
-            if deleted_at.or(old.filter(|old| old.tombstone).map(|old| old.version.main)) == Some(rev.main) {
+            if deleted_at.or(old.filter(|old| old.tombstone).map(|old| old.version.main))
+                == Some(rev.main)
+            {
                 account.supersede_tombstone(rev.main, tombstone_size(pair.key));
             }
         });
@@ -199,11 +212,11 @@ impl Mvcc {
         (Change { at, before }, hidden.map(|hidden| hidden.version.at))
     }
 
-    /// Deletes the existing keys of an interval that have `lease`, or all for 0, without writing their tombstones. The
-    /// first of these has the revision `rev`.
+    /// Deletes the existing keys of an interval that have `lease`, or all for 0, without writing
+    /// their tombstones. The first of these has the revision `rev`.
     pub(crate) fn defer(&mut self, rev: Rev, keys: Interval, lease: i64, weight: Weight) {
-        let last =
-            u32::try_from(rev.sub as usize + weight.keys - 1).expect("fewer than 2^32 changes in one write");
+        let last = u32::try_from(rev.sub as usize + weight.keys - 1)
+            .expect("fewer than 2^32 changes in one write");
         self.quotas.defer(&self.view, rev.main, &keys, lease, weight);
         self.view.arena.leave_gap(Rev { main: rev.main, sub: last });
         self.view.deletions.push_back(Deletion { rev, left: weight.keys, keys, lease });
@@ -213,28 +226,37 @@ impl Mvcc {
         self.note(rev.main + 1, Accounts { size: weight.tombstone_bytes, digest: 0 });
     }
 
-    /// As [`View::write_tombstones`]; `gone` gets the deleted version of each key that was not put again since.
+    /// As [`View::write_tombstones`]; `gone` gets the deleted version of each key that was not put
+    /// again since.
     pub(crate) fn write_tombstones(
         &mut self,
         budget: usize,
         candidates: Option<&mut BTreeSet<Box<[u8]>>>,
         mut gone: impl FnMut(&Record<'_>),
     ) {
-        let Some(main) = self.view.deletions.front().map(|deletion| deletion.rev.main) else { return };
+        let Some(main) = self.view.deletions.front().map(|deletion| deletion.rev.main) else {
+            return;
+        };
         // The digests that go when `main` is compacted, and when the next revision is.
         let mut doomed = [0u64; 2];
-        self.view.write_tombstones(budget, candidates, |Tombstone { accounts, deleted, next_main }| {
-            self.digest = self.digest.wrapping_add(accounts.digest);
-            doomed[0] = doomed[0].wrapping_add(deleted.accounts_at(deleted.main()).digest);
-            let end = usize::from(next_main != Some(main));
-            doomed[end] = doomed[end].wrapping_add(accounts.digest);
-            if next_main.is_none() {
-                gone(&deleted);
-            }
-        });
+        self.view.write_tombstones(
+            budget,
+            candidates,
+            |Tombstone { accounts, deleted, next_main }| {
+                self.digest = self.digest.wrapping_add(accounts.digest);
+                doomed[0] = doomed[0].wrapping_add(deleted.accounts_at(deleted.main()).digest);
+                let end = usize::from(next_main != Some(main));
+                doomed[end] = doomed[end].wrapping_add(accounts.digest);
+                if next_main.is_none() {
+                    gone(&deleted);
+                }
+            },
+        );
         for (revision, digest) in (main..).zip(doomed) {
             match self.doomed.binary_search_by_key(&revision, |note| note.revision) {
-                Ok(place) => self.doomed[place].digest = self.doomed[place].digest.wrapping_add(digest),
+                Ok(place) => {
+                    self.doomed[place].digest = self.doomed[place].digest.wrapping_add(digest)
+                }
                 // That revision was compacted in the meantime.
                 Err(_) => self.digest = self.digest.wrapping_sub(digest),
             }
@@ -256,7 +278,8 @@ impl Mvcc {
         Some(Change { at, before: Some(old.version.at) })
     }
 
-    /// Updates the sums for a new version, of the write at `main`, and for the one that it supersedes.
+    /// Updates the sums for a new version, of the write at `main`, and for the one that it
+    /// supersedes.
     fn settle(&mut self, old: Option<Superseded>, main: i64, tombstone: bool, accounts: Accounts) {
         self.size += accounts.size;
         self.digest = self.digest.wrapping_add(accounts.digest);
@@ -264,7 +287,8 @@ impl Mvcc {
             let noted = old.tombstone.then(|| old.version.main + 1);
             match noted {
                 None => self.note(main, old.accounts),
-                // A tombstone was noted when it was written. If its own write supersedes it, it goes earlier.
+                // A tombstone was noted when it was written. If its own write supersedes it, it
+                // goes earlier.
                 Some(end) if end > main => {
                     self.unnote(end, old.accounts);
                     self.note(main, old.accounts);
@@ -303,9 +327,13 @@ impl Mvcc {
         note.digest = note.digest.wrapping_sub(accounts.digest);
     }
 
-    /// Compacts: subtracts the removed versions at once; their memory is freed later. Returns their size.
+    /// Compacts: subtracts the removed versions at once; their memory is freed later. Returns their
+    /// size.
     pub(crate) fn compact(&mut self, revision: i64) -> u64 {
-        assert!(revision > self.view.compacted && revision <= self.view.revision, "checked by the caller");
+        assert!(
+            revision > self.view.compacted && revision <= self.view.revision,
+            "checked by the caller"
+        );
         self.view.compacted = revision;
         self.quotas.compact(revision);
         let before = self.size;

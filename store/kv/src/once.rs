@@ -1,16 +1,16 @@
 //! Exactly-once requests, for clients that trust no single replica.
 //!
-//! Such a client chooses a random ID, numbers its requests, and may send the same request to several replicas,
-//! because any of them may be Byzantine and stay silent. Each of them has the request ordered; the first
-//! occurrence in the log is applied, the others are not. The table of applied requests is replicated state: it
-//! depends on the log alone, and snapshots contain it. The replies are not replicated: every replica keeps them
-//! for a while, if enabled, and passes them to the server
-//! ([`Store::take_answers`](crate::Store::take_answers)).
+//! Such a client chooses a random ID, numbers its requests, and may send the same request to
+//! several replicas, because any of them may be Byzantine and stay silent. Each of them has the
+//! request ordered; the first occurrence in the log is applied, the others are not. The table of
+//! applied requests is replicated state: it depends on the log alone, and snapshots contain it. The
+//! replies are not replicated: every replica keeps them for a while, if enabled, and passes them to
+//! the server ([`Store::take_answers`](crate::Store::take_answers)).
 //!
-//! The table is bounded: for each client a floor, below which every request counts as applied, and at most
-//! [`ABOVE_MAX`] numbers above it; and at most [`CLIENTS_MAX`] clients. The least recently active client is
-//! dropped first. A request of a dropped client could be applied again, if it was still in flight after so many
-//! other clients had come.
+//! The table is bounded: for each client a floor, below which every request counts as applied, and
+//! at most [`ABOVE_MAX`] numbers above it; and at most [`CLIENTS_MAX`] clients. The least recently
+//! active client is dropped first. A request of a dropped client could be applied again, if it was
+//! still in flight after so many other clients had come.
 
 use std::collections::BTreeMap;
 
@@ -22,13 +22,15 @@ use crate::arena::mix;
 use crate::op::Reply;
 pub use crate::op::{ClientId, ClientRequest, Once};
 
-/// Clients of proxies whose requests are remembered; the least recently active one is dropped first.
+/// Clients of proxies whose requests are remembered; the least recently active one is dropped
+/// first.
 pub const CLIENTS_MAX: usize = 1024;
 
 /// Requests of one client that are remembered; beyond it the oldest numbers expire.
 pub const ABOVE_MAX: usize = 4096;
 
-/// The total size of one request's reads; more is refused, because every member keeps the reply for a while.
+/// The total size of one request's reads; more is refused, because every member keeps the reply for
+/// a while.
 pub const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
 /// The reply to a request.
@@ -116,7 +118,8 @@ impl Wire for Clients {
 mod tests {
     use super::*;
 
-    /// The table stays small under any load, drops the same clients on all replicas, and survives encoding.
+    /// The table stays small under any load, drops the same clients on all replicas, and survives
+    /// encoding.
     #[test]
     fn the_table_is_bounded() {
         let mut clients = Clients::default();

@@ -1,8 +1,9 @@
 //! The store's operations and their replies.
 //!
-//! An [`Op`] is a request that changes something: its [`Wire`](synod_core::Wire) encoding (in `op_wire`) is the
-//! payload of a command. A [`RangeRequest`] reads, and never goes through the log. The fields are those of
-//! etcd's messages of the same names; numbers that a client may send as negative stay signed.
+//! An [`Op`] is a request that changes something: its [`Wire`](synod_core::Wire) encoding (in
+//! `op_wire`) is the payload of a command. A [`RangeRequest`] reads, and never goes through the
+//! log. The fields are those of etcd's messages of the same names; numbers that a client may send
+//! as negative stay signed.
 //!
 //! The server calls the stateless checks in [`crate::validate`] before it proposes an operation.
 
@@ -91,8 +92,8 @@ pub struct RangeRequest {
     pub min_create_revision: i64,
     /// Only keys created at or before this revision.
     pub max_create_revision: i64,
-    /// Whether a stale answer is allowed. The store ignores it; the server uses it to decide whether a
-    /// transaction needs a read barrier.
+    /// Whether a stale answer is allowed. The store ignores it; the server uses it to decide
+    /// whether a transaction needs a read barrier.
     pub serializable: bool,
 }
 
@@ -143,8 +144,8 @@ pub enum CompareResult {
     Less,
     /// Stored ≠ given.
     NotEqual,
-    /// A relation that this version does not know: true for every existing key (proto3 enums are open, and etcd
-    /// accepts it).
+    /// A relation that this version does not know: true for every existing key (proto3 enums are
+    /// open, and etcd accepts it).
     Unknown,
 }
 
@@ -259,7 +260,8 @@ pub enum Op {
     },
     /// Stores the remaining time of leases, so that a new leader need not renew them in full.
     LeaseCheckpoint {
-        /// Leases and their remaining seconds; 0 removes an earlier checkpoint. Unknown leases are skipped.
+        /// Leases and their remaining seconds; 0 removes an earlier checkpoint. Unknown leases are
+        /// skipped.
         remaining: Vec<(i64, i64)>,
     },
     /// Raises or clears an alarm.
@@ -276,8 +278,8 @@ pub enum Op {
         /// The member.
         node: u64,
     },
-    /// Sets the quota. It is replicated, because members with different quotas would apply different writes;
-    /// the leader proposes its own setting if it differs.
+    /// Sets the quota. It is replicated, because members with different quotas would apply
+    /// different writes; the leader proposes its own setting if it differs.
     SetQuota {
         /// The quota in bytes; 0: none.
         bytes: u64,
@@ -293,7 +295,8 @@ pub enum Op {
     Once(Box<Once>),
     /// Changes users and roles.
     Auth(AuthOp),
-    /// An operation with the name of who wants it; what a client asks for has one while authentication is enabled.
+    /// An operation with the name of who wants it; what a client asks for has one while
+    /// authentication is enabled.
     Signed(Box<Signed>),
 }
 
@@ -357,8 +360,8 @@ pub struct Once {
 /// The requests of such a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientRequest {
-    /// An operation that every client may request: a put, a deletion, a transaction (also a read-only one), a
-    /// compaction, a lease.
+    /// An operation that every client may request: a put, a deletion, a transaction (also a
+    /// read-only one), a compaction, a lease.
     Op(Op),
     /// Reads the replicated part of a lease.
     Lease(i64),
@@ -465,7 +468,8 @@ pub enum OpReply {
     LeaseCheckpoint,
     /// Of [`Op::Alarm`]: the alarms that this request changed, as in etcd.
     Alarm(Vec<Alarm>),
-    /// Of [`Op::MemberPublish`], [`Op::MemberForget`], [`Op::SetQuota`], [`Op::PrefixQuota`] and [`Op::Auth`].
+    /// Of [`Op::MemberPublish`], [`Op::MemberForget`], [`Op::SetQuota`], [`Op::PrefixQuota`] and
+    /// [`Op::Auth`].
     Done,
     /// Of [`ClientRequest::Lease`]: the granted seconds and the keys; `None` if it does not
     /// exist.

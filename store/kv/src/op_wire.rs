@@ -1,8 +1,8 @@
 //! The encoding of operations as the payload of commands.
 //!
-//! One byte gives the operation, then its fields follow in the order of their declaration: numbers as varints
-//! (negative ones as their 64-bit pattern), byte strings with their length, lists with their count, flags
-//! together in one byte. What a transaction may contain is in `txn_wire`.
+//! One byte gives the operation, then its fields follow in the order of their declaration: numbers
+//! as varints (negative ones as their 64-bit pattern), byte strings with their length, lists with
+//! their count, flags together in one byte. What a transaction may contain is in `txn_wire`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use synod_core::wire::{Reader, put_bytes, put_u64};
@@ -10,12 +10,14 @@ use synod_core::{Wire, WireError};
 
 use crate::auth::{AuthOp, Caller};
 use crate::fields::{i64_from, put_i64, put_tagged, put_text, text_from, unknown};
-use crate::op::{Alarm, AlarmAction, AlarmKind, ClientId, ClientRequest, MemberAttributes, Once, Op, Signed};
+use crate::op::{
+    Alarm, AlarmAction, AlarmKind, ClientId, ClientRequest, MemberAttributes, Once, Op, Signed,
+};
 use crate::quota::QuotaLimits;
 use crate::record::{KeyValue, take_slice, take_varint};
 use crate::txn_wire::{
-    DELETE_RANGE, LIST_MAX, PUT, TXN, decode_delete, decode_put, decode_txn, encode_delete, encode_put,
-    encode_txn, txn_size_hint,
+    DELETE_RANGE, LIST_MAX, PUT, TXN, decode_delete, decode_put, decode_txn, encode_delete,
+    encode_put, encode_txn, txn_size_hint,
 };
 
 // The tags of operations; the others are in `txn_wire`.
@@ -98,7 +100,9 @@ impl Wire for Op {
     fn size_hint(&self) -> usize {
         match self {
             Op::Put(put) => PUT_HEAD_BYTES_MAX + put.key.len() + put.value.len(),
-            Op::Signed(signed) => PUT_HEAD_BYTES_MAX + signed.caller.name.len() + signed.op.size_hint(),
+            Op::Signed(signed) => {
+                PUT_HEAD_BYTES_MAX + signed.caller.name.len() + signed.op.size_hint()
+            }
             Op::Txn(txn) => txn_size_hint(txn),
             _ => 0,
         }
@@ -188,7 +192,9 @@ fn decode_tagged(tag: u8, from: &mut Reader) -> Result<Op, WireError> {
         DELETE_RANGE => Op::DeleteRange(decode_delete(from)?),
         TXN => Op::Txn(decode_txn(from, 1)?),
         COMPACT => Op::Compact { revision: i64_from(from, "compact revision")? },
-        LEASE_GRANT => Op::LeaseGrant { id: i64_from(from, "lease id")?, ttl: i64_from(from, "lease ttl")? },
+        LEASE_GRANT => {
+            Op::LeaseGrant { id: i64_from(from, "lease id")?, ttl: i64_from(from, "lease ttl")? }
+        }
         LEASE_REVOKE => Op::LeaseRevoke { id: i64_from(from, "lease id")? },
         LEASE_CHECKPOINT => {
             let mut remaining = Vec::new();
@@ -200,14 +206,21 @@ fn decode_tagged(tag: u8, from: &mut Reader) -> Result<Op, WireError> {
         ALARM => {
             let raise = from.flag("alarm action")?;
             let alarm = decode_alarm(from)?;
-            Op::Alarm(if raise { AlarmAction::Activate(alarm) } else { AlarmAction::Deactivate(alarm) })
+            Op::Alarm(if raise {
+                AlarmAction::Activate(alarm)
+            } else {
+                AlarmAction::Deactivate(alarm)
+            })
         }
-        MEMBER_PUBLISH => {
-            Op::MemberPublish { node: from.u64("member")?, attributes: WireAttributes::decode(from)?.0 }
-        }
+        MEMBER_PUBLISH => Op::MemberPublish {
+            node: from.u64("member")?,
+            attributes: WireAttributes::decode(from)?.0,
+        },
         MEMBER_FORGET => Op::MemberForget { node: from.u64("member")? },
         SET_QUOTA => Op::SetQuota { bytes: from.u64("quota")? },
-        PREFIX_QUOTA => Op::PrefixQuota { prefix: from.bytes("prefix")?, limits: QuotaLimits::decode(from)? },
+        PREFIX_QUOTA => {
+            Op::PrefixQuota { prefix: from.bytes("prefix")?, limits: QuotaLimits::decode(from)? }
+        }
         AUTH => Op::Auth(AuthOp::decode(from)?),
         other => return Err(unknown("operation", other)),
     })
@@ -245,7 +258,11 @@ impl Wire for ClientRequest {
             OP => Ok(ClientRequest::Op(decode_simple(from)?)),
             LEASE => Ok(ClientRequest::Lease(from.u64("lease")? as i64)),
             LEASES => Ok(ClientRequest::Leases),
-            other => Err(WireError::Invalid { what: "wish", value: u64::from(other), allowed: "0, 1 or 2" }),
+            other => Err(WireError::Invalid {
+                what: "wish",
+                value: u64::from(other),
+                allowed: "0, 1 or 2",
+            }),
         }
     }
 }
@@ -259,7 +276,11 @@ impl Wire for Once {
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
         let client = ClientId::decode(from)?;
-        Ok(Once { client, number: from.u64("wish's number")?, request: ClientRequest::decode(from)? })
+        Ok(Once {
+            client,
+            number: from.u64("wish's number")?,
+            request: ClientRequest::decode(from)?,
+        })
     }
 }
 
@@ -271,7 +292,8 @@ impl Wire for Signed {
     }
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        let caller = Caller { name: text_from(from, "caller")?, revision: from.u64("caller's revision")? };
+        let caller =
+            Caller { name: text_from(from, "caller")?, revision: from.u64("caller's revision")? };
         Ok(Signed { caller, op: decode_simple(from)? })
     }
 }
@@ -285,7 +307,8 @@ pub(crate) fn unsigned(payload: &[u8]) -> Option<&[u8]> {
 }
 
 impl Op {
-    /// The key that the command with this payload writes, if there is exactly one and it is cheap to find.
+    /// The key that the command with this payload writes, if there is exactly one and it is cheap
+    /// to find.
     #[must_use]
     pub fn key_of(payload: &[u8]) -> Option<&[u8]> {
         match unsigned(payload)?.split_first()? {
@@ -294,7 +317,8 @@ impl Op {
         }
     }
 
-    /// The key and the value, if the command with this payload is a put without a lease or an option.
+    /// The key and the value, if the command with this payload is a put without a lease or an
+    /// option.
     pub(crate) fn plain_put(payload: &[u8]) -> Option<KeyValue<'_>> {
         let mut rest = payload.strip_prefix(&[PUT])?;
         let (key, value) = (take_slice(&mut rest)?, take_slice(&mut rest)?);
@@ -313,8 +337,8 @@ mod tests {
     use super::*;
     use crate::fields::refuses_damage;
     use crate::op::{
-        Compare, CompareResult, CompareTarget, Content, DeleteRange, Put, PutFlags, RangeRequest, SortOrder,
-        SortTarget, Txn, TxnOp,
+        Compare, CompareResult, CompareTarget, Content, DeleteRange, Put, PutFlags, RangeRequest,
+        SortOrder, SortTarget, Txn, TxnOp,
     };
 
     fn request(request: ClientRequest) -> Op {
@@ -361,7 +385,11 @@ mod tests {
             result: CompareResult::NotEqual,
             target: target.clone(),
         };
-        let inner = Txn { compare: vec![], success: vec![TxnOp::Empty], failure: vec![TxnOp::Range(range)] };
+        let inner = Txn {
+            compare: vec![],
+            success: vec![TxnOp::Empty],
+            failure: vec![TxnOp::Range(range)],
+        };
         let txn = Txn {
             compare: target.iter().map(compare).collect(),
             success: vec![TxnOp::Put(put.clone()), TxnOp::DeleteRange(delete.clone())],
@@ -386,7 +414,10 @@ mod tests {
             Op::MemberPublish { node: 3, attributes },
             Op::MemberForget { node: 3 },
             Op::SetQuota { bytes: 1 << 40 },
-            Op::PrefixQuota { prefix: "a/".into(), limits: QuotaLimits { bytes: 1 << 40, keys: 7 } },
+            Op::PrefixQuota {
+                prefix: "a/".into(),
+                limits: QuotaLimits { bytes: 1 << 40, keys: 7 },
+            },
             request(ClientRequest::Op(Op::Compact { revision: 7 })),
             request(ClientRequest::Lease(-3)),
             request(ClientRequest::Leases),
@@ -412,13 +443,18 @@ mod tests {
     fn depth_is_bounded() {
         let mut payload = Vec::new();
         for _ in 0..100_000 {
-            // One more level: a transaction without compares whose first branch holds one operation.
+            // One more level: a transaction without compares whose first branch holds one
+            // operation.
             payload.extend_from_slice(&[TXN, 0, 1]);
         }
-        assert!(matches!(Op::decode_all(payload.into()), Err(WireError::Invalid { what: "txn depth", .. })));
+        assert!(matches!(
+            Op::decode_all(payload.into()),
+            Err(WireError::Invalid { what: "txn depth", .. })
+        ));
     }
 
-    /// The key found for prefetching is the one that the command writes; there is none for other commands.
+    /// The key found for prefetching is the one that the command writes; there is none for other
+    /// commands.
     #[test]
     fn keys_ahead() {
         for op in samples() {

@@ -1,8 +1,9 @@
-//! The stored values that a write's effect depends on: those that it compares, and those that it keeps (`ignore_value`).
+//! The stored values that a write's effect depends on: those that it compares, and those that it
+//! keeps (`ignore_value`).
 //!
-//! They are read before the write is applied, by another thread if they are cold. Both branches of a transaction count,
-//! because an earlier command of its batch may change which one runs. No result depends on any of this: a value that was
-//! not read ahead is read when it is needed.
+//! They are read before the write is applied, by another thread if they are cold. Both branches of
+//! a transaction count, because an earlier command of its batch may change which one runs. No
+//! result depends on any of this: a value that was not read ahead is read when it is needed.
 
 use bytes::Bytes;
 use synod_values::Reader;
@@ -93,13 +94,17 @@ impl Operands {
     fn read_with(&self, view: &View, mut copier: Copier) -> Option<Prefetched> {
         let mut found = Prefetched::default();
         let mut read = |record: &Record<'_>| {
-            let value =
-                copier.value(record, &view.arena.values.find(record.rev())).ok_or(OpError::Unreadable)?;
+            let value = copier
+                .value(record, &view.arena.values.find(record.rev()))
+                .ok_or(OpError::Unreadable)?;
             found.hold(record.rev(), &value);
             Ok(value)
         };
-        for record in
-            self.kept.iter().filter_map(|key| view.live(key)).filter(|record| record.inline().is_none())
+        for record in self
+            .kept
+            .iter()
+            .filter_map(|key| view.live(key))
+            .filter(|record| record.inline().is_none())
         {
             read(&record).ok()?;
         }

@@ -1,4 +1,5 @@
-//! The encoded pairs of a reply while they are gathered: short ones are copied, long ones shared with the store.
+//! The encoded pairs of a reply while they are gathered: short ones are copied, long ones shared
+//! with the store.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -7,7 +8,8 @@ use crate::copier::Copier;
 use crate::op::Content;
 use crate::record::{KeyValue, KvList, put_varint, varint_len};
 
-/// A pair of at least this length is shared: copying it would take longer than sending one more part.
+/// A pair of at least this length is shared: copying it would take longer than sending one more
+/// part.
 const SHARED_BYTES_MIN: usize = 32 << 10;
 
 /// Encoded pairs, each as an element of a RangeResponse.
@@ -22,10 +24,17 @@ pub struct Pairs {
 }
 
 impl Pairs {
-    /// Gathers pairs behind what `bytes` holds, and shares the memory of long ones. Never waits for the disk.
+    /// Gathers pairs behind what `bytes` holds, and shares the memory of long ones. Never waits for
+    /// the disk.
     #[must_use]
     pub fn shared(bytes: BytesMut) -> Pairs {
-        Pairs { parts: Vec::new(), parts_bytes: 0, bytes, may_share: true, copier: Copier::default() }
+        Pairs {
+            parts: Vec::new(),
+            parts_bytes: 0,
+            bytes,
+            may_share: true,
+            copier: Copier::default(),
+        }
     }
 
     /// Gathers pairs behind what `bytes` holds, in one piece.
@@ -101,8 +110,8 @@ mod tests {
     use crate::Store;
     use crate::op::{Op, Put, RangeRequest};
 
-    /// Shared pairs give the same bytes as copied ones: short and long values, single keys and ranges, and the last
-    /// value, which is still in the chunk that is being written.
+    /// Shared pairs give the same bytes as copied ones: short and long values, single keys and
+    /// ranges, and the last value, which is still in the chunk that is being written.
     #[test]
     fn shared_pairs_are_the_same_bytes() {
         let mut store = Store::new();
@@ -116,10 +125,14 @@ mod tests {
         for (key, range_end) in
             [("a", ""), ("b", ""), ("f", ""), ("g", ""), ("a", "\0"), ("c", "e"), ("x", "")]
         {
-            let request =
-                RangeRequest { key: key.into(), range_end: range_end.into(), ..RangeRequest::default() };
+            let request = RangeRequest {
+                key: key.into(),
+                range_end: range_end.into(),
+                ..RangeRequest::default()
+            };
             let mut pairs = Pairs::shared(BytesMut::from(&b"before"[..]));
-            let summary = store.view().range_within(&request, usize::MAX, &mut pairs).expect("readable");
+            let summary =
+                store.view().range_within(&request, usize::MAX, &mut pairs).expect("readable");
             let (parts, last) = pairs.into_parts();
             shared += parts.len() / 2;
             let mut copied = BytesMut::from(&b"before"[..]);

@@ -8,8 +8,8 @@ use crate::arena::{Record, Rev};
 use crate::error::OpError;
 use crate::view::View;
 
-/// Bytes of values that are held for the compares and `ignore_value` puts of one batch; further ones are only read into
-/// the caches.
+/// Bytes of values that are held for the compares and `ignore_value` puts of one batch; further
+/// ones are only read into the caches.
 const OPERAND_BYTES_MAX: usize = 16 << 20;
 
 /// The long values among the operands of a batch, by the revisions that wrote them.

@@ -1,10 +1,11 @@
 //! Range reads, with etcd's semantics.
 //!
-//! [`View::range`] returns the whole result. A [`RangeCursor`] returns it in pieces from a frozen view, so that
-//! a large result needs memory for one piece only, while writes continue.
+//! [`View::range`] returns the whole result. A [`RangeCursor`] returns it in pieces from a frozen
+//! view, so that a large result needs memory for one piece only, while writes continue.
 //!
-//! Counting reads leaves instead of keys where nothing in a leaf is newer than the requested revision.
-//! Keys-only replies keep the lease, as etcd does up to 3.7. Sorting is stable: ties stay in key order.
+//! Counting reads leaves instead of keys where nothing in a leaf is newer than the requested
+//! revision. Keys-only replies keep the lease, as etcd does up to 3.7. Sorting is stable: ties stay
+//! in key order.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -23,8 +24,8 @@ use crate::pairs::{Pairs, pair_len};
 use crate::record::KeyValue;
 use crate::view::View;
 
-/// The number of records that are prefetched: neighbouring keys' records are scattered in memory, and the cache
-/// misses of a group overlap.
+/// The number of records that are prefetched: neighbouring keys' records are scattered in memory,
+/// and the cache misses of a group overlap.
 const AHEAD: usize = 32;
 
 /// The result of a range without its pairs.
@@ -50,8 +51,8 @@ impl View {
         self.range_reply(request, revision, self.revision, true)
     }
 
-    /// As [`View::range`], but leaves values on disk to [`KvList::read`](crate::record::KvList::read). Only a sort by value
-    /// may wait for the disk.
+    /// As [`View::range`], but leaves values on disk to
+    /// [`KvList::read`](crate::record::KvList::read). Only a sort by value may wait for the disk.
     ///
     /// # Errors
     /// As [`View::range`].
@@ -63,7 +64,11 @@ impl View {
     ///
     /// # Errors
     /// As [`View::range`]; what was appended is then incomplete.
-    pub fn range_into(&self, request: &RangeRequest, out: &mut BytesMut) -> Result<RangeSummary, OpError> {
+    pub fn range_into(
+        &self,
+        request: &RangeRequest,
+        out: &mut BytesMut,
+    ) -> Result<RangeSummary, OpError> {
         let revision = self.resolve(request.revision)?;
         let mut pairs = Pairs::copied(std::mem::take(out), Copier::waiting(Reader::default()));
         let summary = self.range_as_of(request, revision, self.revision, usize::MAX, &mut pairs);
@@ -72,8 +77,9 @@ impl View {
         Ok(summary?.unwrap_or_default())
     }
 
-    /// As [`View::range_into`], but shares long pairs, and returns `None` if it would have to wait for the disk, or if the
-    /// result has several pairs and more than `bytes_max` bytes; what was appended is then incomplete.
+    /// As [`View::range_into`], but shares long pairs, and returns `None` if it would have to wait
+    /// for the disk, or if the result has several pairs and more than `bytes_max` bytes; what was
+    /// appended is then incomplete.
     ///
     /// # Errors
     /// If the revision cannot be read; nothing is appended then.
@@ -96,7 +102,8 @@ impl View {
         request.sort_target == SortTarget::Value && self.has_values_on_disk()
     }
 
-    /// An estimate of the size of a range's pairs, without filters; 0 for a revision that cannot be read.
+    /// An estimate of the size of a range's pairs, without filters; 0 for a revision that cannot be
+    /// read.
     #[must_use]
     pub fn range_bytes(&self, request: &RangeRequest) -> u64 {
         let Ok(revision) = self.resolve(request.revision) else { return 0 };
@@ -111,8 +118,8 @@ impl View {
         pairs.map(|at| pair_len(&self.arena, at, request.content) as u64).sum()
     }
 
-    /// The work that a range takes, in pairs. The server uses it to decide whether to answer at once or on
-    /// another thread. Stops counting above `enough`.
+    /// The work that a range takes, in pairs. The server uses it to decide whether to answer at
+    /// once or on another thread. Stops counting above `enough`.
     #[must_use]
     pub fn breadth(&self, request: &RangeRequest, enough: usize) -> usize {
         if request.range_end.is_empty() {
@@ -121,7 +128,8 @@ impl View {
         let (from, to) = self.span(&request.key, &request.range_end);
         let counting = || {
             let revision = self.resolve(request.revision).unwrap_or(self.revision);
-            self.counting(from, to, revision, enough.saturating_mul(COUNTED_AT_ONCE)) / COUNTED_AT_ONCE
+            self.counting(from, to, revision, enough.saturating_mul(COUNTED_AT_ONCE))
+                / COUNTED_AT_ONCE
         };
         if request.content == Content::CountOnly {
             return counting();
@@ -136,8 +144,8 @@ impl View {
         }
     }
 
-    /// Reads a range at a readable revision; `now` is the revision in the header. Unless it `waits` for the disk, the
-    /// reply may be [unread](crate::op::OpReply::is_unread).
+    /// Reads a range at a readable revision; `now` is the revision in the header. Unless it `waits`
+    /// for the disk, the reply may be [unread](crate::op::OpReply::is_unread).
     pub(crate) fn range_reply(
         &self,
         request: &RangeRequest,
@@ -147,7 +155,8 @@ impl View {
     ) -> Result<RangeReply, OpError> {
         let copier = if waits { Copier::waiting(Reader::default()) } else { Copier::default() };
         let mut out = Pairs::copied(BytesMut::new(), copier);
-        let summary = self.range_as_of(request, revision, now, usize::MAX, &mut out)?.unwrap_or_default();
+        let summary =
+            self.range_as_of(request, revision, now, usize::MAX, &mut out)?.unwrap_or_default();
         if waits {
             out.copier.check()?;
         }
@@ -168,7 +177,10 @@ impl View {
         out: &mut Pairs,
     ) -> Result<Option<RangeSummary>, OpError> {
         let mut summary = RangeSummary { revision: now, ..RangeSummary::default() };
-        if request.range_end.is_empty() && request.content == Content::Full && !request.filters_revisions() {
+        if request.range_end.is_empty()
+            && request.content == Content::Full
+            && !request.filters_revisions()
+        {
             // One key: the most frequent read.
             let slot = self.index.get(&self.arena, &request.key);
             if let Some(at) = slot.and_then(|slot| self.live_in(slot, revision)) {
@@ -250,7 +262,11 @@ impl View {
                 return Ok((chosen, all));
             }
             SortTarget::Value => {
-                crate::by_value::sort(&self.arena, &mut chosen, request.sort_order == SortOrder::Descend)?;
+                crate::by_value::sort(
+                    &self.arena,
+                    &mut chosen,
+                    request.sort_order == SortOrder::Descend,
+                )?;
                 return Ok((chosen, all));
             }
             SortTarget::Version => |pair| pair.version,
@@ -308,7 +324,8 @@ impl RangeCursor {
     pub fn new(view: Arc<View>, request: &RangeRequest) -> Result<RangeCursor, OpError> {
         let revision = view.resolve(request.revision)?;
         let (from, to) = view.span(&request.key, &request.range_end);
-        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let limit =
+            usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let (source, found, count) = if request.content == Content::CountOnly {
             (Source::Walk { next: to, to }, 0, view.count(from, to, revision))
         } else if request.sorts() || request.filters_revisions() {
@@ -320,8 +337,12 @@ impl RangeCursor {
             (Source::Walk { next: from, to }, count, count)
         };
         let left = found.min(limit);
-        let summary =
-            RangeSummary { revision: view.revision, more: found > limit, count: count as i64, pairs: left };
+        let summary = RangeSummary {
+            revision: view.revision,
+            more: found > limit,
+            count: count as i64,
+            pairs: left,
+        };
         let ahead = SmallVec::new();
         Ok(RangeCursor { view, source, left, ahead, revision, content: request.content, summary })
     }
@@ -358,12 +379,17 @@ impl RangeCursor {
         bytes
     }
 
-    /// Appends further pairs to `out`: at most `pairs_max`, and none after at least `bytes_max` bytes were
-    /// added. Returns the number of pairs. May wait for the disk.
+    /// Appends further pairs to `out`: at most `pairs_max`, and none after at least `bytes_max`
+    /// bytes were added. Returns the number of pairs. May wait for the disk.
     ///
     /// # Errors
     /// If a value cannot be read; `out` must not be sent then.
-    pub fn read(&mut self, pairs_max: usize, bytes_max: usize, out: &mut BytesMut) -> Result<usize, OpError> {
+    pub fn read(
+        &mut self,
+        pairs_max: usize,
+        bytes_max: usize,
+        out: &mut BytesMut,
+    ) -> Result<usize, OpError> {
         let (start, mut pairs) = (out.len(), 0);
         let mut written = Pairs::copied(std::mem::take(out), Copier::waiting(Reader::default()));
         while pairs < pairs_max && written.len() - start < bytes_max {
@@ -412,8 +438,8 @@ impl RangeCursor {
     }
 }
 
-/// The number of pairs in each message of a RangeStream: ten at first, doubled while messages are small, halved
-/// when they are large.
+/// The number of pairs in each message of a RangeStream: ten at first, doubled while messages are
+/// small, halved when they are large.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamPace {
     pairs: usize,

@@ -1,8 +1,8 @@
 //! Pairs, stored in their protobuf encoding, `mvccpb.KeyValue`.
 //!
-//! So a reply is a concatenation of stored bytes, a watch event wraps them, and etcd's consistency hash covers
-//! exactly them. Only this one message is encoded by hand: key 1, create_revision 2, mod_revision 3, version 4,
-//! value 5, lease 6, in this order, without zero and empty fields.
+//! So a reply is a concatenation of stored bytes, a watch event wraps them, and etcd's consistency
+//! hash covers exactly them. Only this one message is encoded by hand: key 1, create_revision 2,
+//! mod_revision 3, version 4, value 5, lease 6, in this order, without zero and empty fields.
 
 use std::sync::{Arc, LazyLock};
 
@@ -153,7 +153,8 @@ impl<'a> KeyValue<'a> {
     }
 }
 
-/// Encoded pairs, each an element of a repeated field, which can be appended to a reply without a change.
+/// Encoded pairs, each an element of a repeated field, which can be appended to a reply without a
+/// change.
 #[derive(Clone, Debug, Default)]
 pub struct KvList {
     bytes: Bytes,
@@ -184,7 +185,10 @@ impl KvList {
     }
 
     /// A list of `count` pairs that is encoded when it is first read.
-    pub(crate) fn deferred(count: usize, encode: impl FnOnce() -> KvList + Send + 'static) -> KvList {
+    pub(crate) fn deferred(
+        count: usize,
+        encode: impl FnOnce() -> KvList + Send + 'static,
+    ) -> KvList {
         let encode: Encoder = Box::new(encode);
         KvList { deferred: Some(Arc::new(LazyLock::new(encode))), count, ..KvList::default() }
     }
@@ -206,7 +210,8 @@ impl KvList {
         self.holes.fill(&mut self.bytes)
     }
 
-    /// Checks a list from another replica: it must have `count` elements with this field tag, and nothing else.
+    /// Checks a list from another replica: it must have `count` elements with this field tag, and
+    /// nothing else.
     #[must_use]
     pub fn checked(bytes: Bytes, count: usize, tag: u8) -> Option<KvList> {
         let mut rest: &[u8] = &bytes;
@@ -220,7 +225,8 @@ impl KvList {
         rest.is_empty().then_some(KvList { bytes, count, ..KvList::default() })
     }
 
-    /// The elements with their field tags, to be appended to a message. For a large deletion the first call encodes them.
+    /// The elements with their field tags, to be appended to a message. For a large deletion the
+    /// first call encodes them.
     ///
     /// # Panics
     /// If values are missing: see [`OpReply::read`](crate::op::OpReply::read).
@@ -262,8 +268,8 @@ impl KvList {
 mod tests {
     use super::*;
 
-    /// A pair survives encoding with any combination of zero and empty fields, and its length is computed
-    /// correctly.
+    /// A pair survives encoding with any combination of zero and empty fields, and its length is
+    /// computed correctly.
     #[test]
     fn pairs_round_trip() {
         let numbers = [0, 1, 127, 128, i64::MAX, -1];
@@ -284,7 +290,8 @@ mod tests {
         }
     }
 
-    /// Bytes that are no pair are refused: another first field, a length past the end, fields out of order.
+    /// Bytes that are no pair are refused: another first field, a length past the end, fields out
+    /// of order.
     #[test]
     fn foreign_bytes_are_refused() {
         for bytes in [

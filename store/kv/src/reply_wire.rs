@@ -1,7 +1,9 @@
-//! The encoding of replies that are sent between replicas. Equal replies have equal bytes on every replica.
+//! The encoding of replies that are sent between replicas. Equal replies have equal bytes on every
+//! replica.
 //!
-//! One byte gives the kind, then the fields follow in the order of their declaration, as in `op_wire`. Errors
-//! are encoded as their index in [`ERRORS`], which may only be extended at its end.
+//! One byte gives the kind, then the fields follow in the order of their declaration, as in
+//! `op_wire`. Errors are encoded as their index in [`ERRORS`], which may only be extended at its
+//! end.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use synod_core::wire::{Reader, put_bytes, put_u64};
@@ -9,7 +11,9 @@ use synod_core::{Wire, WireError};
 
 use crate::error::OpError;
 use crate::fields::{i64_from, put_tagged, unknown};
-use crate::op::{DeleteReply, OpReply, PutReply, RangeReply, Reply, TXN_DEPTH_MAX, TxnOpReply, TxnReply};
+use crate::op::{
+    DeleteReply, OpReply, PutReply, RangeReply, Reply, TXN_DEPTH_MAX, TxnOpReply, TxnReply,
+};
 use crate::record::KvList;
 
 /// Elements of one list in a reply; more are malformed.
@@ -64,7 +68,8 @@ const LEASE_REVOKE: u8 = 6;
 const LEASE: u8 = 7;
 const LEASES: u8 = 8;
 const RANGE: u8 = 9;
-/// Replies that are never sent: see [`ClientRequest::is_a_clients`](crate::once::ClientRequest::is_a_clients).
+/// Replies that are never sent: see
+/// [`ClientRequest::is_a_clients`](crate::once::ClientRequest::is_a_clients).
 const OTHER: u8 = 10;
 
 fn put_list(out: &mut BytesMut, list: &KvList) {
@@ -209,9 +214,10 @@ impl Wire for Reply {
             DELETE_RANGE => Ok(OpReply::DeleteRange(decode_delete(from)?)),
             TXN => Ok(OpReply::Txn(decode_txn(from, 1)?)),
             COMPACT => Ok(OpReply::Compact),
-            LEASE_GRANT => {
-                Ok(OpReply::LeaseGrant { id: i64_from(from, "lease")?, ttl: i64_from(from, "seconds")? })
-            }
+            LEASE_GRANT => Ok(OpReply::LeaseGrant {
+                id: i64_from(from, "lease")?,
+                ttl: i64_from(from, "seconds")?,
+            }),
             LEASE_REVOKE => Ok(OpReply::LeaseRevoke),
             LEASE if !from.flag("lease")? => Ok(OpReply::Lease(None)),
             LEASE => {
@@ -222,7 +228,8 @@ impl Wire for Reply {
             }
             LEASES => {
                 let count = from.count("leases", LIST_MAX)?;
-                let ids: Result<Vec<i64>, _> = (0..count).map(|_| i64_from(from, "lease")).collect();
+                let ids: Result<Vec<i64>, _> =
+                    (0..count).map(|_| i64_from(from, "lease")).collect();
                 Ok(OpReply::Leases(ids?))
             }
             OTHER => Ok(OpReply::Done),
@@ -243,8 +250,14 @@ mod tests {
     fn samples() -> Vec<Reply> {
         let mut store = Store::new();
         let flags = PutFlags { prev_kv: true, ..PutFlags::default() };
-        let put = |value: &'static str| Put { key: "k".into(), value: value.into(), flags, ..Put::default() };
-        let range = RangeRequest { key: "a".into(), range_end: "z".into(), ..RangeRequest::default() };
+        let put = |value: &'static str| Put {
+            key: "k".into(),
+            value: value.into(),
+            flags,
+            ..Put::default()
+        };
+        let range =
+            RangeRequest { key: "a".into(), range_end: "z".into(), ..RangeRequest::default() };
         let delete = DeleteRange { key: "k".into(), range_end: bytes::Bytes::new(), prev_kv: true };
         let inner = Txn { success: vec![TxnOp::Range(range.clone())], ..Txn::default() };
         let txn = Txn {

@@ -1,7 +1,9 @@
-//! Builds a store from what is readable of a stopped member's snapshot and values, and lists the rest.
+//! Builds a store from what is readable of a stopped member's snapshot and values, and lists the
+//! rest.
 //!
-//! A version whose value is lost stays a stub at first, so that the log's commands find its key and its revisions.
-//! [`without_lost_values`] then turns it into a deletion: an older value must not pass for the present one.
+//! A version whose value is lost stays a stub at first, so that the log's commands find its key and
+//! its revisions. [`without_lost_values`] then turns it into a deletion: an older value must not
+//! pass for the present one.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -24,7 +26,8 @@ use crate::store::{QUOTA_BYTES_DEFAULT, Store};
 pub struct SalvagedStore {
     /// Some of its values may be unreadable.
     pub store: Store,
-    /// The revisions among which changes are lost, with their keys. The last range may end at `i64::MAX`.
+    /// The revisions among which changes are lost, with their keys. The last range may end at
+    /// `i64::MAX`.
     pub gaps: Vec<RangeInclusive<i64>>,
     /// Whether users, roles and leases were found.
     pub has_head: bool,
@@ -42,7 +45,10 @@ pub struct LostValue {
 }
 
 fn stored_value(blocks: &mut BlockIndex, stub: &Record<'_>) -> io::Result<Option<Bytes>> {
-    Ok(blocks.advance_to(stub.rev())?.find(|value| stub.has_value(value)).map(Bytes::copy_from_slice))
+    Ok(blocks
+        .advance_to(stub.rev())?
+        .find(|value| stub.has_value(value))
+        .map(Bytes::copy_from_slice))
 }
 
 fn push_with(builder: &mut Builder, stub: &Record<'_>, value: &[u8]) {
@@ -56,7 +62,8 @@ fn push(builder: &mut Builder, rev: Rev, pair: &KeyValue<'_>) {
 }
 
 impl SalvagedStore {
-    /// Reads the snapshot at `at`, if that is not zero. The disk is not changed: long values are copied to `scratch`.
+    /// Reads the snapshot at `at`, if that is not zero. The disk is not changed: long values are
+    /// copied to `scratch`.
     ///
     /// # Errors
     /// For a failure that is not damage.
@@ -69,7 +76,8 @@ impl SalvagedStore {
                 has_head: true,
             });
         }
-        let bytes = RawFile::snapshot(&**disk, at)?.map(|mut file| file.read(0..u64::MAX)).transpose()?;
+        let bytes =
+            RawFile::snapshot(&**disk, at)?.map(|mut file| file.read(0..u64::MAX)).transpose()?;
         let bytes = Bytes::from(bytes.unwrap_or_default());
         let Remains { head, records, gaps } = Remains::of(&bytes);
         let mut blocks = BlockIndex::of(disk.clone())?;
@@ -88,22 +96,32 @@ impl SalvagedStore {
                 push_with(&mut builder, record, &value);
             } else {
                 let accounts = record.accounts_at(rev.main);
-                builder.insert(rev, record.key(), |arena| (arena.append_raw(rev, false, raw), accounts));
+                builder.insert(rev, record.key(), |arena| {
+                    (arena.append_raw(rev, false, raw), accounts)
+                });
             }
         }
         assert!(copies.is_empty(), "every copy that was found is saved");
         let (has_head, quota) =
             (head.is_some(), head.as_ref().map_or(QUOTA_BYTES_DEFAULT, |head| head.quota));
         let head = head.unwrap_or_default();
-        let leases = head.leases.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect();
+        let leases =
+            head.leases.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect();
         let (revision, compacted) = (head.revision, head.compacted);
-        let rest =
-            Rest { revision, compacted, leases, alarms: head.alarms, auth: head.auth, quotas: head.quotas };
+        let rest = Rest {
+            revision,
+            compacted,
+            leases,
+            alarms: head.alarms,
+            auth: head.auth,
+            quotas: head.quotas,
+        };
         Ok(SalvagedStore { store: builder.finish_with(rest, quota, head.clients)?, gaps, has_head })
     }
 }
 
-/// A state of which every value can be read, its number of keys, and the values that it lacks for that.
+/// A state of which every value can be read, its number of keys, and the values that it lacks for
+/// that.
 ///
 /// # Errors
 /// If the state is invalid.
@@ -130,7 +148,11 @@ pub fn without_lost_values(store: &Store) -> io::Result<(FrozenStore, usize, Vec
         } else {
             if !record.tombstone {
                 let is_current = index.get(arena, key).is_some_and(|slot| slot.head == at);
-                lost.push(LostValue { key: Bytes::copy_from_slice(key), revision: rev.main, is_current });
+                lost.push(LostValue {
+                    key: Bytes::copy_from_slice(key),
+                    revision: rev.main,
+                    is_current,
+                });
             }
             if builder.has_key(key) {
                 push(&mut builder, rev, &KeyValue { key, ..KeyValue::default() });

@@ -1,9 +1,9 @@
 //! Frees the memory of compacted versions, in small steps between other work.
 //!
-//! A compaction takes effect at once; its versions are removed here. First the index is swept, key by key:
-//! removed versions leave their slot, and count as dead bytes in their chunk. Then chunks that are half dead
-//! are replaced, in their place, by one chunk of their live records. The progress is local to this replica: no
-//! reply depends on it.
+//! A compaction takes effect at once; its versions are removed here. First the index is swept, key
+//! by key: removed versions leave their slot, and count as dead bytes in their chunk. Then chunks
+//! that are half dead are replaced, in their place, by one chunk of their live records. The
+//! progress is local to this replica: no reply depends on it.
 
 use std::ops::Bound;
 
@@ -57,7 +57,8 @@ impl Scrub {
         matches!(self.phase, Phase::Idle)
     }
 
-    /// Sweeps `budget` keys, fewer if they have many versions, or replaces one run of chunks. Returns true if there is more to do.
+    /// Sweeps `budget` keys, fewer if they have many versions, or replaces one run of chunks.
+    /// Returns true if there is more to do.
     pub(crate) fn step(&mut self, mvcc: &mut Mvcc, budget: usize) -> bool {
         match &mut self.phase {
             Phase::Idle => {}
@@ -81,7 +82,12 @@ impl Scrub {
     }
 
     /// Sweeps keys after `done`; returns the last one, or `None` at the end.
-    fn sweep(&mut self, mvcc: &mut Mvcc, done: Option<Box<[u8]>>, budget: usize) -> Option<Box<[u8]>> {
+    fn sweep(
+        &mut self,
+        mvcc: &mut Mvcc,
+        done: Option<Box<[u8]>>,
+        budget: usize,
+    ) -> Option<Box<[u8]>> {
         let view = &mut mvcc.view;
         let from = match &done {
             Some(key) => view.index.lower_bound(&view.arena, Bound::Excluded(key)),
@@ -100,8 +106,9 @@ impl Scrub {
                 work.push(place);
             }
         }
-        let reached =
-            (seen >= budget).then(|| last.map(|at| Box::from(view.arena.record(at).key()))).flatten();
+        let reached = (seen >= budget)
+            .then(|| last.map(|at| Box::from(view.arena.record(at).key())))
+            .flatten();
         // From the back, so that removing a slot does not move the remaining ones.
         for place in work.into_iter().rev() {
             let slot = view.index.slot(place);
@@ -109,12 +116,14 @@ impl Scrub {
                 continue;
             }
             let (arena, dead, compacted) = (&view.arena, &mut self.dead, view.compacted);
-            view.index.rework(place, |slot| slot.trim(arena, compacted, |at| bury(dead, arena, at)));
+            view.index
+                .rework(place, |slot| slot.trim(arena, compacted, |at| bury(dead, arena, at)));
         }
         reached
     }
 
-    /// Replaces the first run of mostly dead chunks at or after a position; returns where to continue.
+    /// Replaces the first run of mostly dead chunks at or after a position; returns where to
+    /// continue.
     fn replace(&mut self, mvcc: &mut Mvcc, position: usize) -> Option<usize> {
         let arena = &mvcc.view.arena;
         for start in position..arena.sealed() {
@@ -177,9 +186,9 @@ impl Scrub {
     }
 }
 
-/// The live bytes below which a chunk is replaced: half of it. So memory is at most twice what is kept, usually
-/// far less, and each removed record causes at most one other to be moved, which costs more than the original
-/// write.
+/// The live bytes below which a chunk is replaced: half of it. So memory is at most twice what is
+/// kept, usually far less, and each removed record causes at most one other to be moved, which
+/// costs more than the original write.
 fn worth_moving(bytes: usize) -> usize {
     bytes / 2
 }

@@ -1,8 +1,9 @@
 //! Searches a member's log and snapshots for the values of stubs.
 //!
-//! A put in the log and a pair in a snapshot both have the key with its length, and then the value with its length. So the
-//! search works on raw bytes: for every protocol, and in batches and chunks that are damaged elsewhere. A copy must match
-//! the stub's key, length and checksum. If two different values do, neither is taken.
+//! A put in the log and a pair in a snapshot both have the key with its length, and then the value
+//! with its length. So the search works on raw bytes: for every protocol, and in batches and chunks
+//! that are damaged elsewhere. A copy must match the stub's key, length and checksum. If two
+//! different values do, neither is taken.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,10 +19,11 @@ const WINDOW_BYTES: u64 = 16 << 20;
 /// What another version's numbers may add to the length of a pair.
 const NUMBERS_BYTES: u64 = 64;
 
-/// The stubs of one key whose values have the same length, and the same distance from the end of the pair.
+/// The stubs of one key whose values have the same length, and the same distance from the end of
+/// the pair.
 ///
-/// A CRC is linear: a value changes the checksum that each of them has with zeros by the same bits. So one checksum
-/// compares a candidate with all of them.
+/// A CRC is linear: a value changes the checksum that each of them has with zeros by the same bits.
+/// So one checksum compares a candidate with all of them.
 struct SimilarStubs<'a> {
     sample: Record<'a>,
     sample_with_zeros: u32,
@@ -40,15 +42,23 @@ pub(crate) struct Search<'a> {
 
 impl<'a> Search<'a> {
     pub(crate) fn new(stubs: impl Iterator<Item = Record<'a>>) -> Search<'a> {
-        let mut search =
-            Search { wanted: BTreeMap::new(), first_bytes: [false; 256], longest: 0, found: BTreeMap::new() };
+        let mut search = Search {
+            wanted: BTreeMap::new(),
+            first_bytes: [false; 256],
+            longest: 0,
+            found: BTreeMap::new(),
+        };
         for stub in stubs {
             let (key, with_zeros) = (stub.key(), stub.crc_with(&vec![0; stub.value_len()]));
-            search.first_bytes[if key.len() < 0x80 { key.len() } else { key.len() & 0x7f | 0x80 }] = true;
+            search.first_bytes
+                [if key.len() < 0x80 { key.len() } else { key.len() & 0x7f | 0x80 }] = true;
             search.longest = search.longest.max(stub.pair_len());
             let shape = (stub.value_len(), stub.after_value().len());
-            let new =
-                SimilarStubs { sample: stub, sample_with_zeros: with_zeros, by_change: BTreeMap::new() };
+            let new = SimilarStubs {
+                sample: stub,
+                sample_with_zeros: with_zeros,
+                by_change: BTreeMap::new(),
+            };
             let similar = search.wanted.entry(key).or_default().entry(shape).or_insert(new);
             similar.by_change.entry(stub.crc() ^ with_zeros).or_default().push(stub);
         }
@@ -61,7 +71,8 @@ impl<'a> Search<'a> {
         for (_, similar) in shapes.range((value.len(), 0)..=(value.len(), usize::MAX)) {
             let change = similar.sample.crc_with(value) ^ similar.sample_with_zeros;
             let Some(stubs) = similar.by_change.get(&change) else { continue };
-            // They all have the same value, and a key that is always put with it has many candidates.
+            // They all have the same value, and a key that is always put with it has many
+            // candidates.
             let copy = match self.found.get(&stubs[0].rev()) {
                 None => Some(Bytes::copy_from_slice(value)),
                 Some(Some(earlier)) if earlier != value => None,
@@ -81,7 +92,10 @@ impl<'a> Search<'a> {
         }
         for mut file in RawFile::log_and_snapshots(disk)? {
             for start in (0..file.length()).step_by(WINDOW_BYTES as usize) {
-                self.scan(&file.read(start..start + WINDOW_BYTES + self.longest as u64 + NUMBERS_BYTES)?);
+                self.scan(
+                    &file
+                        .read(start..start + WINDOW_BYTES + self.longest as u64 + NUMBERS_BYTES)?,
+                );
             }
         }
         Ok(())
@@ -98,7 +112,10 @@ impl<'a> Search<'a> {
             };
             let in_pair = KeyValue::parse_head(&mut pair)
                 .and_then(|_| take_slice(&mut pair.strip_prefix(&[TAG_VALUE])?));
-            take_slice(&mut put).into_iter().chain(in_pair).for_each(|value| self.offer(key, value));
+            take_slice(&mut put)
+                .into_iter()
+                .chain(in_pair)
+                .for_each(|value| self.offer(key, value));
         }
     }
 

@@ -46,7 +46,10 @@ impl Slot {
 
     /// All versions, oldest first.
     pub(crate) fn versions(&self) -> impl Iterator<Item = At> + '_ {
-        self.older.iter().flat_map(|older| older.iter().map(|version| version.at)).chain([self.head])
+        self.older
+            .iter()
+            .flat_map(|older| older.iter().map(|version| version.at))
+            .chain([self.head])
     }
 
     /// The newest version at or before a main revision.
@@ -70,7 +73,8 @@ impl Slot {
             return Some((self.len() - 1, self.head));
         }
         let older = self.older.as_ref()?;
-        let number = older.partition_point(|version| arena.record(version.at).rev() < rev).checked_sub(1)?;
+        let number =
+            older.partition_point(|version| arena.record(version.at).rev() < rev).checked_sub(1)?;
         Some((number, older[number].at))
     }
 
@@ -82,8 +86,8 @@ impl Slot {
             .or_else(|| (number + 1 == self.len()).then(|| arena.main(self.head)))
     }
 
-    /// The number of versions, oldest first, that a compaction at `compacted` removes: all before the newest at
-    /// or before it, and that one too if it is a tombstone below it.
+    /// The number of versions, oldest first, that a compaction at `compacted` removes: all before
+    /// the newest at or before it, and that one too if it is a tombstone below it.
     pub(crate) fn doomed(&self, arena: &Arena, compacted: i64) -> usize {
         match &self.older {
             None if !self.head.is_tombstone() => return 0,
@@ -134,7 +138,12 @@ impl Slot {
     }
 
     /// Removes the versions that a compaction makes superfluous, and calls `gone` for each.
-    pub(crate) fn trim(&mut self, arena: &Arena, compacted: i64, mut gone: impl FnMut(At)) -> Trimmed {
+    pub(crate) fn trim(
+        &mut self,
+        arena: &Arena,
+        compacted: i64,
+        mut gone: impl FnMut(At),
+    ) -> Trimmed {
         let doomed = self.doomed(arena, compacted);
         if doomed == 0 {
             return Trimmed::Kept;

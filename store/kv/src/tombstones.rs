@@ -10,11 +10,13 @@ use crate::interval::successor;
 use crate::view::View;
 use crate::weight::Weight;
 
-/// Keys that a deletion removes at once; with more, its tombstones are written in steps between other work.
+/// Keys that a deletion removes at once; with more, its tombstones are written in steps between
+/// other work.
 pub(crate) const DELETED_AT_ONCE_MAX: usize = 1024;
 /// Bytes of values that a deletion removes at once, because replies and watch events may copy them.
 const DELETED_AT_ONCE_BYTES_MAX: u64 = 4 << 20;
-/// Deletions whose tombstones are still to be written; further ones are executed at once, because reads check each.
+/// Deletions whose tombstones are still to be written; further ones are executed at once, because
+/// reads check each.
 const DEFERRED_MAX: usize = 1024;
 
 /// A tombstone of a deferred deletion that was just written.
@@ -33,7 +35,8 @@ impl View {
         is_large && self.deletions.len() < DEFERRED_MAX
     }
 
-    /// This view with all tombstones written. Takes as long as the deletions: not for the thread that applies commands.
+    /// This view with all tombstones written. Takes as long as the deletions: not for the thread
+    /// that applies commands.
     pub(crate) fn completed(&self) -> Cow<'_, View> {
         let mut view = Cow::Borrowed(self);
         while !view.deletions.is_empty() {
@@ -42,8 +45,8 @@ impl View {
         view
     }
 
-    /// Writes one chunk of tombstones for the oldest deletion, looking at `budget` keys at most. These are taken from
-    /// `candidates`, the keys of a revoked lease, or else from the index.
+    /// Writes one chunk of tombstones for the oldest deletion, looking at `budget` keys at most.
+    /// These are taken from `candidates`, the keys of a revoked lease, or else from the index.
     pub(crate) fn write_tombstones(
         &mut self,
         budget: usize,
@@ -59,7 +62,9 @@ impl View {
         for _ in 0..budget.max(1) {
             if let Some(candidates) = &mut candidates {
                 let next = candidates.pop_first().expect("the lease has all keys that are left");
-                place = index.find_near(arena, &next, place).expect("no key is removed during a deletion");
+                place = index
+                    .find_near(arena, &next, place)
+                    .expect("no key is removed during a deletion");
             }
             let slot = index.slot(place);
             key.clear();

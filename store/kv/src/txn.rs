@@ -1,12 +1,13 @@
 //! Applies writes, alone and in transactions.
 //!
-//! A transaction is decided completely before its first write. All compares, nested ones too, read the state
-//! before it; then every operation on the chosen path is checked against that same state; only then the
-//! operations run, in order, and cannot fail any more. Both decisions depend on replicated state alone, so
-//! every replica decides alike, with or without a client that waits. Replicas without one skip the
-//! transaction's reads.
+//! A transaction is decided completely before its first write. All compares, nested ones too, read
+//! the state before it; then every operation on the chosen path is checked against that same state;
+//! only then the operations run, in order, and cannot fail any more. Both decisions depend on
+//! replicated state alone, so every replica decides alike, with or without a client that waits.
+//! Replicas without one skip the transaction's reads.
 //!
-//! Long values that are compared or kept were read ahead (`operands`); those of replies are read later (`unread`).
+//! Long values that are compared or kept were read ahead (`operands`); those of replies are read
+//! later (`unread`).
 
 use std::sync::Arc;
 
@@ -23,8 +24,8 @@ use crate::interval::NO_END;
 use crate::lease::Leases;
 use crate::mvcc::{Change, Mvcc};
 use crate::op::{
-    CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeRequest, Txn, TxnOp, TxnOpReply, TxnReply,
-    Unread,
+    CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeRequest, Txn, TxnOp, TxnOpReply,
+    TxnReply, Unread,
 };
 use crate::prefetched::Prefetched;
 use crate::quota::check::Writes;
@@ -35,7 +36,8 @@ use crate::weight::Weight;
 /// The number of keys above which a transaction's read is deferred, if that is enabled.
 const READ_AT_ONCE: usize = 512;
 
-/// Once a write has deleted all that it may at once, only deletions of this fraction of that are still immediate.
+/// Once a write has deleted all that it may at once, only deletions of this fraction of that are
+/// still immediate.
 const SMALL_DELETION_DIVISOR: usize = 16;
 
 /// What a put adds to the store's size, for the quota, without its key and value.
@@ -48,7 +50,11 @@ pub(crate) fn put_cost(key: &[u8], value: &[u8]) -> u64 {
 
 /// The most that the puts of a decided write can add to the store's size, for the quota.
 pub(crate) fn cost_of(writes: &Writes<'_>) -> u64 {
-    writes.puts.iter().map(|(key, value_bytes)| PUT_COST_BYTES + (key.len() + value_bytes) as u64).sum()
+    writes
+        .puts
+        .iter()
+        .map(|(key, value_bytes)| PUT_COST_BYTES + (key.len() + value_bytes) as u64)
+        .sum()
 }
 
 impl Put {
@@ -154,7 +160,11 @@ pub(crate) fn writes<'a>(txn: &'a Txn, path: &Path, kept: &[Bytes]) -> Writes<'a
 }
 
 /// The value that a checked put keeps, if it does.
-pub(crate) fn kept_value(view: &View, values: &Prefetched, put: &Put) -> Result<Option<Bytes>, OpError> {
+pub(crate) fn kept_value(
+    view: &View,
+    values: &Prefetched,
+    put: &Put,
+) -> Result<Option<Bytes>, OpError> {
     let value = |before: Record<'_>| values.value(view, &before);
     put.flags.ignore_value.then(|| view.live(&put.key).map_or(Ok(Bytes::new()), value)).transpose()
 }
@@ -178,8 +188,8 @@ pub(crate) fn check_put(view: &View, leases: &Leases, put: &Put) -> Result<(), O
 
 /// Checks every operation on a transaction's path against the state before it.
 pub(crate) fn check(view: &View, leases: &Leases, txn: &Txn, path: &Path) -> Result<(), OpError> {
-    /// A deletion without an upper end may be combined with a put of a key that it deletes; such a put finds no
-    /// previous pair.
+    /// A deletion without an upper end may be combined with a put of a key that it deletes; such a
+    /// put finds no previous pair.
     fn walk<'a>(
         view: &View,
         leases: &Leases,
@@ -261,7 +271,17 @@ impl<'a> Writer<'a> {
     ) -> Writer<'a> {
         assert!(changes.is_empty(), "one write at a time");
         let kept = Default::default();
-        Writer { mvcc, leases, changes, deferred: 0, keys_max, audience, puts_off: false, frozen: None, kept }
+        Writer {
+            mvcc,
+            leases,
+            changes,
+            deferred: 0,
+            keys_max,
+            audience,
+            puts_off: false,
+            frozen: None,
+            kept,
+        }
     }
 
     /// Takes the values that the puts of this write keep.
@@ -290,11 +310,16 @@ impl<'a> Writer<'a> {
     pub(crate) fn range(&mut self, range: &RangeRequest) -> TxnOpReply {
         let (view, now) = (&self.mvcc.view, self.now());
         let revision = if range.revision > 0 { range.revision } else { now };
-        let is_long =
-            view.sorts_from_disk(range) || self.puts_off && view.breadth(range, READ_AT_ONCE) > READ_AT_ONCE;
+        let is_long = view.sorts_from_disk(range)
+            || self.puts_off && view.breadth(range, READ_AT_ONCE) > READ_AT_ONCE;
         match (!is_long).then(|| view.range_reply(range, revision, now, false)) {
             Some(Ok(reply)) => TxnOpReply::Range(reply),
-            _ => TxnOpReply::Unread(Unread { view: self.freeze(), request: range.clone(), revision, now }),
+            _ => TxnOpReply::Unread(Unread {
+                view: self.freeze(),
+                request: range.clone(),
+                revision,
+                now,
+            }),
         }
     }
 
@@ -309,7 +334,8 @@ impl<'a> Writer<'a> {
     }
 
     fn next(&self) -> Rev {
-        let sub = u32::try_from(self.count()).expect("fewer changes than four thousand million in one write");
+        let sub = u32::try_from(self.count())
+            .expect("fewer changes than four thousand million in one write");
         Rev { main: self.mvcc.view.revision + 1, sub }
     }
 
@@ -319,7 +345,8 @@ impl<'a> Writer<'a> {
 
     /// Sets a key; the put was checked before.
     pub(crate) fn put(&mut self, put: &Put) -> PutReply {
-        let kept = put.flags.ignore_value.then(|| self.kept.next().expect("it was read with the check"));
+        let kept =
+            put.flags.ignore_value.then(|| self.kept.next().expect("it was read with the check"));
         let value = kept.as_ref().unwrap_or(&put.value);
         let mut pair = KeyValue { key: &put.key, value, lease: put.lease, ..KeyValue::default() };
         if put.flags.ignore_lease
@@ -347,7 +374,9 @@ impl<'a> Writer<'a> {
                 self.leases.detach(&arena.record(hidden));
             }
             match change.before {
-                Some(before) => self.leases.replace(&arena.record(before), &arena.record(change.at)),
+                Some(before) => {
+                    self.leases.replace(&arena.record(before), &arena.record(change.at))
+                }
                 None => self.leases.attach(&arena.record(change.at)),
             }
         }
@@ -363,7 +392,8 @@ impl<'a> Writer<'a> {
         } else if let Some(reply) = self.defer_range(delete) {
             return reply;
         } else {
-            let doomed: Vec<At> = self.mvcc.view.live_span(&delete.key, &delete.range_end).collect();
+            let doomed: Vec<At> =
+                self.mvcc.view.live_span(&delete.key, &delete.range_end).collect();
             let mut key = Vec::new();
             for at in doomed {
                 key.clear();
@@ -374,11 +404,14 @@ impl<'a> Writer<'a> {
         self.deleted(first, delete.prev_kv)
     }
 
-    /// Deletes the keys of an interval without writing their tombstones; `None`, with nothing changed, if they are few.
+    /// Deletes the keys of an interval without writing their tombstones; `None`, with nothing
+    /// changed, if they are few.
     fn defer_range(&mut self, delete: &DeleteRange) -> Option<DeleteReply> {
         let weight = self.mvcc.view.weigh(&delete.key, &delete.range_end);
-        let keys_max =
-            self.keys_max.saturating_sub(self.changes.len()).max(self.keys_max / SMALL_DELETION_DIVISOR);
+        let keys_max = self
+            .keys_max
+            .saturating_sub(self.changes.len())
+            .max(self.keys_max / SMALL_DELETION_DIVISOR);
         if !self.mvcc.view.defers(weight, keys_max) {
             return None;
         }
@@ -414,7 +447,9 @@ impl<'a> Writer<'a> {
         let gone = &self.changes[first..];
         let mut prev_kvs = KvList::default();
         if self.wants(prev_kv) {
-            let before = gone.iter().map(|change| change.before.expect("a deletion has something before it"));
+            let before = gone
+                .iter()
+                .map(|change| change.before.expect("a deletion has something before it"));
             prev_kvs = previous_pairs(&self.mvcc.view, before, Copier::default());
         }
         DeleteReply { revision: self.now(), deleted: gone.len() as i64, prev_kvs }
@@ -487,7 +522,9 @@ impl View {
         let compares_values =
             txn.compare.iter().any(|compare| matches!(compare.target, CompareTarget::Value(_)));
         let sorts = |op: &TxnOp| matches!(op, TxnOp::Range(range) if self.sorts_from_disk(range));
-        if compares_values && self.has_values_on_disk() || txn.success.iter().chain(&txn.failure).any(sorts) {
+        if compares_values && self.has_values_on_disk()
+            || txn.success.iter().chain(&txn.failure).any(sorts)
+        {
             return Ok(None);
         }
         Ok(Some(self.read_branch(txn, false)?).filter(|reply| !reply.is_unread()))
@@ -499,7 +536,12 @@ impl View {
         for op in txn.branch(holds) {
             let TxnOp::Range(range) = op else { return Err(OpError::Malformed) };
             let revision = self.resolve(range.revision)?;
-            responses.push(TxnOpReply::Range(self.range_reply(range, revision, self.revision, waits)?));
+            responses.push(TxnOpReply::Range(self.range_reply(
+                range,
+                revision,
+                self.revision,
+                waits,
+            )?));
         }
         Ok(TxnReply { revision: self.revision, succeeded: holds, responses })
     }

@@ -1,7 +1,7 @@
 //! The encoding of reads, writes and transactions.
 //!
-//! Decoding is bounded: nesting by [`TXN_DEPTH_MAX`], counts by the input's length. Keys and values are slices of
-//! the payload.
+//! Decoding is bounded: nesting by [`TXN_DEPTH_MAX`], counts by the input's length. Keys and values
+//! are slices of the payload.
 
 use bytes::{BufMut, BytesMut};
 use synod_core::WireError;
@@ -9,8 +9,8 @@ use synod_core::wire::{Reader, put_bytes, put_u64};
 
 use crate::fields::{flags_from, i64_from, one_of, put_i64, put_tagged, unknown};
 use crate::op::{
-    Compare, CompareResult, CompareTarget, Content, DeleteRange, Put, PutFlags, RangeRequest, SortOrder,
-    SortTarget, TXN_DEPTH_MAX, Txn, TxnOp,
+    Compare, CompareResult, CompareTarget, Content, DeleteRange, Put, PutFlags, RangeRequest,
+    SortOrder, SortTarget, TXN_DEPTH_MAX, Txn, TxnOp,
 };
 
 /// Elements of one list in a command; more are malformed, independent of the server's limits.
@@ -39,7 +39,11 @@ pub(crate) fn decode_put(from: &mut Reader) -> Result<Put, WireError> {
     let (key, value) = (from.bytes("put key")?, from.bytes("put value")?);
     let lease = i64_from(from, "put lease")?;
     let bits = flags_from(from, "put flags", 7)?;
-    let flags = PutFlags { prev_kv: bits & 1 != 0, ignore_value: bits & 2 != 0, ignore_lease: bits & 4 != 0 };
+    let flags = PutFlags {
+        prev_kv: bits & 1 != 0,
+        ignore_value: bits & 2 != 0,
+        ignore_lease: bits & 4 != 0,
+    };
     Ok(Put { key, value, lease, flags })
 }
 
@@ -132,8 +136,8 @@ fn decode_compare(from: &mut Reader) -> Result<Compare, WireError> {
     Ok(Compare { key, range_end, result, target })
 }
 
-/// About the size of an encoded transaction, and seldom less. A buffer that has to grow doubles, and the log would hold
-/// all of it.
+/// About the size of an encoded transaction, and seldom less. A buffer that has to grow doubles,
+/// and the log would hold all of it.
 pub(crate) fn txn_size_hint(txn: &Txn) -> usize {
     /// The tags, lengths and numbers of one element.
     const FIELDS_BYTES: usize = 24;
@@ -187,8 +191,8 @@ pub(crate) fn decode_txn(from: &mut Reader, depth: usize) -> Result<Txn, WireErr
     Ok(Txn { compare, success, failure })
 }
 
-/// The number of operations for which memory is reserved in advance; a count from the input is not trusted
-/// beyond it.
+/// The number of operations for which memory is reserved in advance; a count from the input is not
+/// trusted beyond it.
 const TXN_OPS_EXPECTED: usize = 128;
 
 fn decode_branch(from: &mut Reader, depth: usize) -> Result<Vec<TxnOp>, WireError> {

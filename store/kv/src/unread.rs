@@ -1,4 +1,5 @@
-//! Replies that the thread which applies commands has left incomplete: reads of many keys, and values that are on disk.
+//! Replies that the thread which applies commands has left incomplete: reads of many keys, and
+//! values that are on disk.
 
 use crate::error::OpError;
 use crate::op::{OpReply, PutReply, RangeReply, TxnOpReply, TxnReply, Unread};
@@ -42,7 +43,9 @@ impl TxnReply {
     /// [`OpError::Unreadable`].
     pub fn read(&mut self) -> Result<(), OpError> {
         self.responses.iter_mut().try_for_each(|response| match response {
-            TxnOpReply::Unread(unread) => unread.read().map(|range| *response = TxnOpReply::Range(range)),
+            TxnOpReply::Unread(unread) => {
+                unread.read().map(|range| *response = TxnOpReply::Range(range))
+            }
             TxnOpReply::Txn(inner) => inner.read(),
             TxnOpReply::Range(range) => range.kvs.read(),
             TxnOpReply::Put(put) => put.read(),

@@ -1,10 +1,11 @@
 //! What fills the store: live data, history and recent writes by key prefix.
 //!
-//! One pass over the index, which reads no values. The keys of a prefix are adjacent there, so only one prefix of each
-//! level is open at a time, and a finished one is kept only if it is among the top rows. The result is exact, and the
-//! memory does not depend on the number of prefixes.
+//! One pass over the index, which reads no values. The keys of a prefix are adjacent there, so only
+//! one prefix of each level is open at a time, and a finished one is kept only if it is among the
+//! top rows. The result is exact, and the memory does not depend on the number of prefixes.
 //!
-//! All levels compete for the same rows. A prefix includes its children and wins ties with them, so the rows form a tree.
+//! All levels compete for the same rows. A prefix includes its children and wins ties with them, so
+//! the rows form a tree.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -39,7 +40,8 @@ impl UsageScope {
         UsageScope { prefix, ranges, is_partial: false }
     }
 
-    /// The keys with a prefix that are in `allowed`, which are disjoint and in order; `None` if there can be none.
+    /// The keys with a prefix that are in `allowed`, which are disjoint and in order; `None` if
+    /// there can be none.
     #[must_use]
     pub fn within(prefix: Bytes, allowed: &[KeyRange]) -> Option<UsageScope> {
         // No key is empty, so a permission for all keys starts at the zero byte.
@@ -143,7 +145,8 @@ pub struct UsageRow {
     pub usage: Usage,
 }
 
-/// The result of [`View::usage`]. In both lists, a row is followed by its children, and siblings descend.
+/// The result of [`View::usage`]. In both lists, a row is followed by its children, and siblings
+/// descend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsageReport {
     /// The whole scope, at depth 0.
@@ -192,7 +195,9 @@ impl<'a> Ranking<'a> {
     fn offer(&mut self, measure: u64, group: &Group<'a>) {
         let rank = (Reverse(measure), group.prefix);
         let is_full = self.groups.len() >= self.top;
-        if measure == 0 || (is_full && self.groups.last_key_value().is_none_or(|(last, _)| *last < rank)) {
+        if measure == 0
+            || (is_full && self.groups.last_key_value().is_none_or(|(last, _)| *last < rank))
+        {
             return;
         }
         self.groups.insert(rank, *group);
@@ -203,11 +208,13 @@ impl<'a> Ranking<'a> {
 
     /// The rows, each parent followed by its children.
     fn tree(&self) -> Vec<UsageRow> {
-        // A row is sorted by the ranks of its ancestors and its own. A parent ranks above its children.
+        // A row is sorted by the ranks of its ancestors and its own. A parent ranks above its
+        // children.
         let mut paths: Vec<(Vec<usize>, &Group<'_>)> = Vec::new();
         for (rank, group) in self.groups.values().enumerate() {
-            let parent =
-                paths.iter().find(|(_, it)| it.depth + 1 == group.depth && it.contains(group.prefix));
+            let parent = paths
+                .iter()
+                .find(|(_, it)| it.depth + 1 == group.depth && it.contains(group.prefix));
             let mut path = parent.map(|(path, _)| path.clone()).unwrap_or_default();
             path.push(rank);
             paths.push((path, group));
@@ -274,8 +281,8 @@ impl<'a> Grouping<'a> {
 }
 
 impl View {
-    /// Adds up the versions in a scope by prefix; `None` as soon as `is_canceled`. Visits all of them: call it on a frozen
-    /// view in another thread.
+    /// Adds up the versions in a scope by prefix; `None` as soon as `is_canceled`. Visits all of
+    /// them: call it on a frozen view in another thread.
     pub fn usage(
         &self,
         scope: &UsageScope,
@@ -293,7 +300,10 @@ impl View {
                 if is_canceled() {
                     return None;
                 }
-                grouping.add(view.arena.record(slot.head).key(), view.usage_of(slot, view.revision - recent));
+                grouping.add(
+                    view.arena.record(slot.head).key(),
+                    view.usage_of(slot, view.revision - recent),
+                );
             }
         }
         Some(grouping.finish(recent as u64))
@@ -331,8 +341,13 @@ mod tests {
     use crate::Store;
     use crate::op::{DeleteRange, Op, Put};
 
-    const OPTIONS: UsageOptions =
-        UsageOptions { separator: b'/', depth: 2, top: 20, order: UsageOrder::Size, recent: 10_000 };
+    const OPTIONS: UsageOptions = UsageOptions {
+        separator: b'/',
+        depth: 2,
+        top: 20,
+        order: UsageOrder::Size,
+        recent: 10_000,
+    };
 
     fn bytes(text: impl AsRef<[u8]>) -> Bytes {
         Bytes::copy_from_slice(text.as_ref())
@@ -343,7 +358,10 @@ mod tests {
     }
 
     fn put(store: &mut Store, key: impl AsRef<[u8]>, length: usize) {
-        apply(store, Op::Put(Put { key: bytes(key), value: vec![b'v'; length].into(), ..Put::default() }));
+        apply(
+            store,
+            Op::Put(Put { key: bytes(key), value: vec![b'v'; length].into(), ..Put::default() }),
+        );
     }
 
     fn delete(store: &mut Store, key: impl AsRef<[u8]>, end: &str) {
@@ -359,38 +377,57 @@ mod tests {
         rows.iter().map(|row| format!("{} {}", row.depth, row.prefix.escape_ascii())).collect()
     }
 
-    /// Parents come before their children and siblings descend, in every order; the busiest are a list of their own.
+    /// Parents come before their children and siblings descend, in every order; the busiest are a
+    /// list of their own.
     #[test]
     fn rows_form_a_tree() {
         let mut store = Store::new();
-        for (key, length) in [("/r/pods/a", 3000), ("/r/pods/b", 3000), ("big", 5000), ("jobs/", 0)] {
+        for (key, length) in [("/r/pods/a", 3000), ("/r/pods/b", 3000), ("big", 5000), ("jobs/", 0)]
+        {
             put(&mut store, key, length);
         }
         (0..5).for_each(|_| put(&mut store, "/r/leases/n", 10));
         let all = report(&store, "", OPTIONS);
-        assert_eq!(names(&all.largest), ["1 /r/", "2 /r/pods/", "2 /r/leases/", "1 big", "1 jobs/"]);
-        assert_eq!(names(&all.busiest), ["1 /r/", "2 /r/leases/", "2 /r/pods/", "1 big", "1 jobs/"]);
+        assert_eq!(
+            names(&all.largest),
+            ["1 /r/", "2 /r/pods/", "2 /r/leases/", "1 big", "1 jobs/"]
+        );
+        assert_eq!(
+            names(&all.busiest),
+            ["1 /r/", "2 /r/leases/", "2 /r/pods/", "1 big", "1 jobs/"]
+        );
         assert_eq!((all.total.usage.keys, all.total.usage.history_versions, all.recent), (5, 4, 9));
         assert!(all.largest[3].is_key && !all.largest[4].is_key);
         let largest = |prefix, options| names(&report(&store, prefix, options).largest);
-        assert_eq!(largest("", UsageOptions { top: 3, ..OPTIONS }), ["1 /r/", "2 /r/pods/", "1 big"]);
+        assert_eq!(
+            largest("", UsageOptions { top: 3, ..OPTIONS }),
+            ["1 /r/", "2 /r/pods/", "1 big"]
+        );
         let history = UsageOptions { order: UsageOrder::History, ..OPTIONS };
         assert_eq!(largest("", history), ["1 /r/", "2 /r/leases/"]);
-        assert_eq!(largest("/r", UsageOptions { depth: 1, ..OPTIONS }), ["1 /r/pods/", "1 /r/leases/"]);
+        assert_eq!(
+            largest("/r", UsageOptions { depth: 1, ..OPTIONS }),
+            ["1 /r/pods/", "1 /r/leases/"]
+        );
         assert_eq!(largest("j", UsageOptions { separator: b'b', ..OPTIONS }), ["1 job", "2 jobs/"]);
         assert_eq!(largest("big", OPTIONS), ["1 big"]);
         let last = report(&store, "/r/", UsageOptions { recent: 2, depth: 1, ..OPTIONS });
-        assert_eq!((names(&last.busiest), last.total.usage.writes), (vec!["1 /r/leases/".to_owned()], 2));
+        assert_eq!(
+            (names(&last.busiest), last.total.usage.writes),
+            (vec!["1 /r/leases/".to_owned()], 2)
+        );
         assert_eq!(store.view().usage(&UsageScope::of(Bytes::new()), OPTIONS, || true), None);
     }
 
-    /// For random keys and histories, each row has the sums of its prefix, and the total is what the quota counts.
+    /// For random keys and histories, each row has the sums of its prefix, and the total is what
+    /// the quota counts.
     #[test]
     fn sums_are_exact() {
         for seed in 0..20 {
             let (mut rng, mut store) = (Rng::new(seed), Store::new());
             for _ in 0..300 {
-                let key: Vec<u8> = (0..=rng.below(5)).map(|_| b"\0//a\xff"[rng.below(5) as usize]).collect();
+                let key: Vec<u8> =
+                    (0..=rng.below(5)).map(|_| b"\0//a\xff"[rng.below(5) as usize]).collect();
                 match rng.below(50) {
                     0 if store.revision() > store.compacted() => {
                         let revision = store.revision();
@@ -405,7 +442,10 @@ mod tests {
             while store.scrub(100) {}
             assert_eq!(report(&store, "", options), all, "scrubbing changes nothing");
             let total = all.total.usage;
-            assert_eq!((total.measure(UsageOrder::Size), total.keys), (store.size(), store.keys() as u64));
+            assert_eq!(
+                (total.measure(UsageOrder::Size), total.keys),
+                (store.size(), store.keys() as u64)
+            );
             let mut sum = Usage::default();
             all.largest.iter().filter(|row| row.depth == 1).for_each(|row| sum += row.usage);
             assert_eq!(sum, total);
@@ -413,7 +453,9 @@ mod tests {
                 assert_eq!(report(&store, &row.prefix, OPTIONS).total.usage, row.usage, "{row:?}");
             }
             let mut best = all.largest.clone();
-            best.sort_by_key(|row| (Reverse(row.usage.measure(UsageOrder::Size)), row.prefix.clone()));
+            best.sort_by_key(|row| {
+                (Reverse(row.usage.measure(UsageOrder::Size)), row.prefix.clone())
+            });
             let expected: Vec<_> =
                 all.largest.iter().filter(|row| best[..7].contains(row)).cloned().collect();
             assert_eq!(report(&store, "", UsageOptions { top: 7, ..options }).largest, expected);
@@ -440,10 +482,12 @@ mod tests {
         let range = |start: &str, end: Option<&str>| (bytes(start), end.map(bytes));
         let allowed = [range("a/1", Some("a/1\0")), range("a/3", Some("b")), range("c", None)];
         let scope = |prefix| UsageScope::within(bytes(prefix), &allowed);
-        let seen = store.view().usage(&scope("").expect("some"), OPTIONS, || false).expect("not canceled");
+        let seen =
+            store.view().usage(&scope("").expect("some"), OPTIONS, || false).expect("not canceled");
         assert_eq!(names(&seen.largest), ["1 a/", "2 a/1", "2 a/3", "1 c/", "2 c/1"]);
         assert_eq!((seen.total.usage.keys, seen.largest[0].usage.writes), (3, 2));
-        let partial = ["", "a/", "b", "c/"].map(|prefix| scope(prefix).map(|scope| scope.is_partial()));
+        let partial =
+            ["", "a/", "b", "c/"].map(|prefix| scope(prefix).map(|scope| scope.is_partial()));
         assert_eq!(partial, [Some(true), Some(true), None, Some(false)]);
         assert!(!UsageScope::within(Bytes::new(), &[range("\0", None)]).expect("all").is_partial());
     }
@@ -459,7 +503,8 @@ mod tests {
             let live_bytes = if number == 654_321 { 500 } else { 100 };
             grouping.add(key, Usage { keys: 1, live_bytes, writes: 1, ..Usage::default() });
             assert!(
-                grouping.open.len() + grouping.largest.groups.len() + grouping.busiest.groups.len() <= 10
+                grouping.open.len() + grouping.largest.groups.len() + grouping.busiest.groups.len()
+                    <= 10
             );
         }
         grouping.add(&long, Usage { keys: 1, live_bytes: 200, ..Usage::default() });

@@ -1,7 +1,7 @@
 //! Stateless checks of requests, in etcd's order.
 //!
-//! The server runs them before it proposes or reads. The store does not rely on them: it applies any command in
-//! its log, or replies with an error.
+//! The server runs them before it proposes or reads. The store does not rely on them: it applies
+//! any command in its log, or replies with an error.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use hashbrown::HashSet;
 
 use crate::error::OpError;
 use crate::op::{
-    DeleteRange, LEASE_TTL_MAX, Op, Put, RangeRequest, SortOrder, SortTarget, TXN_DEPTH_MAX, Txn, TxnOp,
+    DeleteRange, LEASE_TTL_MAX, Op, Put, RangeRequest, SortOrder, SortTarget, TXN_DEPTH_MAX, Txn,
+    TxnOp,
 };
 
 /// The sort order with this protobuf number.
@@ -45,7 +46,8 @@ impl RangeRequest {
     /// Checks the request.
     ///
     /// # Errors
-    /// [`OpError::EmptyKey`]. Sort options are checked when they are converted, which etcd does after the key.
+    /// [`OpError::EmptyKey`]. Sort options are checked when they are converted, which etcd does
+    /// after the key.
     pub fn validate(&self) -> Result<(), OpError> {
         if self.key.is_empty() { Err(OpError::EmptyKey) } else { Ok(()) }
     }
@@ -115,12 +117,12 @@ impl DeleteRange {
 }
 
 impl Txn {
-    /// Checks the request. `ops_max` limits compares and operations of the outermost level; nested levels may
-    /// use what it leaves.
+    /// Checks the request. `ops_max` limits compares and operations of the outermost level; nested
+    /// levels may use what it leaves.
     ///
     /// # Errors
-    /// First, too many operations; then any error of a compare or an operation, in order; then a key that one
-    /// branch would change twice.
+    /// First, too many operations; then any error of a compare or an operation, in order; then a
+    /// key that one branch would change twice.
     pub fn validate(&self, ops_max: usize) -> Result<(), OpError> {
         self.validate_level(ops_max, 1)?;
         for branch in [&self.success, &self.failure] {
@@ -152,8 +154,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Whether neither branch can write: such a transaction need not go through the log. A nested transaction
-    /// counts as a write, as in etcd.
+    /// Whether neither branch can write: such a transaction need not go through the log. A nested
+    /// transaction counts as a write, as in etcd.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| matches!(op, TxnOp::Range(_)))
@@ -200,9 +202,9 @@ struct Changed<'a> {
 impl<'a> Intervals<'a> {
     /// Adds `[start, end)`; without an end, just the one key.
     ///
-    /// The end is compared as bytes, even for a range to the end of all keys (end = one zero byte), which is
-    /// then empty. etcd does the same, so that a put can be combined with such a delete; transcripts of etcd
-    /// show it.
+    /// The end is compared as bytes, even for a range to the end of all keys (end = one zero byte),
+    /// which is then empty. etcd does the same, so that a put can be combined with such a delete;
+    /// transcripts of etcd show it.
     fn insert(&mut self, start: &'a [u8], end: Option<&'a [u8]>) {
         let Some(end) = end else {
             if !self.contains(start) {
@@ -243,16 +245,19 @@ impl<'a> Intervals<'a> {
     }
 }
 
-/// Collects the keys that `ops` change. At each level, deletes are checked before puts, independent of their
-/// order.
+/// Collects the keys that `ops` change. At each level, deletes are checked before puts, independent
+/// of their order.
 ///
-/// Deletes may overlap. The two branches of a nested transaction exclude each other, so they may put the same
-/// keys.
+/// Deletes may overlap. The two branches of a nested transaction exclude each other, so they may
+/// put the same keys.
 fn changed(ops: &[TxnOp]) -> Result<Changed<'_>, OpError> {
     let mut all = Changed::default();
     for op in ops {
         if let TxnOp::DeleteRange(delete) = op {
-            all.deletes.insert(&delete.key, (!delete.range_end.is_empty()).then_some(&delete.range_end[..]));
+            all.deletes.insert(
+                &delete.key,
+                (!delete.range_end.is_empty()).then_some(&delete.range_end[..]),
+            );
         }
     }
     for op in ops {
@@ -295,7 +300,8 @@ mod tests {
     }
 
     fn delete(key: &'static str, end: &'static str) -> TxnOp {
-        let (key, range_end) = (Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()));
+        let (key, range_end) =
+            (Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()));
         TxnOp::DeleteRange(DeleteRange { key, range_end, prev_kv: false })
     }
 
@@ -307,7 +313,8 @@ mod tests {
         Txn { compare: vec![], success, failure: vec![] }.validate(TXN_OPS_MAX)
     }
 
-    /// No branch may change a key twice, at any nesting depth, while branches that exclude each other may.
+    /// No branch may change a key twice, at any nesting depth, while branches that exclude each
+    /// other may.
     #[test]
     fn a_key_changes_once_per_branch() {
         let duplicate = Err(OpError::DuplicateKey);
@@ -316,19 +323,28 @@ mod tests {
         assert_eq!(check(vec![put("b"), delete("a", "c")]), duplicate);
         assert_eq!(check(vec![put("c"), delete("a", "c")]), Ok(()));
         assert_eq!(check(vec![delete("a", "c"), delete("b", "d"), delete("b", "")]), Ok(()));
-        assert_eq!(check(vec![put("d"), delete("a", "c"), delete("b", "e"), delete("0", "b")]), duplicate);
+        assert_eq!(
+            check(vec![put("d"), delete("a", "c"), delete("b", "e"), delete("0", "b")]),
+            duplicate
+        );
         assert_eq!(check(vec![put("a"), delete("a", "")]), duplicate);
         assert_eq!(check(vec![nested(vec![put("a")], vec![put("a")])]), Ok(()));
-        assert_eq!(check(vec![nested(vec![put("a")], vec![]), nested(vec![], vec![put("a")])]), duplicate);
-        assert_eq!(check(vec![nested(vec![nested(vec![put("a")], vec![])], vec![]), put("a")]), duplicate);
+        assert_eq!(
+            check(vec![nested(vec![put("a")], vec![]), nested(vec![], vec![put("a")])]),
+            duplicate
+        );
+        assert_eq!(
+            check(vec![nested(vec![nested(vec![put("a")], vec![])], vec![]), put("a")]),
+            duplicate
+        );
         assert_eq!(check(vec![nested(vec![delete("a", "b")], vec![]), put("a")]), duplicate);
         assert_eq!(check(vec![nested(vec![put("a")], vec![]), delete("a", "")]), duplicate);
         // The end of all keys is compared as bytes here, as in etcd, so the interval is empty.
         assert_eq!(check(vec![delete("\0", "\0"), put("a")]), Ok(()));
     }
 
-    /// A nested transaction may use the operations that the levels above left over, and the depth itself is
-    /// limited.
+    /// A nested transaction may use the operations that the levels above left over, and the depth
+    /// itself is limited.
     #[test]
     fn the_budget_shrinks_with_depth() {
         let many = |count| (0..count).map(|_| delete("a", "")).collect::<Vec<_>>();
@@ -346,7 +362,8 @@ mod tests {
         );
     }
 
-    /// Each operation in a transaction is checked like a single one, and an empty one gives etcd's odd error.
+    /// Each operation in a transaction is checked like a single one, and an empty one gives etcd's
+    /// odd error.
     #[test]
     fn operations_are_checked_one_by_one() {
         assert_eq!(check(vec![TxnOp::Empty]), Err(OpError::KeyNotFound));

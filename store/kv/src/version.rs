@@ -1,7 +1,8 @@
 //! The record of one version, in memory and in snapshots; its size and its digest.
 //!
-//! A record: varint(stored length * 4 + kind), varint(sub revision), for kinds 1 and 3 one more varint, CRC-32C of the
-//! whole pair, the stored pair. Everything needed of a superseded version is in its first bytes.
+//! A record: varint(stored length * 4 + kind), varint(sub revision), for kinds 1 and 3 one more
+//! varint, CRC-32C of the whole pair, the stored pair. Everything needed of a superseded version is
+//! in its first bytes.
 //!
 //! | kind | | one more varint | stored |
 //! |---|---|---|---|
@@ -48,8 +49,11 @@ const STUB: u64 = 3;
 
 impl Header {
     fn head(&self) -> u64 {
-        let kind =
-            if self.apart > 0 { STUB } else { u64::from(self.leased) << 1 | u64::from(self.tombstone) };
+        let kind = if self.apart > 0 {
+            STUB
+        } else {
+            u64::from(self.leased) << 1 | u64::from(self.tombstone)
+        };
         (self.length as u64) << 2 | kind
     }
 
@@ -63,8 +67,9 @@ impl Header {
 
     /// The size of the whole record.
     pub(crate) fn record_len(&self) -> usize {
-        let numbers =
-            varint_len(self.head()) + varint_len(self.rev.sub.into()) + self.extra().map_or(0, varint_len);
+        let numbers = varint_len(self.head())
+            + varint_len(self.rev.sub.into())
+            + self.extra().map_or(0, varint_len);
         numbers + CRC_BYTES + self.length
     }
 
@@ -80,7 +85,14 @@ impl Header {
     /// The header of a pair, without its checksum.
     #[inline]
     pub(crate) fn of(rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> Header {
-        Header { rev, tombstone, leased: pair.lease != 0, crc: 0, apart: 0, length: pair.encoded_len() }
+        Header {
+            rev,
+            tombstone,
+            leased: pair.lease != 0,
+            crc: 0,
+            apart: 0,
+            length: pair.encoded_len(),
+        }
     }
 
     /// The header of a pair's stub, without its checksum.
@@ -116,7 +128,8 @@ fn field_len(length: u32) -> usize {
 /// The parts of a pair without a value: before and after the place of one.
 fn split(bare: &[u8]) -> (&[u8], &[u8]) {
     let mut after = bare;
-    KeyValue::parse_head(&mut after).expect("the arena holds pairs that it encoded or checked itself");
+    KeyValue::parse_head(&mut after)
+        .expect("the arena holds pairs that it encoded or checked itself");
     bare.split_at(bare.len() - after.len())
 }
 
@@ -154,13 +167,22 @@ impl<'a> Record<'a> {
             });
         }
         let (tombstone, leased) = (head & 1 != 0, head & 2 != 0);
-        Some(Record { sub, tombstone_main: i64::try_from(extra).ok()?, tombstone, leased, crc, apart: 0, kv })
+        Some(Record {
+            sub,
+            tombstone_main: i64::try_from(extra).ok()?,
+            tombstone,
+            leased,
+            crc,
+            apart: 0,
+            kv,
+        })
     }
 
     /// The longest header.
     pub(crate) const HEADER_BYTES_MAX: usize = 30 + CRC_BYTES;
 
-    /// The length of the record at the start of `bytes`, header included, if the whole header is there.
+    /// The length of the record at the start of `bytes`, header included, if the whole header is
+    /// there.
     pub(crate) fn length(bytes: &[u8]) -> Option<usize> {
         let mut rest = bytes;
         let head = take_varint(&mut rest)?;
@@ -171,7 +193,8 @@ impl<'a> Record<'a> {
         (bytes.len() - rest.len() + CRC_BYTES).checked_add(usize::try_from(head >> 2).ok()?)
     }
 
-    /// Parses a record from a snapshot; `None` unless it is exactly what the arena would have written.
+    /// Parses a record from a snapshot; `None` unless it is exactly what the arena would have
+    /// written.
     pub(crate) fn parse_checked(mut bytes: &'a [u8]) -> Option<(Record<'a>, KeyValue<'a>)> {
         let length = bytes.len();
         let record = Record::parse(&mut bytes).filter(|_| bytes.is_empty())?;
@@ -179,16 +202,25 @@ impl<'a> Record<'a> {
         let numbers = [pair.create, pair.modified, pair.version];
         let sound = match record.tombstone {
             true => {
-                numbers == [0; 3] && pair.value.is_empty() && pair.lease == 0 && record.tombstone_main > 1
+                numbers == [0; 3]
+                    && pair.value.is_empty()
+                    && pair.lease == 0
+                    && record.tombstone_main > 1
             }
             false => {
-                numbers.iter().all(|number| *number > 0) && pair.create <= pair.modified && pair.modified > 1
+                numbers.iter().all(|number| *number > 0)
+                    && pair.create <= pair.modified
+                    && pair.modified > 1
             }
         };
         let exact = record.raw_len() == length
             && pair.encoded_len() == record.kv.len()
             && record.leased == (pair.lease != 0)
-            && if record.apart > 0 { pair.value.is_empty() } else { record.crc == crc32c::crc32c(record.kv) }
+            && if record.apart > 0 {
+                pair.value.is_empty()
+            } else {
+                record.crc == crc32c::crc32c(record.kv)
+            }
             && !pair.key.is_empty();
         (sound && exact).then_some((record, pair))
     }
@@ -279,7 +311,14 @@ impl<'a> Record<'a> {
 
     fn header(&self) -> Header {
         let Record { sub, tombstone_main, tombstone, leased, crc, apart, kv } = *self;
-        Header { rev: Rev { main: tombstone_main, sub }, tombstone, leased, crc, apart, length: kv.len() }
+        Header {
+            rev: Rev { main: tombstone_main, sub },
+            tombstone,
+            leased,
+            crc,
+            apart,
+            length: kv.len(),
+        }
     }
 
     /// The header that it has with its value.
@@ -302,7 +341,8 @@ impl<'a> Record<'a> {
         self.whole_header().encode(out);
     }
 
-    /// The size and digest of this version; `main` is its main revision, which takes some work to find.
+    /// The size and digest of this version; `main` is its main revision, which takes some work to
+    /// find.
     pub(crate) fn accounts_at(&self, main: i64) -> Accounts {
         accounts(Rev { main, sub: self.sub }, self.tombstone, self.crc, self.pair_len())
     }
@@ -315,12 +355,12 @@ pub(crate) struct Accounts {
     pub(crate) digest: u64,
 }
 
-/// The size of a version is that of its pair plus a fixed overhead; the digest is a hash of its identity.
+/// The size of a version is that of its pair plus a fixed overhead; the digest is a hash of its
+/// identity.
 fn accounts(rev: Rev, tombstone: bool, crc: u32, length: usize) -> Accounts {
     let content = u64::from(crc) << 32 | length as u64;
-    let digest = mix(
-        mix(content ^ u64::from(tombstone)).wrapping_add(mix(rev.main as u64 ^ u64::from(rev.sub) << 40))
-    );
+    let digest = mix(mix(content ^ u64::from(tombstone))
+        .wrapping_add(mix(rev.main as u64 ^ u64::from(rev.sub) << 40)));
     Accounts { size: version_size(length), digest }
 }
 

@@ -1,7 +1,8 @@
 //! The readable part of the store: all versions of all keys.
 //!
-//! The store reads from its [`View`] while it applies commands; snapshots, large ranges and hashes read from
-//! copies on other threads. Copies share chunks and leaves, so they take a few bytes for each thousand keys.
+//! The store reads from its [`View`] while it applies commands; snapshots, large ranges and hashes
+//! read from copies on other threads. Copies share chunks and leaves, so they take a few bytes for
+//! each thousand keys.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -16,8 +17,8 @@ use crate::version::Accounts;
 /// The revision of an empty store; the first write gets the next.
 pub const REVISION_FIRST: i64 = 1;
 
-/// The compacted revision of a store that was never compacted: one below the lowest revision that can be
-/// requested.
+/// The compacted revision of a store that was never compacted: one below the lowest revision that
+/// can be requested.
 pub const COMPACTED_NEVER: i64 = -1;
 
 /// All kept versions.
@@ -85,8 +86,8 @@ impl View {
             .filter(|(_, record)| record.inline().is_none())
     }
 
-    /// The old versions and the tombstones between two places, each with the revision whose compaction removes it, in
-    /// the order of those revisions.
+    /// The old versions and the tombstones between two places, each with the revision whose
+    /// compaction removes it, in the order of those revisions.
     pub(crate) fn superseded(&self, (from, to): (Place, Place)) -> Vec<(i64, Accounts)> {
         let mut doomed: Vec<(i64, Accounts)> = Vec::new();
         let of = |record: &Record<'_>| record.accounts_at(record.main());
@@ -99,8 +100,11 @@ impl View {
             for at in slot.versions() {
                 let record = self.arena.record(at);
                 if let Some(before) = before {
-                    let end =
-                        if before.tombstone { record.main().min(before.main() + 1) } else { record.main() };
+                    let end = if before.tombstone {
+                        record.main().min(before.main() + 1)
+                    } else {
+                        record.main()
+                    };
                     doomed.push((end, of(&before)));
                 }
                 before = Some(record);
@@ -132,8 +136,8 @@ impl View {
         (from, to.max(from))
     }
 
-    /// The previous pair of a change, as watch events contain it: none for a creation, or if that version is
-    /// below `compacted`.
+    /// The previous pair of a change, as watch events contain it: none for a creation, or if that
+    /// version is below `compacted`.
     pub(crate) fn before(&self, record: &Record<'_>, compacted: i64) -> Option<Record<'_>> {
         let main = record.main();
         if main - 1 < compacted || (!record.tombstone && record.numbers().version == 1) {

@@ -1,7 +1,7 @@
 //! The number and size of a set of existing keys.
 //!
-//! Each leaf of the index and each lease keeps the weight of its keys. So a deletion knows its reply and its effect on
-//! the quota without reading the keys.
+//! Each leaf of the index and each lease keeps the weight of its keys. So a deletion knows its
+//! reply and its effect on the quota without reading the keys.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -44,7 +44,8 @@ impl AddAssign for Weight {
 impl SubAssign for Weight {
     #[inline]
     fn sub_assign(&mut self, other: Weight) {
-        // The simulator's mutants leave leases with wrong weights, and must be found by its oracles, not by a panic.
+        // The simulator's mutants leave leases with wrong weights, and must be found by its
+        // oracles, not by a panic.
         self.keys = self.keys.saturating_sub(other.keys);
         self.bytes = self.bytes.saturating_sub(other.bytes);
         self.tombstone_bytes = self.tombstone_bytes.saturating_sub(other.tombstone_bytes);

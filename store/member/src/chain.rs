@@ -1,4 +1,5 @@
-//! The page `/chain` of a member under proof of work: a part of its best chain, with the rules for verifying it.
+//! The page `/chain` of a member under proof of work: a part of its best chain, with the rules for
+//! verifying it.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use synod_protocols::pow::{Block, Options, Pow};
 
 /// Blocks in one page of `/chain`.
 const PAGE_BLOCKS_MAX: usize = 1024;
-/// A page of `/chain` ends with the block that reaches this many bytes, so that encoding it delays no client for long.
+/// A page of `/chain` ends with the block that reaches this many bytes, so that encoding it delays
+/// no client for long.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Consecutive blocks of a member's best chain.
@@ -18,7 +20,8 @@ pub struct ChainPage {
     pub height: u64,
     /// The expected number of hashes for the whole chain.
     pub work: f64,
-    /// The member's confirmations and the rules of difficulty. The other options are not transferred.
+    /// The member's confirmations and the rules of difficulty. The other options are not
+    /// transferred.
     pub options: Options,
     /// The blocks, newest first; none below the oldest that the member keeps.
     pub blocks: Vec<Block>,
@@ -33,7 +36,12 @@ impl ChainPage {
             bytes += block.bytes();
             before < PAGE_BYTES_MAX
         };
-        let blocks = pow.blocks_down_from(from).take(PAGE_BLOCKS_MAX).take_while(has_room).cloned().collect();
+        let blocks = pow
+            .blocks_down_from(from)
+            .take(PAGE_BLOCKS_MAX)
+            .take_while(has_room)
+            .cloned()
+            .collect();
         ChainPage { height, work: work.to_f64(), options: pow.options().clone(), blocks }
     }
 
@@ -65,9 +73,15 @@ impl ChainPage {
             ..Options::default()
         };
         options.check().ok()?;
-        let block =
-            |text: &Value| Block::decode_all(BASE64_STANDARD.decode(text.as_str()?).ok()?.into()).ok();
+        let block = |text: &Value| {
+            Block::decode_all(BASE64_STANDARD.decode(text.as_str()?).ok()?.into()).ok()
+        };
         let blocks = page["blocks"].as_array()?.iter().map(block).collect::<Option<_>>()?;
-        Some(ChainPage { height: page["height"].as_u64()?, work: page["work"].as_f64()?, options, blocks })
+        Some(ChainPage {
+            height: page["height"].as_u64()?,
+            work: page["work"].as_f64()?,
+            options,
+            blocks,
+        })
     }
 }

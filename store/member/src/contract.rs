@@ -1,4 +1,5 @@
-//! `synod contract`: the table of each protocol's guarantees, from the same data and check as the server's errors.
+//! `synod contract`: the table of each protocol's guarantees, from the same data and check as the
+//! server's errors.
 
 use std::fmt::Write as _;
 
@@ -35,7 +36,11 @@ const fn shown(call: Call, name: &'static str, methods: &'static str) -> Shown {
 const CALLS: [Shown; 19] = [
     shown(Call::Read, "read", "Range, RangeStream, Txn (reads only)"),
     shown(Call::ReadAt, "read at a revision", "Range, RangeStream, Txn (reads only)"),
-    shown(Call::ReadBounded, "read with synod-max-staleness", "Range, RangeStream, Txn (reads only)"),
+    shown(
+        Call::ReadBounded,
+        "read with synod-max-staleness",
+        "Range, RangeStream, Txn (reads only)",
+    ),
     shown(Call::Write, "write", "Put, DeleteRange"),
     shown(Call::WriteLeased, "write with a lease", "Put"),
     shown(Call::Group, "writes without comparison", "Txn"),
@@ -43,9 +48,21 @@ const CALLS: [Shown; 19] = [
     shown(Call::Compact, "compact", "Compact"),
     shown(Call::Watch, "watch from now on", "Watch"),
     shown(Call::WatchFrom, "watch from a revision", "Watch"),
-    shown(Call::Lease, "leases", "LeaseGrant, LeaseRevoke, LeaseKeepAlive, LeaseTimeToLive, LeaseLeases"),
-    shown(Call::Queue, "locks and elections", "Lock, Unlock, Campaign, Proclaim, Leader, Observe, Resign"),
-    shown(Call::Reconfigure, "change membership", "MemberAdd, MemberRemove, MemberUpdate, MemberPromote"),
+    shown(
+        Call::Lease,
+        "leases",
+        "LeaseGrant, LeaseRevoke, LeaseKeepAlive, LeaseTimeToLive, LeaseLeases",
+    ),
+    shown(
+        Call::Queue,
+        "locks and elections",
+        "Lock, Unlock, Campaign, Proclaim, Leader, Observe, Resign",
+    ),
+    shown(
+        Call::Reconfigure,
+        "change membership",
+        "MemberAdd, MemberRemove, MemberUpdate, MemberPromote",
+    ),
     shown(Call::Members, "list the members", "MemberList"),
     shown(Call::Transfer, "move the leader", "MoveLeader"),
     shown(Call::Alarm, "alarms", "Alarm"),
@@ -95,7 +112,8 @@ impl Entry {
 
 fn entries(only: Option<&str>) -> Vec<Entry> {
     let mut entries = Vec::new();
-    for served in PROTOCOLS.iter().filter(|served| only.is_none_or(|only| only == served.row.name)) {
+    for served in PROTOCOLS.iter().filter(|served| only.is_none_or(|only| only == served.row.name))
+    {
         let row = &served.row;
         let mut add = |title: String, flags: &Chosen| {
             entries.push(Entry { title, about: row.about, contract: of(served, flags) });
@@ -120,7 +138,9 @@ pub fn print(only: Option<&str>, format: Format) -> String {
     match format {
         Format::Json => json(&entries),
         Format::Markdown => markdown(&entries),
-        Format::Table => entries.iter().map(|entry| table(entry, "", &pad)).collect::<Vec<_>>().join("\n"),
+        Format::Table => {
+            entries.iter().map(|entry| table(entry, "", &pad)).collect::<Vec<_>>().join("\n")
+        }
     }
 }
 
@@ -138,7 +158,8 @@ fn pipes(columns: &[&str]) -> String {
     format!("| {} |", columns.join(" | "))
 }
 
-/// One protocol: a row for each call, a column for each level, and the notes that the numbers refer to.
+/// One protocol: a row for each call, a column for each level, and the notes that the numbers refer
+/// to.
 fn table(entry: &Entry, heading: &str, line: &dyn Fn(&[&str]) -> String) -> String {
     let mut text = format!("{heading}{}\n\n{}.\n\n", entry.title, entry.about);
     let mut head = vec!["call"];
@@ -238,7 +259,8 @@ mod tests {
         },
     };
 
-    /// A missing guarantee is refused with its reason, and calls that do not depend on it are accepted.
+    /// A missing guarantee is refused with its reason, and calls that do not depend on it are
+    /// accepted.
     #[test]
     fn what_lacks_is_refused_by_name() {
         let wrong = BARE.check(Call::Read, Level::Linearizable).expect_err("no order");
@@ -259,7 +281,8 @@ mod tests {
         for method in Method::ALL {
             if method.service() == "grpc.health.v1.Health"
                 || method.service().starts_with("grpc.reflection")
-                // PBFT's additional method serves `synod proxy` only, see docs/reference/protocols/pbft.md.
+                // PBFT's additional method serves `synod proxy` only, see
+                // docs/reference/protocols/pbft.md.
                 || *method == Method::Testify
                 // It changes nothing.
                 || *method == Method::Downgrade
@@ -269,7 +292,8 @@ mod tests {
                 continue;
             }
             let name = method.name();
-            let shown = CALLS.iter().any(|shown| shown.methods.split([',', ' ']).any(|word| word == name));
+            let shown =
+                CALLS.iter().any(|shown| shown.methods.split([',', ' ']).any(|word| word == name));
             assert!(shown, "{name}");
         }
     }

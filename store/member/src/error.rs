@@ -121,7 +121,9 @@ impl MemberError {
             MemberError::Halted(Halt::Unreadable { at }) => {
                 Some(format!("log entry {at} needs a damaged value"))
             }
-            MemberError::Halted(Halt::Restore { source, .. }) if synod_core::repair::is_damage(source) => {
+            MemberError::Halted(Halt::Restore { source, .. })
+                if synod_core::repair::is_damage(source) =>
+            {
                 // The rest is advice.
                 source.to_string().split("; ").next().map(str::to_owned)
             }

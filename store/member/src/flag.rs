@@ -36,7 +36,8 @@ pub enum Support {
         /// What the other values would need.
         lacks: &'static str,
     },
-    /// Accepted at any value, with a remark in the log: common start scripts set it although they use the v3 API only.
+    /// Accepted at any value, with a remark in the log: common start scripts set it although they
+    /// use the v3 API only.
     Told(&'static str),
     /// An older name of an honoured flag.
     Twin(&'static str),

@@ -18,8 +18,8 @@ const NUMBERS_PER_RUN: u64 = 1 << 40;
 const UNKNOWN_RUNS: u64 = 1 << 12;
 
 impl Membership {
-    /// The identity in the directory's file, or that of a new cluster by the settings. Does not write anything: see
-    /// [`Membership::save`].
+    /// The identity in the directory's file, or that of a new cluster by the settings. Does not
+    /// write anything: see [`Membership::save`].
     ///
     /// # Errors
     /// One sentence with the fault and the path.
@@ -45,7 +45,8 @@ impl Membership {
         Ok(found)
     }
 
-    /// The differences between the flags and the directory, which takes precedence: clusters change, and machines move.
+    /// The differences between the flags and the directory, which takes precedence: clusters
+    /// change, and machines move.
     pub(crate) fn differences(&self, settings: &Settings) -> Vec<String> {
         let said = &settings.founding;
         let mut all: Vec<String> = said.trouble.iter().map(ToString::to_string).collect();
@@ -68,7 +69,10 @@ impl Membership {
             && said.trouble.is_none()
             && (listed.len() != addresses.len() || !listed.values().all(known))
         {
-            all.push(format!("--initial-cluster={listed:?}: the cluster has {:?}", addresses.values()));
+            all.push(format!(
+                "--initial-cluster={listed:?}: the cluster has {:?}",
+                addresses.values()
+            ));
         }
         if said.is_token_given && !self.joined && !self.was_founded_with(&said.cluster.token) {
             all.push(format!(
@@ -94,10 +98,12 @@ impl Membership {
 
     /// Whether the ID of the cluster, or of an initial member, is the one for this token.
     pub(crate) fn was_founded_with(&self, token: &str) -> bool {
-        let members = self.founders.iter().map(|(_, name, urls)| (name.clone(), urls.clone())).collect();
+        let members =
+            self.founders.iter().map(|(_, name, urls)| (name.clone(), urls.clone())).collect();
         let founded = InitialCluster { token: token.to_owned(), members };
         let is_own = |cluster| {
-            Membership { cluster, ..self.clone() }.beginning_with(self.began_with).cluster == self.cluster
+            Membership { cluster, ..self.clone() }.beginning_with(self.began_with).cluster
+                == self.cluster
         };
         is_own(founded.cluster_id())
             || is_own(founded.former_cluster_id())
@@ -159,14 +165,17 @@ mod tests {
         let mut all = vec![format!("--data-dir={}", data_dir.display())];
         all.extend(words.iter().map(|word| (*word).to_owned()));
         match parse_words(&all, std::iter::empty()) {
-            Ok(Invocation::Run(values)) => Settings::from_values(&values, "etcd").expect("good settings"),
+            Ok(Invocation::Run(values)) => {
+                Settings::from_values(&values, "etcd").expect("good settings")
+            }
             other => panic!("{other:?}"),
         }
     }
 
     const TWO: &str = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2480";
 
-    /// A restart takes the cluster from the directory; different flags are logged and have no effect.
+    /// A restart takes the cluster from the directory; different flags are logged and have no
+    /// effect.
     #[test]
     fn a_folder_remembers_whose_it_is() {
         let data_dir = tempfile::tempdir().expect("a folder");
@@ -181,7 +190,10 @@ mod tests {
         assert!(again.differences(&settings(data_dir.path(), &[])).is_empty());
         assert!(
             again
-                .differences(&settings(data_dir.path(), &[TWO, "--initial-cluster-token=etcd-cluster"]))
+                .differences(&settings(
+                    data_dir.path(),
+                    &[TWO, "--initial-cluster-token=etcd-cluster"]
+                ))
                 .is_empty()
         );
         let moved = "--initial-advertise-peer-urls=http://localhost:9";
@@ -201,7 +213,11 @@ mod tests {
         ] {
             let other = settings(data_dir.path(), flags);
             let found = Membership::find(&other).expect("the folder is right");
-            assert_eq!((found.cluster, found.member), (configured.cluster, configured.member), "{flags:?}");
+            assert_eq!(
+                (found.cluster, found.member),
+                (configured.cluster, configured.member),
+                "{flags:?}"
+            );
             let said = found.differences(&other).join("; ");
             assert!(said.contains(what), "{flags:?}: {said}");
         }
@@ -215,8 +231,8 @@ mod tests {
         let founders = Membership::find(&settings).expect("new").founders;
         let mut joined = Membership::of_joined(&settings, 7, NodeId(9), founders, BTreeMap::new());
         joined.paths.create().and_then(|()| joined.save()).expect("saved");
-        let addresses =
-            ["http://h:1", "http://h:2"].map(|url| Address::parse("peer", url).expect("an address"));
+        let addresses = ["http://h:1", "http://h:2"]
+            .map(|url| Address::parse("peer", url).expect("an address"));
         let peers = BTreeMap::from([(NodeId(9), addresses.to_vec())]);
         joined.peers.clone_from(&peers);
         joined.save().expect("saved");
@@ -231,6 +247,8 @@ mod tests {
         let data_dir = tempfile::tempdir().expect("a folder");
         let file = data_dir.path().join("file");
         fs::write(&file, "x").expect("written");
-        assert!(create_data_dir(&file).expect_err("a file").to_string().contains("not a directory"));
+        assert!(
+            create_data_dir(&file).expect_err("a file").to_string().contains("not a directory")
+        );
     }
 }

@@ -1,8 +1,9 @@
 //! The file `member/identity`: which member of which cluster owns the data directory.
 //!
-//! It is a short text with a checksum, replaced atomically by renaming a synced copy. It contains the ids of cluster
-//! and member, the initial members, and the last known addresses and feature levels, so that a restart needs no
-//! `--initial-...` flags and is not misled by outdated ones. `identity.copy` stands in if it is damaged or missing.
+//! It is a short text with a checksum, replaced atomically by renaming a synced copy. It contains
+//! the ids of cluster and member, the initial members, and the last known addresses and feature
+//! levels, so that a restart needs no `--initial-...` flags and is not misled by outdated ones.
+//! `identity.copy` stands in if it is damaged or missing.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -70,17 +71,22 @@ impl Membership {
     }
 
     /// The identity in one of the two files.
-    pub(crate) fn read_file(path: &Path, paths: &Paths) -> Result<Option<Membership>, DataDirError> {
+    pub(crate) fn read_file(
+        path: &Path,
+        paths: &Paths,
+    ) -> Result<Option<Membership>, DataDirError> {
         let Some(text) = read(path)? else { return Ok(None) };
-        let body = verified(&text).map_err(|what| DataDirError::Damaged { path: path.to_owned(), what })?;
+        let body = verified(&text)
+            .map_err(|what| DataDirError::Damaged { path: path.to_owned(), what })?;
         // An intact file that is not understood is of a later release, and must not be repaired.
         parse(&body, paths)
             .map(Some)
             .map_err(|what| DataDirError::Mismatch(format!("{}: {what}", path.display())))
     }
 
-    /// This identity in a cluster that was created from a snapshot with this checksum. The cluster's id depends on it, so that
-    /// members created from different snapshots refuse each other.
+    /// This identity in a cluster that was created from a snapshot with this checksum. The
+    /// cluster's id depends on it, so that members created from different snapshots refuse each
+    /// other.
     pub(crate) fn beginning_with(self, sum: u32) -> Membership {
         Membership { cluster: self.cluster ^ (u64::from(sum) << 16), began_with: sum, ..self }
     }
@@ -101,7 +107,9 @@ impl Membership {
     /// The addresses of this member: those known to the cluster and those advertised now.
     pub(crate) fn own_addresses(&self, advertised: &[Address]) -> Vec<Address> {
         let mut all = self.addresses().remove(&self.member).unwrap_or_default();
-        all.extend(advertised.iter().filter(|said| !all.contains(said)).cloned().collect::<Vec<_>>());
+        all.extend(
+            advertised.iter().filter(|said| !all.contains(said)).cloned().collect::<Vec<_>>(),
+        );
         all
     }
 
@@ -120,9 +128,12 @@ impl Membership {
             let path = fresh.clone();
             move |source| DataDirError::Io { path, action, source }
         };
-        // Removes the remains of an interrupted write. Opening them instead could follow a link, or block on a pipe.
+        // Removes the remains of an interrupted write. Opening them instead could follow a link, or
+        // block on a pipe.
         match fs::remove_file(&fresh) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(fail("removing")(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(fail("removing")(error));
+            }
             _ => {}
         }
         let mut file = File::options()
@@ -172,18 +183,23 @@ impl Membership {
 
 fn read(path: &Path) -> Result<Option<String>, DataDirError> {
     let fail = |source| DataDirError::Io { path: path.to_owned(), action: "reading", source };
-    let damaged = |what: &str| DataDirError::Damaged { path: path.to_owned(), what: what.to_owned() };
+    let damaged =
+        |what: &str| DataDirError::Damaged { path: path.to_owned(), what: what.to_owned() };
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(fail(error)),
         Ok(found) if !found.is_file() => {
-            return Err(DataDirError::Mismatch(format!("{} is not a regular file", path.display())));
+            return Err(DataDirError::Mismatch(format!(
+                "{} is not a regular file",
+                path.display()
+            )));
         }
         Ok(found) if found.len() > FILE_BYTES_MAX => return Err(damaged("it is too long")),
         Ok(_) => {}
     }
-    let bytes = fs::read(path)
-        .map_err(|error| if is_damage(&error) { damaged(&error.to_string()) } else { fail(error) })?;
+    let bytes = fs::read(path).map_err(|error| {
+        if is_damage(&error) { damaged(&error.to_string()) } else { fail(error) }
+    })?;
     String::from_utf8(bytes).map(Some).map_err(|_| damaged("it is not text"))
 }
 
@@ -226,18 +242,21 @@ fn parse(body: &str, paths: &Paths) -> Result<Membership, String> {
         first_number: 0,
         was_known: true,
     };
-    let hex = |text: &str| u64::from_str_radix(text, 16).map_err(|_| format!("'{text}' is not a number"));
+    let hex =
+        |text: &str| u64::from_str_radix(text, 16).map_err(|_| format!("'{text}' is not a number"));
     for line in lines {
         match line.split_once(' ') {
             Some(("cluster", id)) => found.cluster = hex(id)?,
             Some(("member", id)) => found.member = NodeId(hex(id)?),
             Some(("protocol", name)) => found.protocol = name.to_owned(),
             Some(("number", number)) => {
-                found.first_number = number.parse().map_err(|_| format!("'{number}' is not a number"))?;
+                found.first_number =
+                    number.parse().map_err(|_| format!("'{number}' is not a number"))?;
             }
             Some(("founder", rest)) => {
                 let mut words = rest.splitn(3, ' ');
-                let (Some(id), Some(urls), Some(name)) = (words.next(), words.next(), words.next()) else {
+                let (Some(id), Some(urls), Some(name)) = (words.next(), words.next(), words.next())
+                else {
                     return Err(format!("'{line}' is not a founder"));
                 };
                 found.founders.push((NodeId(hex(id)?), name.to_owned(), parse_urls(urls)?));
@@ -249,11 +268,13 @@ fn parse(body: &str, paths: &Paths) -> Result<Membership, String> {
             }
             Some(("joined", "later")) => found.joined = true,
             Some(("peer", rest)) => {
-                let (id, urls) = rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a peer"))?;
+                let (id, urls) =
+                    rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a peer"))?;
                 found.peers.insert(NodeId(hex(id)?), parse_urls(urls)?);
             }
             Some(("level", rest)) => {
-                let (id, level) = rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a level"))?;
+                let (id, level) =
+                    rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a level"))?;
                 found.levels.insert(NodeId(hex(id)?), Level(hex(level)?));
             }
             _ => return Err(format!("'{line}' is unknown")),
@@ -273,8 +294,9 @@ mod tests {
     /// Every changed byte and every truncation of the file is detected.
     #[test]
     fn damage_is_noticed() {
-        let founder =
-            |id, name: &str, urls| (NodeId(id), name.to_owned(), parse_urls(urls).expect("addresses"));
+        let founder = |id, name: &str, urls| {
+            (NodeId(id), name.to_owned(), parse_urls(urls).expect("addresses"))
+        };
         let membership = Membership {
             cluster: 5,
             member: NodeId(7),
@@ -299,7 +321,10 @@ mod tests {
             assert!(parse(&text[..at]).is_err(), "cut at {at}");
             let mut bytes = text.clone().into_bytes();
             bytes[at] ^= 1;
-            assert!(String::from_utf8(bytes).map_or(true, |text| parse(&text).is_err()), "byte {at}");
+            assert!(
+                String::from_utf8(bytes).map_or(true, |text| parse(&text).is_err()),
+                "byte {at}"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A cluster member: a replica with its disk, peers and clients.
 //!
-//! A [`Member`] is one thread with a single-threaded runtime. It runs the node and all connections of clients and
-//! peers, so that a put wakes no other thread than the disk's.
+//! A [`Member`] is one thread with a single-threaded runtime. It runs the node and all connections
+//! of clients and peers, so that a put wakes no other thread than the disk's.
 //!
 //! | module | what |
 //! |---|---|

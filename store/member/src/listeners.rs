@@ -49,7 +49,8 @@ fn listen_at(settings: &Settings, flag: &str, address: &Address) -> Result<Liste
         Place::Tcp(socket) => listen(socket, settings.ports.reuse_port).map(Listener::Tcp),
         Place::Unix(path) => listen_unix(&path).map(Listener::Unix),
     };
-    listener.map_err(|source| MemberError::Listen { address: format!("{address} (--{flag})"), source })
+    listener
+        .map_err(|source| MemberError::Listen { address: format!("{address} (--{flag})"), source })
 }
 
 pub(crate) fn listen_peers(settings: &Settings) -> Result<Vec<PeerListener>, MemberError> {

@@ -1,8 +1,9 @@
 //! The life cycle of a member.
 //!
-//! Start: lock the data directory, open the log, listen, rebuild the replica, connect peers and clients, publish the
-//! member's name. Shutdown: transfer leadership, end streams, wait for requests in flight up to a limit, sync the log.
-//! A failure ends this member with one error, and no other member of the process.
+//! Start: lock the data directory, open the log, listen, rebuild the replica, connect peers and
+//! clients, publish the member's name. Shutdown: transfer leadership, end streams, wait for
+//! requests in flight up to a limit, sync the log. A failure ends this member with one error, and
+//! no other member of the process.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -84,10 +85,13 @@ impl Member {
         let work = move || {
             let run = std::panic::AssertUnwindSafe(|| run(&settings, ready_sender, stopped));
             let outcome = std::panic::catch_unwind(run).unwrap_or_else(|_| {
-                Err(MemberError::Panicked("this is a bug; please report it with the log".to_owned()))
+                Err(MemberError::Panicked(
+                    "this is a bug; please report it with the log".to_owned(),
+                ))
             });
             // The receiver may be gone.
-            let _ = ended_sender.send(outcome.map_err(|error| remedy::with_advice(&settings, error)));
+            let _ =
+                ended_sender.send(outcome.map_err(|error| remedy::with_advice(&settings, error)));
         };
         if let Err(error) = std::thread::Builder::new().name(name).spawn(work) {
             tracing::error!(%error, "cannot start the member's thread");
@@ -124,12 +128,20 @@ fn run(
     let ready = Arc::new(Mutex::new(Some(ready)));
     let has_run = Cell::new(false);
     let attempt = |loss| {
-        let runtime =
-            runtime::Builder::new_current_thread().enable_all().build().map_err(MemberError::Start)?;
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(MemberError::Start)?;
         let (ready, stopped) = (ready.clone(), stopped.clone());
         let has_run = &has_run;
-        let outcome =
-            settings.protocol.run(Serve { runtime: &runtime, settings, ready, stopped, loss, has_run });
+        let outcome = settings.protocol.run(Serve {
+            runtime: &runtime,
+            settings,
+            ready,
+            stopped,
+            loss,
+            has_run,
+        });
         // Only tasks without a result are left.
         runtime.shutdown_background();
         outcome
@@ -148,7 +160,9 @@ fn run(
         may_apply |= was_running;
         let loss = match outcome {
             // The same command again: no peer's state can replace this member's.
-            Err(loss @ MemberError::Halted(Halt::Unreadable { at })) if unreadable_at != Some(at) => {
+            Err(loss @ MemberError::Halted(Halt::Unreadable { at }))
+                if unreadable_at != Some(at) =>
+            {
                 unreadable_at = Some(at);
                 loss
             }
@@ -186,20 +200,30 @@ impl Job for Serve<'_> {
     type Output = Result<(), MemberError>;
 
     fn run<P: Served>(self) -> Self::Output {
-        self.runtime.block_on(serve::<P>(self.settings, self.ready, self.stopped, self.loss, self.has_run))
+        self.runtime.block_on(serve::<P>(
+            self.settings,
+            self.ready,
+            self.stopped,
+            self.loss,
+            self.has_run,
+        ))
     }
 }
 
-/// The second and the third of three members write so much more log before a snapshot than the one before: then they do
-/// not all take it at once, and a majority is free for the clients.
+/// The second and the third of three members write so much more log before a snapshot than the one
+/// before: then they do not all take it at once, and a majority is free for the clients.
 const SNAPSHOT_TURN_BYTES: u64 = 16 << 20;
 
 /// `place` is this member's place among the voters, from 0.
 fn limits_of(settings: &Settings, place: usize) -> Limits {
     let default = CompactionPolicy::default();
     let compaction = CompactionPolicy {
-        // The flag counts commands, the policy batches: as many as hold this number of commands under full load.
-        deliveries_min: settings.snapshots.commands.div_ceil(Limits::default().batch_commands_max as u64),
+        // The flag counts commands, the policy batches: as many as hold this number of commands
+        // under full load.
+        deliveries_min: settings
+            .snapshots
+            .commands
+            .div_ceil(Limits::default().batch_commands_max as u64),
         // Who sets the size expects the snapshot at that size.
         bytes_min: settings
             .snapshots
@@ -228,7 +252,8 @@ async fn serve<P: Served>(
     let security = PeerSecurity::open(&settings.tls.peers).map_err(MemberError::Tls)?;
     let security = Arc::new(security);
     let client_tls = settings.tls.clients.as_ref().map(|tls| tls.files()?.open()).transpose();
-    let client_tls = client_tls.map_err(MemberError::Tls)?.map(|side| Arc::new(TlsPort::new(side, "client")));
+    let client_tls =
+        client_tls.map_err(MemberError::Tls)?.map(|side| Arc::new(TlsPort::new(side, "client")));
     // Before the client ports open: a client is better refused than kept waiting.
     let joins = tokio::select! {
         joins = replace::from_backup::run::<P>(settings, &security), if loss.is_none() => joins?,
@@ -241,11 +266,14 @@ async fn serve<P: Served>(
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
 
-    let clients = listen_all(settings, "listen-client-urls", &settings.ports.clients, client_tls.as_ref())?;
+    let clients =
+        listen_all(settings, "listen-client-urls", &settings.ports.clients, client_tls.as_ref())?;
     let port = clients.iter().find_map(|client| client.listener.port()).unwrap_or_default();
-    let http = listen_all(settings, "listen-client-http-urls", &settings.ports.http, client_tls.as_ref())?;
+    let http =
+        listen_all(settings, "listen-client-http-urls", &settings.ports.http, client_tls.as_ref())?;
 
-    let metrics = listen_all(settings, "listen-metrics-urls", &settings.ports.metrics, client_tls.as_ref())?;
+    let metrics =
+        listen_all(settings, "listen-metrics-urls", &settings.ports.metrics, client_tls.as_ref())?;
     if admitted.is_none() {
         joining::listen_if_only_founder(settings, &security).await?;
     }
@@ -267,7 +295,8 @@ async fn serve<P: Served>(
     listed_peers::warn_if_restored_alone(settings, &membership);
     recover::check_forced::<P>(settings, &membership).await?;
     let decoding = Decoding::default();
-    let OpenedStorage { membership, directory, files } = open::<P>(settings, membership, &decoding)?;
+    let OpenedStorage { membership, directory, files } =
+        open::<P>(settings, membership, &decoding)?;
     let OpenedDirectory { mut log, applied, mut found, run } = directory;
     let _sealer = Sealer::start(&settings.name, &files).map_err(MemberError::Start)?;
     let machine = SharedMachine::new(P::ORDER, membership.member, files.clone(), decoding.clone());
@@ -301,16 +330,23 @@ async fn serve<P: Served>(
         assert!(node.0.signer.set(Arc::new(voice)).is_ok(), "a member has one voice");
         machine.store.write().keep_answers();
     }
-    let config = Config { id: membership.member, members: founders, seed: membership.first_number, options };
+    let config =
+        Config { id: membership.member, members: founders, seed: membership.first_number, options };
 
     unreadable.map_or(Ok(()), |halt| distrust_state(&mut found, halt))?;
     recover::go_on_alone::<P>(settings, &membership, &mut log, &mut found)?;
     let checked = P::check_found(&config.options, &found.records);
-    checked.map_err(|wrong| MemberError::Options(format!("{}: {wrong}", settings.data_dir.display())))?;
+    checked.map_err(|wrong| {
+        MemberError::Options(format!("{}: {wrong}", settings.data_dir.display()))
+    })?;
     let limits = limits_of(settings, config.members.voters.range(..config.id).count());
     let timing = &settings.timing;
     let node_settings = engine::Settings {
-        detection: if timing.is_election_timeout_set { Detection::Fixed } else { Detection::Adaptive },
+        detection: if timing.is_election_timeout_set {
+            Detection::Fixed
+        } else {
+            Detection::Adaptive
+        },
         leader_priority: protocol::leader_priority(&settings.protocol_flags)
             .map_err(|wrong| MemberError::Options(wrong.to_string()))?,
         promotes_learners: settings.auto_promote,
@@ -328,7 +364,8 @@ async fn serve<P: Served>(
     };
     // Other protocols check or merge a peer's snapshot, and may not restore it.
     let adopts_snapshots = P::HAS_ONE_ORDER && P::PEERS_ARE_HONEST;
-    let (pages, join_handler) = (node.clone(), Arc::new(JoinHandler::new(settings, &membership, &security)));
+    let (pages, join_handler) =
+        (node.clone(), Arc::new(JoinHandler::new(settings, &membership, &security)));
     let _uploader = crate::node::backup::start(settings, &node, &machine)?;
     let (scrubber, (repairs, inbox)) =
         (log.scrubber(), tokio::sync::mpsc::channel(value_repair::MESSAGES_MAX));
@@ -372,10 +409,16 @@ async fn serve<P: Served>(
         check.send_replace(true);
         std::future::pending::<Result<(), String>>().await
     };
-    let tracer =
-        settings.observing.tracing.clone().map(Tracer::start).transpose().map_err(MemberError::Start)?;
+    let tracer = settings
+        .observing
+        .tracing
+        .clone()
+        .map(Tracer::start)
+        .transpose()
+        .map_err(MemberError::Start)?;
     let tracer = tracer.map(Arc::new);
-    let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
+    let mut serving =
+        serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
     let mut tasks = start_tasks(settings, &node, port, ready);
     tasks.spawn(space::give_back(node.clone(), files, decoding));
     tasks.spawn(scrub::run(
@@ -401,7 +444,8 @@ async fn serve<P: Served>(
         node.engine().stop();
         return flatten(turning.await);
     }
-    let hand_over = tokio::time::timeout(settings.timing.election_timeout * 2, node.engine().hand_over());
+    let hand_over =
+        tokio::time::timeout(settings.timing.election_timeout * 2, node.engine().hand_over());
     if !matches!(hand_over.await, Ok(Ok(()))) {
         tracing::warn!("could not transfer leadership before stopping");
     }
@@ -421,7 +465,9 @@ async fn serve<P: Served>(
     outcome
 }
 
-fn flatten(outcome: Result<Result<(), engine::Error>, tokio::task::JoinError>) -> Result<(), MemberError> {
+fn flatten(
+    outcome: Result<Result<(), engine::Error>, tokio::task::JoinError>,
+) -> Result<(), MemberError> {
     Ok(outcome.map_err(|error| MemberError::Panicked(error.to_string()))??)
 }
 
@@ -457,8 +503,11 @@ fn serve_clients(
     let mut metrics_of_calls = Metrics::new(settings.observing.metrics);
     metrics_of_calls.slow_unary_ms = slow_unary_ms;
     metrics_of_calls.tracer = tracer;
-    let service =
-        Service::new(Arc::new(node.clone()), settings.serving.calls.clone(), Arc::new(metrics_of_calls));
+    let service = Service::new(
+        Arc::new(node.clone()),
+        settings.serving.calls.clone(),
+        Arc::new(metrics_of_calls),
+    );
     let limits = ConnectionLimits {
         streams_max: settings.serving.calls.gateway_calls_max,
         drain: DRAIN_MAX,
@@ -471,14 +520,16 @@ fn serve_clients(
         (false, true) => (Scope::Calls, Scope::Http),
         (false, false) => (Scope::Calls, Scope::Pages),
     };
-    for (listeners, scope) in [(clients, with_clients), (http, with_http), (metrics, Scope::Metrics)] {
+    for (listeners, scope) in
+        [(clients, with_clients), (http, with_http), (metrics, Scope::Metrics)]
+    {
         let access = settings.serving.access.clone();
         let front = Arc::new(Front { service: service.clone(), access, limits, scope });
         for listener in listeners {
             let (node, front, mut checked) = (node.clone(), front.clone(), checked.clone());
             serving.spawn(async move {
-                // Metrics are available during the start. Clients have to wait until the state is no older than before
-                // the restart.
+                // Metrics are available during the start. Clients have to wait until the state is
+                // no older than before the restart.
                 if scope == Scope::Metrics
                     || (node.opened().await && checked.wait_for(|checked| *checked).await.is_ok())
                 {
@@ -502,7 +553,10 @@ fn start_tasks(settings: &Settings, node: &Handle, client_port: u16, ready: Read
         if published.wait_for(|signals| signals.is_published).await.is_ok() {
             // Scripts and tests that start an etcd wait for this line.
             tracing::info!(name, "published this member to the cluster");
-            tracing::info!(version = synod_front::service::ETCD_VERSION, "enabled capabilities for version");
+            tracing::info!(
+                version = synod_front::service::ETCD_VERSION,
+                "enabled capabilities for version"
+            );
             tracing::info!(address = addresses, "ready to serve client requests");
             // The receiver may be gone.
             let _ = ready.lock().take().map(|ready| ready.send(()));

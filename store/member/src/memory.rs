@@ -27,7 +27,8 @@ fn limit_in(root: &Path, groups: &str) -> Option<u64> {
     groups.lines().filter_map(of_line).min()
 }
 
-/// Returns free pages to the system. The program's allocator does so by itself only while it is in use.
+/// Returns free pages to the system. The program's allocator does so by itself only while it is in
+/// use.
 pub(crate) fn give_back() {
     mimalloc::collect(true);
 }
@@ -36,7 +37,8 @@ pub(crate) fn give_back() {
 mod tests {
     use super::*;
 
-    /// Both versions of control groups: the own group, a parent with a lower limit, and a container that sees only its own.
+    /// Both versions of control groups: the own group, a parent with a lower limit, and a container
+    /// that sees only its own.
     #[test]
     fn the_lowest_limit_counts() {
         let root = tempfile::tempdir().unwrap();

@@ -1,7 +1,8 @@
-//! `--mutant=NAME`: serves with one rule left out, to show that `synod test --cluster` finds the bug.
+//! `--mutant=NAME`: serves with one rule left out, to show that `synod test --cluster` finds the
+//! bug.
 //!
-//! The flag exists only with the cargo feature `mutants`. The log's mutants lose data only when the power fails, so they
-//! need `synod test --server`.
+//! The flag exists only with the cargo feature `mutants`. The log's mutants lose data only when the
+//! power fails, so they need `synod test --server`.
 
 use synod_kv::mutants::Mutant as StoreMutant;
 use synod_replica::mutants::Mutant as ReplicaMutant;
@@ -17,8 +18,12 @@ pub(crate) const FLAG: Flag = Flag::honoured(
     "Disable this rule of the protocol, the log, the replica or the store; for tests only",
 );
 
-/// Activates a mutant: the protocol's through its options, the others on this thread, which runs replica and store.
-pub(crate) fn activate<P: Served>(name: &str, mut options: P::Options) -> Result<P::Options, MemberError> {
+/// Activates a mutant: the protocol's through its options, the others on this thread, which runs
+/// replica and store.
+pub(crate) fn activate<P: Served>(
+    name: &str,
+    mut options: P::Options,
+) -> Result<P::Options, MemberError> {
     if name.is_empty() {
         return Ok(options);
     }
@@ -34,7 +39,10 @@ pub(crate) fn activate<P: Served>(name: &str, mut options: P::Options) -> Result
         names.extend(ReplicaMutant::ALL.iter().map(|mutant| mutant.name()));
         names.extend(StoreMutant::ALL.iter().map(|mutant| mutant.name()));
         names.extend(LogMutant::ALL.iter().map(|mutant| mutant.name()));
-        return Err(MemberError::Options(format!("--mutant={name}: expected {}", names.join(", "))));
+        return Err(MemberError::Options(format!(
+            "--mutant={name}: expected {}",
+            names.join(", ")
+        )));
     }
     StoreMutant::activate(of_store);
     ReplicaMutant::activate(of_replica);

@@ -64,18 +64,27 @@ wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
     }
     let identity = Identity { cluster: membership.cluster, node: membership.member };
 
-    let unreadable =
-        |source| DataDirError::Io { path: paths.state.clone(), action: "opening the values in", source };
+    let unreadable = |source| DataDirError::Io {
+        path: paths.state.clone(),
+        action: "opening the values in",
+        source,
+    };
     // Where peers may lie, members compare their snapshots byte for byte.
     let (cache_bytes, are_linked) = (settings.upkeep.cache_bytes, P::PEERS_ARE_HONEST);
     let disk = Arc::new(disk);
     #[cfg(test)]
     let disk = crate::cold_reads::gated(disk);
-    let files = Files::open(disk.clone(), Options { cache_bytes, are_linked, ..Options::default() })
-        .map_err(unreadable)?;
+    let files =
+        Files::open(disk.clone(), Options { cache_bytes, are_linked, ..Options::default() })
+            .map_err(unreadable)?;
     let ahead = |snapshot: &SnapshotFile| decoding.begin(snapshot.to_ref(), Some(files.clone()));
-    let locked =
-        Directory { disk, path: &paths.state, identity, state, members: membership.addresses().len() };
+    let locked = Directory {
+        disk,
+        path: &paths.state,
+        identity,
+        state,
+        members: membership.addresses().len(),
+    };
     let directory = locked.open::<P>(ahead).map_err(|error| explain(settings, error))?;
     let found = &directory.found;
 
@@ -86,7 +95,8 @@ wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
             announced => announced.map_err(unreadable)?,
         }
     }
-    // A backup that is restored twice gives the same IDs, so they do not tell the earlier member's log from the new one.
+    // A backup that is restored twice gives the same IDs, so they do not tell the earlier member's
+    // log from the new one.
     if let Some(records) = membership.restored_records.take()
         && (found.records.len() != records
             || found.snapshot.as_ref().map(|snapshot| snapshot.at) != Some(FIRST))
@@ -108,7 +118,8 @@ fn explain(settings: &Settings, error: DirectoryError) -> MemberError {
             DataDirError::Io { path: path.into(), action: "writing", source }.into()
         }
         DirectoryError::Io(path, source) => {
-            DataDirError::Io { path, action: "listing it or opening the file `applied`", source }.into()
+            DataDirError::Io { path, action: "listing it or opening the file `applied`", source }
+                .into()
         }
     }
 }
@@ -140,11 +151,14 @@ pub(crate) fn options_of<P: Served>(
     Ok(options)
 }
 
-/// Gives up the state on disk for a peer's, because a command has needed a value that cannot be read.
+/// Gives up the state on disk for a peer's, because a command has needed a value that cannot be
+/// read.
 pub(crate) fn distrust_state<R>(found: &mut Recovered<R>, halt: Halt) -> Result<(), MemberError> {
     match found.condition {
         Condition::Unrepairable => return Err(halt.into()),
-        Condition::Intact => found.condition = Condition::Damaged(Salvage::of_state(halt.to_string())),
+        Condition::Intact => {
+            found.condition = Condition::Damaged(Salvage::of_state(halt.to_string()))
+        }
         Condition::Damaged(_) => {}
     }
     found.snapshot = None;

@@ -1,17 +1,18 @@
 //! Reads the state in a stopped member's data directory, for a cluster that has lost its majority.
 //!
-//! The serving code opens a replica on the directory's log and applies the entries known to be committed. If the protocol
-//! supports a [cluster of one](synod_core::Described::alone), it then continues as one, with a simulated disk and clock, and commits
-//! the rest of its log. Other members may have committed those entries too, or others in their place. The directory itself
-//! is not changed, and may be read-only. Damaged files are salvaged.
+//! The serving code opens a replica on the directory's log and applies the entries known to be
+//! committed. If the protocol supports a [cluster of one](synod_core::Described::alone), it then
+//! continues as one, with a simulated disk and clock, and commits the rest of its log. Other
+//! members may have committed those entries too, or others in their place. The directory itself is
+//! not changed, and may be read-only. Damaged files are salvaged.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use synod_core::{
-    CommandId, Config, Index, Lsn, Machine, Members, NodeId, Order, Protocol, ReadId, Recovered, Refusal,
-    SnapshotRef, Time,
+    CommandId, Config, Index, Lsn, Machine, Members, NodeId, Order, Protocol, ReadId, Recovered,
+    Refusal, SnapshotRef, Time,
 };
 use synod_etcd_files::image;
 use synod_front::values::Address;
@@ -49,11 +50,13 @@ pub struct Holding {
     pub protocol: &'static str,
     /// The number of voters, as last known to the member.
     pub voters: usize,
-    /// Whether a new cluster can be created from a state of this protocol; false for protocols without a total order.
+    /// Whether a new cluster can be created from a state of this protocol; false for protocols
+    /// without a total order.
     pub founds_clusters: bool,
     /// The state with all entries known to be committed.
     pub decided: State,
-    /// The state with the whole log; equal to `decided` if the protocol does not support a cluster of one.
+    /// The state with the whole log; equal to `decided` if the protocol does not support a cluster
+    /// of one.
     pub everything: State,
     /// The first damage that was found; the states are then a salvage.
     pub damage: Option<String>,
@@ -101,7 +104,8 @@ pub fn examine(data_dir: &Path) -> Result<Holding, MemberError> {
     read(data_dir, None, OnDamage::Refuse)
 }
 
-/// As [`examine`], for a member that may have run with `--wal-dir`. Checks every value, and salvages damaged files.
+/// As [`examine`], for a member that may have run with `--wal-dir`. Checks every value, and
+/// salvages damaged files.
 ///
 /// # Errors
 /// If the directory has no member or is in use, or for a failure that is not damage.
@@ -109,7 +113,11 @@ pub fn examine_or_salvage(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Hol
     read(data_dir, wal_dir, OnDamage::Salvage)
 }
 
-fn read(data_dir: &Path, wal_dir: Option<&Path>, on_damage: OnDamage) -> Result<Holding, MemberError> {
+fn read(
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+    on_damage: OnDamage,
+) -> Result<Holding, MemberError> {
     let refuse = |why: String| MemberError::Founding(why);
     let Some(membership) = Membership::read(&Paths::to_examine(data_dir)?)? else {
         return Err(refuse(format!(
@@ -117,7 +125,10 @@ fn read(data_dir: &Path, wal_dir: Option<&Path>, on_damage: OnDamage) -> Result<
             data_dir.display()
         )));
     };
-    let flags = [format!("--data-dir={}", data_dir.display()), format!("--protocol={}", membership.protocol)];
+    let flags = [
+        format!("--data-dir={}", data_dir.display()),
+        format!("--protocol={}", membership.protocol),
+    ];
     let settings = match config::parse(&flags, std::iter::empty()) {
         Ok(Invocation::Run(values)) => Settings::from_values(&values, ""),
         Ok(_) => unreachable!("no flag asks for help"),
@@ -146,9 +157,13 @@ impl Job for ExamineJob<'_> {
         if wal_dir.is_none() && log_move::segments(log_dir)?.is_empty() {
             return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
         }
-        let disk: Arc<dyn Disk> = Arc::new(paths.disk(RealDisk::read_only(&paths.state)?, log_dir)?);
+        let disk: Arc<dyn Disk> =
+            Arc::new(paths.disk(RealDisk::read_only(&paths.state)?, log_dir)?);
         // Nothing is sealed, so the directory stays as it is.
-        let files = Files::open(disk.clone(), Options { unsealed_bytes_max: u64::MAX, ..Options::default() });
+        let files = Files::open(
+            disk.clone(),
+            Options { unsealed_bytes_max: u64::MAX, ..Options::default() },
+        );
         let founders = membership.founding_members();
         let options = options_of::<P>(settings, &membership, &founders, Time::ZERO)?;
         let stopped = StoppedMember::<P> {
@@ -222,30 +237,34 @@ impl<P: Served> StoppedMember<'_, P> {
             None => decided.clone(),
         };
         let lost = AppliedFile::synced_before(directory).saturating_sub(sequence);
-        let losses =
-            (lost > 0).then(|| format!("records at the end of the log: {lost}")).into_iter().collect();
+        let losses = (lost > 0)
+            .then(|| format!("records at the end of the log: {lost}"))
+            .into_iter()
+            .collect();
         Ok(Holding { losses, ..self.holding(voters, decided, everything) })
     }
 
     fn salvage(&self, damage: String) -> Result<Holding, MemberError> {
         let (directory, mut losses) = (&self.membership.paths.state, Vec::new());
-        let mut log = ReadableLog::read(&*self.disk, self.identity, AppliedFile::synced_before(directory))?;
-        let mut store =
-            salvage::snapshot_state(&self.disk, self.identity, &log, &mut losses).map_err(failed)?;
+        let mut log =
+            ReadableLog::read(&*self.disk, self.identity, AppliedFile::synced_before(directory))?;
+        let mut store = salvage::snapshot_state(&self.disk, self.identity, &log, &mut losses)
+            .map_err(failed)?;
         if P::REPAIR.is_some() || log.consistent == log.records.len() && !log.is_end_lost {
             log.applied = log.applied.max(AppliedFile::read(directory, u64::MAX));
         }
         let mut found =
             recovered::<P>(Recovery { records: log.records, ..Recovery::default() }, log.applied)?;
-        let mut rest =
-            P::REPAIR.map(|protocol| Entries::of(&protocol, &found.records, log.snapshot, log.applied));
+        let mut rest = P::REPAIR
+            .map(|protocol| Entries::of(&protocol, &found.records, log.snapshot, log.applied));
         if let Some(entries) = &mut rest {
             entries.apply_committed(&mut store, &mut losses);
         } else {
             // Only the protocol knows what its records mean, and it cannot skip one.
             let unused = found.records.drain(log.consistent..).count();
             losses.extend(
-                (unused > 0).then(|| format!("readable records of the log after its first gap: {unused}")),
+                (unused > 0)
+                    .then(|| format!("readable records of the log after its first gap: {unused}")),
             );
             if log.consistent > 0 {
                 let halt = self.replay_on(&mut store, log.snapshot, found).err();
@@ -253,19 +272,27 @@ impl<P: Served> StoppedMember<'_, P> {
             }
         }
         let decided = State::salvaged(&store).map_err(failed)?;
-        let everything = match rest.is_some_and(|entries| entries.apply_rest(&mut store, &mut losses)) {
-            true => State::salvaged(&store).map_err(failed)?,
-            false => decided.clone(),
-        };
+        let everything =
+            match rest.is_some_and(|entries| entries.apply_rest(&mut store, &mut losses)) {
+                true => State::salvaged(&store).map_err(failed)?,
+                false => decided.clone(),
+            };
         let holding = self.holding(self.membership.addresses().len(), decided, everything);
         Ok(Holding { damage: Some(damage), losses, ..holding })
     }
 
     /// Applies a log to a store that takes the place of its snapshot at `at`.
-    fn replay_on(&self, store: &mut Store, at: Index, found: Recovered<P::Record>) -> Result<(), Halt> {
-        let empty =
-            || SnapshotRef::in_memory(at, synod_core::Frozen::into_bytes(Store::new().freeze()).into());
-        let mut replica = self.open(Recovered { snapshot: (at > Index::ZERO).then(empty), ..found })?;
+    fn replay_on(
+        &self,
+        store: &mut Store,
+        at: Index,
+        found: Recovered<P::Record>,
+    ) -> Result<(), Halt> {
+        let empty = || {
+            SnapshotRef::in_memory(at, synod_core::Frozen::into_bytes(Store::new().freeze()).into())
+        };
+        let mut replica =
+            self.open(Recovered { snapshot: (at > Index::ZERO).then(empty), ..found })?;
         std::mem::swap(store, &mut replica.machine().store.write());
         let replayed = replay(&mut replica, Opening::Alone);
         std::mem::swap(store, &mut replica.machine().store.write());
@@ -273,16 +300,22 @@ impl<P: Served> StoppedMember<'_, P> {
     }
 
     fn open(&self, found: Recovered<P::Record>) -> Result<Replica<P, SharedMachine>, Halt> {
-        let machine = SharedMachine::new(P::ORDER, self.config.id, self.files.clone(), Decoding::default());
+        let machine =
+            SharedMachine::new(P::ORDER, self.config.id, self.files.clone(), Decoding::default());
         // Snapshots would not be saved.
         let never = CompactionPolicy { deliveries_min: u64::MAX, ..CompactionPolicy::default() };
-        Replica::open(&self.config, Limits { compaction: never, ..Limits::default() }, found, machine, || {
-            Time(1)
-        })
+        Replica::open(
+            &self.config,
+            Limits { compaction: never, ..Limits::default() },
+            found,
+            machine,
+            || Time(1),
+        )
     }
 }
 
-/// Checks `--force-new-cluster` before the directory is opened, because a forced run erases the evidence of a rollback.
+/// Checks `--force-new-cluster` before the directory is opened, because a forced run erases the
+/// evidence of a rollback.
 ///
 /// # Errors
 /// If another member still runs, or the protocol does not support it.
@@ -309,9 +342,12 @@ pub(crate) async fn check_forced<P: Served>(
     }
     let others = membership.addresses().into_iter().filter(|(id, _)| *id != membership.member);
     let others: Vec<Address> = others.flat_map(|(_, urls)| urls).collect();
-    if let Some(address) =
-        cluster_page::anybody_of(membership.cluster, &others, &PeerSecurity::dialling(&settings.tls.peers))
-            .await
+    if let Some(address) = cluster_page::anybody_of(
+        membership.cluster,
+        &others,
+        &PeerSecurity::dialling(&settings.tls.peers),
+    )
+    .await
     {
         return refuse(format!(
             "another member of this cluster is running at {address} and would continue without this one: \
@@ -321,7 +357,8 @@ pub(crate) async fn check_forced<P: Served>(
     Ok(())
 }
 
-/// `--force-new-cluster`, after [`check_forced`]: the member continues as a cluster of one, with its whole log.
+/// `--force-new-cluster`, after [`check_forced`]: the member continues as a cluster of one, with
+/// its whole log.
 ///
 /// # Errors
 /// If the log cannot be written.

@@ -71,7 +71,8 @@ impl Job for Replacement<'_> {
                 P::NAME
             );
         }
-        let automatic = if manages_members::<P>() { "; or start it with --auto-replace" } else { "" };
+        let automatic =
+            if manages_members::<P>() { "; or start it with --auto-replace" } else { "" };
         format!(
             "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} --peer-urls=...), and start it \
              on an empty directory with --initial-cluster-state=existing{automatic}"

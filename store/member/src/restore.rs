@@ -1,9 +1,10 @@
 //! Saved snapshots: reads a file of `snapshot save`, and creates a new cluster from it.
 //!
-//! Snapshots are etcd database files (`synod_etcd_files::image`). Version 0.1 saved the store's own state, padded with
-//! zeros to a whole sector, and the SHA-256 of both; such files can be read, too. The new cluster starts as if its
-//! members had committed that state first: each data directory gets a snapshot at index 1, and a log above it. All members
-//! need the same file and the same `--bump-revision`: the cluster's id depends on both, so that members with others are
+//! Snapshots are etcd database files (`synod_etcd_files::image`). Version 0.1 saved the store's own
+//! state, padded with zeros to a whole sector, and the SHA-256 of both; such files can be read,
+//! too. The new cluster starts as if its members had committed that state first: each data
+//! directory gets a snapshot at index 1, and a log above it. All members need the same file and the
+//! same `--bump-revision`: the cluster's id depends on both, so that members with others are
 //! refused. The members of the old cluster are not restored.
 
 use std::fs::File;
@@ -98,7 +99,8 @@ impl Image {
         }
     }
 
-    /// Decodes the store, and the parts of a cluster that the store does not contain. Long values go to temporary files.
+    /// Decodes the store, and the parts of a cluster that the store does not contain. Long values
+    /// go to temporary files.
     ///
     /// # Errors
     /// If the state is inconsistent.
@@ -108,12 +110,16 @@ impl Image {
 
     fn read_in(&self, scratch: &Path) -> Result<(Store, Contents), ImageError> {
         match &self.state {
-            State::Etcd(db) => Ok(image::read_in(db, scratch).map_err(|error| error.within(&self.path))?),
+            State::Etcd(db) => {
+                Ok(image::read_in(db, scratch).map_err(|error| error.within(&self.path))?)
+            }
             State::Own(state) => {
                 let mut store = Store::new();
                 store.keep_values_in(Files::scratch(scratch));
-                let wrong =
-                    |error: io::Error| ImageError::Wrong { path: self.path.clone(), what: error.to_string() };
+                let wrong = |error: io::Error| ImageError::Wrong {
+                    path: self.path.clone(),
+                    what: error.to_string(),
+                };
                 store.restore(state).map_err(wrong)?;
                 let contents = Contents::of(&store);
                 Ok((store, contents))
@@ -174,23 +180,26 @@ fn measure(file: &File, padded: u64) -> io::Result<(Option<u64>, [u8; HASH_BYTES
     let end = (0..last.len().saturating_sub(SUM_BYTES - 1)).find(|at| {
         let (state, rest) = last.split_at(*at);
         let (written, zeros) = rest.split_at(SUM_BYTES);
-        zeros.iter().all(|byte| *byte == 0) && crc32c::crc32c_append(sum, state).to_le_bytes() == written
+        zeros.iter().all(|byte| *byte == 0)
+            && crc32c::crc32c_append(sum, state).to_le_bytes() == written
     });
     Ok((end.map(|at| before + (at + SUM_BYTES) as u64), hash.finalize().into()))
 }
 
-/// Creates the data directory of one member of a new cluster from a snapshot. The revision is increased by `bump`, and
-/// unless that is zero, all earlier revisions count as compacted: clients that have seen newer ones than the snapshot
-/// must notice.
+/// Creates the data directory of one member of a new cluster from a snapshot. The revision is
+/// increased by `bump`, and unless that is zero, all earlier revisions count as compacted: clients
+/// that have seen newer ones than the snapshot must notice.
 ///
 /// # Errors
-/// If the directory belongs to a member already, the protocol does not support it, or the disk fails. A start refuses
-/// what an interrupted restore has left.
+/// If the directory belongs to a member already, the protocol does not support it, or the disk
+/// fails. A start refuses what an interrupted restore has left.
 pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), MemberError> {
     check(settings)?;
     // The disk of the data directory has room for the store; that of temporary files may not.
-    let scratch = settings.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-    let (store, _) = image.read_in(scratch).map_err(|error| MemberError::Founding(error.to_string()))?;
+    let scratch =
+        settings.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+    let (store, _) =
+        image.read_in(scratch).map_err(|error| MemberError::Founding(error.to_string()))?;
     found(settings, store, bump)
 }
 
@@ -221,7 +230,8 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
             settings.data_dir.display()
         ));
     }
-    // The remains of an interrupted restore count as data, beside which invalid flags are not an error yet.
+    // The remains of an interrupted restore count as data, beside which invalid flags are not an
+    // error yet.
     if let Some(trouble) = &settings.founding.trouble {
         return refuse(trouble.to_string());
     }
@@ -278,7 +288,8 @@ pub(crate) fn can_begin<P: Served>(settings: &Settings) -> Result<(), MemberErro
     }
 }
 
-/// Creates `member/` from this state, with its revision increased by `bump`, and with the log in its default place.
+/// Creates `member/` from this state, with its revision increased by `bump`, and with the log in
+/// its default place.
 pub(crate) fn lay_out<P: Served>(
     settings: &Settings,
     lock: &LayoutLock,
@@ -287,12 +298,13 @@ pub(crate) fn lay_out<P: Served>(
     bump: u64,
 ) -> Result<(), MemberError> {
     let data_dir = settings.data_dir.display();
-    let refuse = |error: io::Error| MemberError::Founding(format!("the snapshot cannot be used: {error}"));
+    let refuse =
+        |error: io::Error| MemberError::Founding(format!("the snapshot cannot be used: {error}"));
     // Members with different states or revision increments must refuse each other.
     let mark = [store.digest(), bump].map(u64::to_le_bytes).concat();
     let membership = membership.beginning_with(crc32c::crc32c(&mark));
-    let records =
-        P::founding(FIRST, membership.founding_members()).expect("it was asked before whether it can");
+    let records = P::founding(FIRST, membership.founding_members())
+        .expect("it was asked before whether it can");
     let founding = store.found(FIRST, bump).map_err(refuse)?;
 
     let staging = Staging::begin(&settings.data_dir, lock)?;

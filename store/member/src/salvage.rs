@@ -1,7 +1,8 @@
-//! Saves what is readable in a damaged data directory, for a member without a peer that could repair it.
+//! Saves what is readable in a damaged data directory, for a member without a peer that could
+//! repair it.
 //!
-//! The [store's part](synod_kv::salvage) gives the state of the snapshot. The log's readable entries are applied to it,
-//! also those after a lost one. Everything that is left out is listed.
+//! The [store's part](synod_kv::salvage) gives the state of the snapshot. The log's readable
+//! entries are applied to it, also those after a lost one. Everything that is left out is listed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,17 +29,26 @@ pub(crate) fn snapshot_state(
     if !has_head {
         losses.push("the snapshot's users, roles and leases; authentication may be off".to_owned());
     } else if log.verify_snapshot(disk, identity).is_err() {
-        losses
-            .push("the snapshot's checksum: verify users, roles and leases, which have no other".to_owned());
+        losses.push(
+            "the snapshot's checksum: verify users, roles and leases, which have no other"
+                .to_owned(),
+        );
     }
     for gap in gaps {
-        let end =
-            if *gap.end() == i64::MAX { "the snapshot's end".to_owned() } else { gap.end().to_string() };
+        let end = if *gap.end() == i64::MAX {
+            "the snapshot's end".to_owned()
+        } else {
+            gap.end().to_string()
+        };
         let start = gap.start();
-        losses.push(format!("changes between revision {start} and {end}; their keys are absent or outdated"));
+        losses.push(format!(
+            "changes between revision {start} and {end}; their keys are absent or outdated"
+        ));
     }
     losses.extend((log.lost > 0).then(|| format!("records of the log: {}", log.lost)));
-    losses.extend(log.is_end_lost.then(|| "the end of the log, with any writes that it held".to_owned()));
+    losses.extend(
+        log.is_end_lost.then(|| "the end of the log, with any writes that it held".to_owned()),
+    );
     Ok(store)
 }
 
@@ -127,5 +137,9 @@ impl Entries {
 }
 
 fn name_entries(Index(first): Index, Index(last): Index) -> String {
-    if first == last { format!("log entry {first}") } else { format!("log entries {first} to {last}") }
+    if first == last {
+        format!("log entry {first}")
+    } else {
+        format!("log entries {first} to {last}")
+    }
 }

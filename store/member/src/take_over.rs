@@ -1,9 +1,10 @@
 //! Starts on a data directory that etcd's own tools have restored from a snapshot.
 //!
-//! `etcdctl snapshot restore` and `etcdutl snapshot restore` create a directory that no member has used yet. It becomes
-//! a new member as [`crate::restore`] creates one. The restored data names the members and says which one this is, so
-//! the `--initial-...` flags do not matter, as with etcd. A directory on which etcd has run is refused: other members
-//! may have later entries, so `synod migrate` reads it.
+//! `etcdctl snapshot restore` and `etcdutl snapshot restore` create a directory that no member has
+//! used yet. It becomes a new member as [`crate::restore`] creates one. The restored data names the
+//! members and says which one this is, so the `--initial-...` flags do not matter, as with etcd. A
+//! directory on which etcd has run is refused: other members may have later entries, so
+//! `synod migrate` reads it.
 
 use synod_core::NodeId;
 use synod_etcd_files::directory::Until;
@@ -20,7 +21,10 @@ use crate::restore;
 ///
 /// # Errors
 /// If etcd has run on the directory, it is damaged, or the disk fails.
-pub(crate) fn restored<P: Served>(settings: &Settings, lock: &LayoutLock) -> Result<(), MemberError> {
+pub(crate) fn restored<P: Served>(
+    settings: &Settings,
+    lock: &LayoutLock,
+) -> Result<(), MemberError> {
     let refuse = |error: synod_etcd_files::Error| MemberError::Founding(error.to_string());
     let Some(mut found) = layout::etcd_files(&settings.data_dir) else { return Ok(()) };
     if let Some(wal_dir) = &settings.wal_dir
@@ -36,14 +40,18 @@ pub(crate) fn restored<P: Served>(settings: &Settings, lock: &LayoutLock) -> Res
     for member in found.restored_members().map_err(refuse)? {
         let urls = member.peer_urls.iter().map(|url| Address::parse("initial-cluster", url));
         let mut urls = urls.collect::<Result<Vec<_>, _>>().map_err(|wrong| {
-            MemberError::Founding(format!("{} was restored with {wrong}", settings.data_dir.display()))
+            MemberError::Founding(format!(
+                "{} was restored with {wrong}",
+                settings.data_dir.display()
+            ))
         })?;
         urls.sort();
         founders.push((NodeId(member.id), member.name, urls));
     }
     founders.sort();
     let holding = found.read(Until::Committed).map_err(refuse)?;
-    let (cluster, member, revision) = (holding.cluster, NodeId(holding.member), holding.store.revision());
+    let (cluster, member, revision) =
+        (holding.cluster, NodeId(holding.member), holding.store.revision());
     let membership = Membership { cluster, member, founders, ..Membership::from_flags(settings) };
     restore::lay_out::<P>(settings, lock, membership, holding.store, 0)?;
     tracing::info!(data_dir = %settings.data_dir.display(), revision, "loaded a snapshot restored by etcd's tools");

@@ -1,7 +1,7 @@
 //! The proxy's implementation of the services' backend, without a local store.
 //!
-//! Writes are sent to the members; `calls` answers what a member would read from its store. The store of this process
-//! stays empty.
+//! Writes are sent to the members; `calls` answers what a member would read from its store. The
+//! store of this process stays empty.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use parking_lot::RwLock;
 use synod_api::Method;
 use synod_core::{NodeId, Role};
 use synod_front::backend::{
-    Answer, Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus, SharedStore, Waiter,
+    Answer, Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus,
+    SharedStore, Waiter,
 };
 use synod_front::call::session::Place;
 use synod_front::call::stream::{Handler, Inbox, Outbox};
@@ -43,7 +44,11 @@ pub(super) struct ProxyBackend {
 }
 
 impl ProxyBackend {
-    pub(super) fn new(proxy: Arc<Proxy>, contract: Contract, stop: watch::Receiver<bool>) -> ProxyBackend {
+    pub(super) fn new(
+        proxy: Arc<Proxy>,
+        contract: Contract,
+        stop: watch::Receiver<bool>,
+    ) -> ProxyBackend {
         ProxyBackend {
             proxy,
             store: Arc::new(RwLock::new(Store::new())),
@@ -151,7 +156,12 @@ impl Backend for ProxyBackend {
         self.stop.clone()
     }
 
-    fn answer<'a>(&'a self, options: &'a Options, method: Method, body: &Bytes) -> Option<Answer<'a>> {
+    fn answer<'a>(
+        &'a self,
+        options: &'a Options,
+        method: Method,
+        body: &Bytes,
+    ) -> Option<Answer<'a>> {
         let answered = calls::answers(method, body, options);
         answered.then(|| Box::pin(self.proxy.unary(options, method, body.clone())) as Answer<'a>)
     }

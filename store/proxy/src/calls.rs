@@ -1,8 +1,8 @@
 //! The calls that a member would answer from its store.
 //!
-//! A read is ordered by the members like a write, so it is linearizable even if a weaker level was requested. Writes
-//! take the usual way through the services ([`super::backend`] sends them to the members). Calls that concern a single
-//! member are refused.
+//! A read is ordered by the members like a write, so it is linearizable even if a weaker level was
+//! requested. Writes take the usual way through the services ([`super::backend`] sends them to the
+//! members). Calls that concern a single member are refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,7 +59,9 @@ pub(crate) fn answers(method: Method, body: &Bytes, options: &Options) -> bool {
         | Method::HealthCheck
         | Method::Downgrade => false,
         // The services refuse an invalid request with etcd's error.
-        Method::Txn => request::txn(body.clone(), options.txn_ops_max).is_ok_and(|txn| txn.is_read_only()),
+        Method::Txn => {
+            request::txn(body.clone(), options.txn_ops_max).is_ok_and(|txn| txn.is_read_only())
+        }
         _ => true,
     }
 }
@@ -84,7 +86,9 @@ impl Proxy {
     ) -> Result<Payload, Status> {
         match method {
             Method::Range => self.range(body).await,
-            Method::Txn if body.len() > options.request_bytes_max => Err(status::request_too_large()),
+            Method::Txn if body.len() > options.request_bytes_max => {
+                Err(status::request_too_large())
+            }
             Method::Txn => match self.ordered(request::txn(body, options.txn_ops_max)?).await? {
                 OpReply::Txn(reply) => Ok(reply::txn(&self.header(reply.revision), &reply)),
                 other => Err(status::mismatched(&other)),
@@ -127,7 +131,8 @@ impl Proxy {
     async fn range(&self, body: Bytes) -> Result<Payload, Status> {
         let range: RangeRequest = request::range(body)?;
         range.validate()?;
-        let reply = self.ordered(Txn { success: vec![TxnOp::Range(range)], ..Txn::default() }).await?;
+        let reply =
+            self.ordered(Txn { success: vec![TxnOp::Range(range)], ..Txn::default() }).await?;
         let OpReply::Txn(mut txn) = reply else { return Err(status::mismatched(&reply)) };
         let Some(TxnOpReply::Range(range)) = txn.responses.pop() else {
             return Err(status::mismatched(&OpReply::Txn(txn)));
@@ -198,7 +203,8 @@ impl Proxy {
         let mut mine: BTreeMap<i64, ClientWatch> = BTreeMap::new();
         let (sender, mut news) = event_queue();
         let mut asking = true;
-        // A requested progress notification: the revision to wait for, and whether it must list each watch.
+        // A requested progress notification: the revision to wait for, and whether it must list
+        // each watch.
         let mut wanted: Option<(i64, bool)> = None;
         let mut ticks = tokio::time::interval(PROGRESS_EVERY);
         let mut notices = tokio::time::interval(options.progress_interval);

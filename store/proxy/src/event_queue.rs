@@ -1,8 +1,8 @@
 //! The queue of agreed events for the watches of one client's stream.
 //!
-//! Members send events at their own pace, and the proxy has no history from which a slow client could catch up. So a
-//! client that falls too far behind gets the events that are queued, and then an error. It can watch again from the last
-//! revision that it has seen.
+//! Members send events at their own pace, and the proxy has no history from which a slow client
+//! could catch up. So a client that falls too far behind gets the events that are queued, and then
+//! an error. It can watch again from the last revision that it has seen.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -13,7 +13,8 @@ use tokio::sync::mpsc;
 
 use crate::vote::News;
 
-/// Bytes of events that the proxy queues for one watch stream; with more, the stream ends with an error.
+/// Bytes of events that the proxy queues for one watch stream; with more, the stream ends with an
+/// error.
 const PROXY_EVENTS_BYTES_MAX: usize = 64 << 20;
 
 /// What a queued revision costs in addition to its events.
@@ -115,7 +116,10 @@ mod tests {
     use super::*;
 
     fn third_of_the_limit(revision: i64) -> WatchEvent {
-        WatchEvent { local: 0, news: News::Events(revision, vec![0; PROXY_EVENTS_BYTES_MAX / 3].into()) }
+        WatchEvent {
+            local: 0,
+            news: News::Events(revision, vec![0; PROXY_EVENTS_BYTES_MAX / 3].into()),
+        }
     }
 
     /// A slow client gets the queued events and then learns of the loss; reading makes room again.

@@ -1,5 +1,5 @@
-//! The key files of PBFT: a secret key of 64 hex digits, and the public keys of all members, one line `NAME KEY` for
-//! each.
+//! The key files of PBFT: a secret key of 64 hex digits, and the public keys of all members, one
+//! line `NAME KEY` for each.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -38,7 +38,8 @@ pub fn write_secret(path: &Path, secret: &[u8; 32]) -> std::io::Result<()> {
 #[must_use]
 pub fn public_text(keys: &BTreeMap<String, [u8; 32]>) -> String {
     let mut text =
-        "# The public keys of all members, the same file for each. See `synod keygen`.\n".to_owned();
+        "# The public keys of all members, the same file for each. See `synod keygen`.\n"
+            .to_owned();
     for (name, key) in keys {
         let _ = writeln!(text, "{name} {}", hex(key));
     }
@@ -76,7 +77,8 @@ pub fn read_public(path: &Path) -> Result<BTreeMap<String, [u8; 32]>, ConfigErro
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let wrong = |what: &str| ConfigError::new(format!("{}:{}: {what}", path.display(), number + 1));
+        let wrong =
+            |what: &str| ConfigError::new(format!("{}:{}: {what}", path.display(), number + 1));
         let key = line.split_once(' ').and_then(|(name, key)| Some((name, unhex(key.trim())?)));
         let Some((name, key)) = key else {
             return Err(wrong("a member's name and 64 hex digits were expected"));
@@ -127,7 +129,8 @@ fn unhex(text: &str) -> Option<[u8; 32]> {
 mod tests {
     use super::*;
 
-    /// Keys survive a round trip; a file that is missing, readable by others or malformed is refused with the reason.
+    /// Keys survive a round trip; a file that is missing, readable by others or malformed is
+    /// refused with the reason.
     #[test]
     fn key_files_are_read_back_or_refused() {
         let folder = tempfile::tempdir().expect("a folder");
@@ -137,12 +140,18 @@ mod tests {
         assert!(write_secret(&path, &secret).is_err(), "a key is never overwritten");
         assert_eq!(read_secret(&path).expect("it can be read"), secret);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).expect("it is ours");
-        assert!(read_secret(&path).expect_err("others may read it").to_string().contains("mode 644"));
-        let missing = read_secret(&folder.path().join("none")).expect_err("it is not there").to_string();
+        assert!(
+            read_secret(&path).expect_err("others may read it").to_string().contains("mode 644")
+        );
+        let missing =
+            read_secret(&folder.path().join("none")).expect_err("it is not there").to_string();
         assert!(missing.contains("synod keygen"), "{missing}");
 
         let all = folder.path().join("pbft.keys");
-        let keys = BTreeMap::from([("n1".to_owned(), public), ("n2".to_owned(), Keys::public_of([2; 32]))]);
+        let keys = BTreeMap::from([
+            ("n1".to_owned(), public),
+            ("n2".to_owned(), Keys::public_of([2; 32])),
+        ]);
         fs::write(&all, public_text(&keys)).expect("it can be written");
         assert_eq!(read_public(&all).expect("it can be read"), keys);
         let says = |text: &str| {

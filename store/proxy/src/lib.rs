@@ -1,10 +1,11 @@
-//! `synod proxy`: an etcd endpoint that trusts no single member, but only answers that f + 1 members signed alike.
+//! `synod proxy`: an etcd endpoint that trusts no single member, but only answers that f + 1
+//! members signed alike.
 //!
-//! It runs on the client's machine. Each command gets a unique number (`synod_kv::once`) and is sent to one member, and
-//! after a timeout to the next, so that f silent or lying members can only delay it. Every member executes it once and
-//! signs the result. Reads are ordered like commands, and so are linearizable. A watch is opened at all members, and
-//! `vote` finds the events on which they agree. A member that signs something else than f + 1 others is named in the
-//! log.
+//! It runs on the client's machine. Each command gets a unique number (`synod_kv::once`) and is
+//! sent to one member, and after a timeout to the next, so that f silent or lying members can only
+//! delay it. Every member executes it once and signs the result. Reads are ordered like commands,
+//! and so are linearizable. A watch is opened at all members, and `vote` finds the events on which
+//! they agree. A member that signs something else than f + 1 others is named in the log.
 //!
 //! | file | what |
 //! |---|---|
@@ -79,7 +80,8 @@ fn keys(file: &Path, endpoints: usize) -> Result<BTreeMap<String, [u8; 32]>, Con
     Ok(keys)
 }
 
-/// Runs a proxy until it is stopped; `contract` has the guarantees of PBFT, and `ready` is called when it serves.
+/// Runs a proxy until it is stopped; `contract` has the guarantees of PBFT, and `ready` is called
+/// when it serves.
 ///
 /// # Errors
 /// One sentence: what is wrong with the settings, or why it cannot start.
@@ -124,8 +126,10 @@ pub async fn run(
         _ = stop.wait_for(|stop| *stop) => return Ok(()),
     }
     let backend = Arc::new(ProxyBackend::new(proxy.clone(), contract, stop.clone()));
-    let options =
-        service::Options { interceptor: settings.interceptor.clone(), ..service::Options::default() };
+    let options = service::Options {
+        interceptor: settings.interceptor.clone(),
+        ..service::Options::default()
+    };
     let service = Service::new(backend, options, Arc::new(Metrics::new(Detail::Basic)));
     let front = Arc::new(Front {
         service,
@@ -151,7 +155,8 @@ pub async fn run(
 mod tests {
     use super::*;
 
-    /// Keys that are missing, malformed, too few, or do not match the number of endpoints are refused by name.
+    /// Keys that are missing, malformed, too few, or do not match the number of endpoints are
+    /// refused by name.
     #[test]
     fn keys_and_endpoints_must_fit() {
         let folder = tempfile::tempdir().expect("a folder");
@@ -164,7 +169,10 @@ mod tests {
         std::fs::write(&file, (1..4).map(line).collect::<String>()).expect("written");
         assert!(says(3).contains("it holds 3 key(s)"));
         std::fs::write(&file, (1..5).map(line).collect::<String>()).expect("written");
-        assert!(says(3).contains("--endpoints names 3 member(s)") && says(5).contains("has the keys of 4"));
+        assert!(
+            says(3).contains("--endpoints names 3 member(s)")
+                && says(5).contains("has the keys of 4")
+        );
         assert_eq!(keys(&file, 4).expect("they fit").len(), 4);
     }
 }

@@ -1,4 +1,5 @@
-//! The proxy's connection to a member: a single gRPC stream. Any protocol error of the member closes it.
+//! The proxy's connection to a member: a single gRPC stream. Any protocol error of the member
+//! closes it.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -36,8 +37,8 @@ async fn connect(endpoint: &Endpoint, tls: Option<&Arc<ClientSide>>) -> Result<C
     Ok(client)
 }
 
-/// Runs a connection until it breaks; returns the reason. `hello` is the first request; `on_answer` handles each signed
-/// answer and returns an error if it is invalid.
+/// Runs a connection until it breaks; returns the reason. `hello` is the first request; `on_answer`
+/// handles each signed answer and returns an error if it is invalid.
 pub(super) async fn talk(
     endpoint: &Endpoint,
     tls: Option<&Arc<ClientSide>>,
@@ -53,7 +54,9 @@ pub(super) async fn talk(
     let mut reason = "the stream ended".to_owned();
     let on_message = |message: Words| {
         let answer = Testimony::decode_all(message.words).map_err(|error| error.to_string());
-        let Err(invalid) = answer.and_then(&mut on_answer) else { return ControlFlow::Continue(()) };
+        let Err(invalid) = answer.and_then(&mut on_answer) else {
+            return ControlFlow::Continue(());
+        };
         reason = invalid;
         ControlFlow::Break(())
     };

@@ -15,7 +15,8 @@ use synod_tls::server::ServerFiles;
 pub struct Settings {
     /// The client addresses of all members.
     pub endpoints: Vec<Endpoint>,
-    /// What the proxy shows to members with TLS, and whom it trusts; needed if any endpoint has TLS.
+    /// What the proxy shows to members with TLS, and whom it trusts; needed if any endpoint has
+    /// TLS.
     pub members_tls: Option<Arc<ClientSide>>,
     /// The file with all members' public keys.
     pub keys: PathBuf,

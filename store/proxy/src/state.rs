@@ -90,7 +90,12 @@ pub(crate) struct ProxyWatch {
 impl ProxyWatch {
     /// The revision up to which all events were delivered, by agreement of f + 1 members.
     pub(crate) fn agreed(&self) -> i64 {
-        self.proxy.state.lock().watches.get(&self.watch).map_or(i64::MAX, |held| held.tally.agreed())
+        self.proxy
+            .state
+            .lock()
+            .watches
+            .get(&self.watch)
+            .map_or(i64::MAX, |held| held.tally.agreed())
     }
 }
 
@@ -140,7 +145,10 @@ impl Proxy {
             keys.values().enumerate().map(|(place, key)| (NodeId(place as u64), *key)).collect();
         let names: Vec<String> = keys.keys().cloned().collect();
         if let Err(wrong) = Keys::public_only(0, &public) {
-            return Err(ConfigError::new(format!("--pbft-peers-keys={}: {wrong}", settings.keys.display())));
+            return Err(ConfigError::new(format!(
+                "--pbft-peers-keys={}: {wrong}",
+                settings.keys.display()
+            )));
         }
         let state = State {
             next_number: 0,
@@ -189,7 +197,9 @@ impl Proxy {
         let hello = Ask::Hello { client: self.client, nonce };
         let endpoint = &self.endpoints[link];
         let tls = self.tls.as_ref();
-        let why = talk(endpoint, tls, hello, &mut asks, |said| self.on_answer(&mut connection, said)).await;
+        let why =
+            talk(endpoint, tls, hello, &mut asks, |said| self.on_answer(&mut connection, said))
+                .await;
         let mut state = self.state.lock();
         if let Some(voter) = connection.voter {
             state.watches.values_mut().for_each(|held| held.tally.lost(voter));
@@ -216,12 +226,15 @@ impl Proxy {
             return Ok(());
         }
         let state = self.state.lock();
-        let each = self.endpoints.iter().zip(&state.links).map(|(Endpoint { address, .. }, link)| match link
-            .voter
-        {
-            Some(voter) => format!("{address}: {} of cluster {:x}", self.names[voter], link.cluster),
-            None => format!("{address}: {}", link.trouble),
-        });
+        let each =
+            self.endpoints.iter().zip(&state.links).map(|(Endpoint { address, .. }, link)| {
+                match link.voter {
+                    Some(voter) => {
+                        format!("{address}: {} of cluster {:x}", self.names[voter], link.cluster)
+                    }
+                    None => format!("{address}: {}", link.trouble),
+                }
+            });
         Err(ConfigError::new(format!(
             "fewer than {} of {} members prove by signature that they belong to one cluster: {}",
             self.weak,
@@ -254,10 +267,14 @@ impl Proxy {
     fn on_answer(&self, connection: &mut Connection, said: Testimony) -> Result<(), String> {
         let place = self.names.iter().position(|name| *name == said.name);
         let Some(voter) = place else {
-            return Err(format!("it identifies as {:?}, but there is no key for that name", said.name));
+            return Err(format!(
+                "it identifies as {:?}, but there is no key for that name",
+                said.name
+            ));
         };
         if connection.keys.as_ref().is_none_or(|(cluster, _)| *cluster != said.cluster) {
-            let keys = Keys::public_only(said.cluster, &self.public).map_err(|error| error.to_string())?;
+            let keys =
+                Keys::public_only(said.cluster, &self.public).map_err(|error| error.to_string())?;
             connection.keys = Some((said.cluster, keys));
         }
         let (_, keys) = connection.keys.as_ref().expect("it was just made");
@@ -265,7 +282,10 @@ impl Proxy {
         let signature = Signature(said.signature);
         let is_next = said.place == connection.place;
         if !is_next || !keys.verify(NodeId(voter as u64), Subject::Reply, what, &signature) {
-            return Err(format!("its message is not signed by {}, the member it claims to be", said.name));
+            return Err(format!(
+                "its message is not signed by {}, the member it claims to be",
+                said.name
+            ));
         }
         connection.place += 1;
         if self.cluster.get().is_some_and(|cluster| *cluster != said.cluster) {
@@ -275,8 +295,8 @@ impl Proxy {
                 self.cluster()
             ));
         }
-        let items =
-            decode_items(said.items).map_err(|error| format!("its message cannot be decoded: {error}"))?;
+        let items = decode_items(said.items)
+            .map_err(|error| format!("its message cannot be decoded: {error}"))?;
         let mut lies = Vec::new();
         let mut state = self.state.lock();
         match connection.voter {
@@ -300,7 +320,8 @@ impl Proxy {
         Ok(())
     }
 
-    /// Handles the first answer of a member, which authenticates it: sends it the open requests and watches.
+    /// Handles the first answer of a member, which authenticates it: sends it the open requests and
+    /// watches.
     fn welcome(
         &self,
         state: &mut State,
@@ -323,7 +344,11 @@ impl Proxy {
             member = self.names[voter],
             "connected to a member"
         );
-        let same = state.links.iter().filter(|link| link.voter.is_some() && link.cluster == cluster).count();
+        let same = state
+            .links
+            .iter()
+            .filter(|link| link.voter.is_some() && link.cluster == cluster)
+            .count();
         if same >= self.weak && self.cluster.set(cluster).is_ok() {
             self.known.notify_one();
         }
@@ -337,7 +362,14 @@ impl Proxy {
         Ok(())
     }
 
-    fn on_item(&self, state: &mut State, link: usize, voter: Voter, item: Item, lies: &mut Vec<Lie>) {
+    fn on_item(
+        &self,
+        state: &mut State,
+        link: usize,
+        voter: Voter,
+        item: Item,
+        lies: &mut Vec<Lie>,
+    ) {
         match item {
             Item::Answer { number, bytes } => {
                 if let Some(open) = state.polls.get_mut(&number) {
@@ -350,7 +382,8 @@ impl Proxy {
                             state.past.pop_front();
                         }
                     }
-                } else if let Some((_, poll)) = state.past.iter_mut().rev().find(|(past, _)| *past == number)
+                } else if let Some((_, poll)) =
+                    state.past.iter_mut().rev().find(|(past, _)| *past == number)
                 {
                     poll.vote(voter, bytes, self.weak, lies);
                 }
@@ -378,7 +411,8 @@ impl Proxy {
                 }
                 let is_closed = news.into_iter().any(|news| held.deliver(news).is_err());
                 if is_closed {
-                    // The client is gone, or does not read. Its stream ends once it has read the queued events.
+                    // The client is gone, or does not read. Its stream ends once it has read the
+                    // queued events.
                     state.watches.remove(&watch);
                     state.send_to_all(&Ask::Unwatch(watch));
                 }
@@ -398,9 +432,12 @@ impl Proxy {
     /// Has a request executed; returns the result on which f + 1 members agree.
     pub(crate) async fn carry_out(&self, request: &ClientRequest) -> Result<Reply, Failure> {
         let request = request.to_bytes();
-        let bytes = self.ask(false, |number| Ask::Request { number, request: request.clone() }).await?;
+        let bytes =
+            self.ask(false, |number| Ask::Request { number, request: request.clone() }).await?;
         let reply = Reply::decode_all(bytes).map_err(|error| {
-            Failure::NoAgreement(format!("synod: this version cannot decode the members' answer: {error}"))
+            Failure::NoAgreement(format!(
+                "synod: this version cannot decode the members' answer: {error}"
+            ))
         })?;
         self.revision.fetch_max(reply.revision, Relaxed);
         Ok(reply)
@@ -411,7 +448,8 @@ impl Proxy {
         Ok(self.carry_out(&ClientRequest::Op(Op::Txn(Txn::default()))).await?.revision)
     }
 
-    /// The remaining seconds of a lease, by agreement of f + 1 members; `None` if there is no such lease.
+    /// The remaining seconds of a lease, by agreement of f + 1 members; `None` if there is no such
+    /// lease.
     pub(crate) async fn seconds(&self, lease: i64, renew: bool) -> Result<Option<i64>, Failure> {
         let ask = |number| match renew {
             true => Ask::Renew { number, lease },
@@ -422,7 +460,8 @@ impl Proxy {
         Ok((seconds > 0).then_some(seconds - 1))
     }
 
-    /// Sends a request to one member after the other, or to all at once, until f + 1 have given the same answer.
+    /// Sends a request to one member after the other, or to all at once, until f + 1 have given the
+    /// same answer.
     async fn ask(&self, all: bool, ask: impl Fn(u64) -> Ask) -> Result<Bytes, Failure> {
         let (sender, mut done) = oneshot::channel();
         let refused = Arc::new(Notify::new());

@@ -1,12 +1,12 @@
 //! Agreement of f + 1 members: at least one of them is honest.
 //!
-//! A *poll* is a request with one answer. A *tally* is a watch: all honest members send the same events of the same
-//! revisions in the same order. The next revision is the one that f + 1 members have next: one of them is honest, so
-//! none was left out before it. A member with another revision or other events there has lied or omitted something, and
-//! is reported.
+//! A *poll* is a request with one answer. A *tally* is a watch: all honest members send the same
+//! events of the same revisions in the same order. The next revision is the one that f + 1 members
+//! have next: one of them is honest, so none was left out before it. A member with another revision
+//! or other events there has lied or omitted something, and is reported.
 //!
-//! A voter is a key, not a connection: a member counts once, however often it answers. This module has no sockets or
-//! signatures; answers were authenticated before.
+//! A voter is a key, not a connection: a member counts once, however often it answers. This module
+//! has no sockets or signatures; answers were authenticated before.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -31,7 +31,8 @@ pub struct Poll {
     /// Members that refused the request, with their reasons.
     pub refused: BTreeMap<Voter, String>,
     decided: Option<Bytes>,
-    /// Whether the answers are read from a clock. Honest members ask at different moments, and may differ.
+    /// Whether the answers are read from a clock. Honest members ask at different moments, and may
+    /// differ.
     is_timed: bool,
 }
 
@@ -43,7 +44,13 @@ impl Poll {
     }
 
     /// Counts a member's answer; returns the answer if this decides the poll.
-    pub fn vote(&mut self, voter: Voter, answer: Bytes, weak: usize, lies: &mut Vec<Lie>) -> Option<Bytes> {
+    pub fn vote(
+        &mut self,
+        voter: Voter,
+        answer: Bytes,
+        weak: usize,
+        lies: &mut Vec<Lie>,
+    ) -> Option<Bytes> {
         let about = || "an answer".to_owned();
         let lies = if self.is_timed { &mut Vec::new() } else { lies };
         if let Some(before) = self.votes.get(&voter) {
@@ -86,7 +93,8 @@ pub enum News {
     Compacted(i64),
 }
 
-/// Bytes that one member's watch may be ahead of the others; beyond it the member starts again at the watch's revision.
+/// Bytes that one member's watch may be ahead of the others; beyond it the member starts again at
+/// the watch's revision.
 pub const AHEAD_BYTES_MAX: usize = 32 << 20;
 
 /// The events of one member that are not agreed yet.
@@ -118,17 +126,22 @@ impl Tally {
 
     /// A member starts to send events, or starts again, at [`Tally::next`].
     pub fn begin(&mut self, voter: Voter) {
-        self.said.insert(voter, MemberEvents { begun: true, upto: self.next - 1, ..MemberEvents::default() });
+        self.said.insert(
+            voter,
+            MemberEvents { begun: true, upto: self.next - 1, ..MemberEvents::default() },
+        );
     }
 
-    /// A member's connection was lost: its events stay valid, but none follow until it starts again.
+    /// A member's connection was lost: its events stay valid, but none follow until it starts
+    /// again.
     pub fn lost(&mut self, voter: Voter) {
         if let Some(said) = self.said.get_mut(&voter) {
             said.begun = false;
         }
     }
 
-    /// Counts a member's events of one revision. False if the member is too far ahead and must start again.
+    /// Counts a member's events of one revision. False if the member is too far ahead and must
+    /// start again.
     pub fn event(
         &mut self,
         voter: Voter,
@@ -145,7 +158,10 @@ impl Tally {
             return true;
         }
         if revision <= last {
-            lies.push(Lie { voter, about: format!("revision {revision} of a watch, out of order") });
+            lies.push(Lie {
+                voter,
+                about: format!("revision {revision} of a watch, out of order"),
+            });
             return true;
         }
         said.bytes += bytes.len();
@@ -194,17 +210,24 @@ impl Tally {
     fn settle(&mut self, news: &mut Vec<News>, lies: &mut Vec<Lie>) {
         loop {
             let heads = || self.said.values().filter_map(|said| said.ahead.front());
-            let agreed = heads().find(|head| heads().filter(|other| other == head).count() >= self.weak);
+            let agreed =
+                heads().find(|head| heads().filter(|other| other == head).count() >= self.weak);
             let Some((revision, bytes)) = agreed.cloned() else { return };
             for (voter, said) in &mut self.said {
                 // Events may be missing only because the connection was lost.
-                let mut lied = said.begun && said.ahead.front().is_some_and(|(first, _)| *first > revision);
-                while let Some((first, own)) = said.ahead.pop_front_if(|(first, _)| *first <= revision) {
+                let mut lied =
+                    said.begun && said.ahead.front().is_some_and(|(first, _)| *first > revision);
+                while let Some((first, own)) =
+                    said.ahead.pop_front_if(|(first, _)| *first <= revision)
+                {
                     said.bytes -= own.len();
                     lied |= first != revision || own != bytes;
                 }
                 if lied {
-                    lies.push(Lie { voter: *voter, about: format!("revision {revision} of a watch") });
+                    lies.push(Lie {
+                        voter: *voter,
+                        about: format!("revision {revision} of a watch"),
+                    });
                 }
             }
             self.next = revision + 1;
@@ -231,8 +254,8 @@ mod tests {
         assert_eq!(lies, []);
     }
 
-    /// An answer is accepted once f + 1 members gave it; a member counts once, and those that differ are reported,
-    /// early or late.
+    /// An answer is accepted once f + 1 members gave it; a member counts once, and those that
+    /// differ are reported, early or late.
     #[test]
     fn f_plus_one_alike() {
         let (mut poll, mut lies) = (Poll::default(), Vec::new());
@@ -249,7 +272,11 @@ mod tests {
         assert_eq!(lies.iter().map(|lie| lie.voter).collect::<Vec<_>>(), [3, 2]);
     }
 
-    fn feed(tally: &mut Tally, voter: Voter, events: &[(i64, &'static str)]) -> (Vec<News>, Vec<Lie>) {
+    fn feed(
+        tally: &mut Tally,
+        voter: Voter,
+        events: &[(i64, &'static str)],
+    ) -> (Vec<News>, Vec<Lie>) {
         let (mut news, mut lies) = (Vec::new(), Vec::new());
         for (revision, text) in events {
             assert!(tally.event(voter, *revision, bytes(text), &mut news, &mut lies));
@@ -257,7 +284,8 @@ mod tests {
         (news, lies)
     }
 
-    /// Events are delivered in order and once, even if one of four members invents, changes or omits some.
+    /// Events are delivered in order and once, even if one of four members invents, changes or
+    /// omits some.
     #[test]
     fn a_watch_survives_a_liar() {
         let mut tally = Tally::new(2, 5);
@@ -275,8 +303,8 @@ mod tests {
         assert_eq!(tally.next, 10);
     }
 
-    /// Progress requires f + 1 members and the delivery of all events: a single liar cannot advance it, and a pending
-    /// event holds it back.
+    /// Progress requires f + 1 members and the delivery of all events: a single liar cannot advance
+    /// it, and a pending event holds it back.
     #[test]
     fn progress_is_never_ahead() {
         let mut tally = Tally::new(2, 5);
@@ -291,7 +319,8 @@ mod tests {
         assert_eq!(tally.agreed(), 9);
     }
 
-    /// A reconnected member starts at the current revision, and does not count as a liar for the events that it missed.
+    /// A reconnected member starts at the current revision, and does not count as a liar for the
+    /// events that it missed.
     #[test]
     fn a_member_comes_back() {
         let mut tally = Tally::new(2, 5);

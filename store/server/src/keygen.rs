@@ -1,8 +1,8 @@
 //! `synod keygen`: generates the keys of a PBFT cluster.
 //!
-//! Each member gets a file with its secret key, and all get the same file of public keys. For a trial, one run creates
-//! all of them. In production each member's operator generates the key for that member only, and the public lines are
-//! collected in one file.
+//! Each member gets a file with its secret key, and all get the same file of public keys. For a
+//! trial, one run creates all of them. In production each member's operator generates the key for
+//! that member only, and the public lines are collected in one file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -61,7 +61,8 @@ fn make(names: &[String], directory: &Path) -> Result<()> {
         write_secret(&path, &secret).with_context(|| format!("cannot write {}", path.display()))?;
         keys.insert(name.clone(), key);
     }
-    fs::write(&public, public_text(&keys)).with_context(|| format!("cannot write {}", public.display()))
+    fs::write(&public, public_text(&keys))
+        .with_context(|| format!("cannot write {}", public.display()))
 }
 
 /// The flags for the key files of a member; generates the keys if they do not exist.

@@ -1,4 +1,5 @@
-//! The commands that run a server, or prepare one. Each has its `Options` and a `run` that returns the exit status.
+//! The commands that run a server, or prepare one. Each has its `Options` and a `run` that returns
+//! the exit status.
 
 pub mod contract;
 pub mod demo;
@@ -24,7 +25,11 @@ pub fn protocol_name(typed: &str) -> Option<String> {
     for protocol in PROTOCOLS {
         names.push(protocol.row.name.to_owned());
         names.extend(
-            protocol.row.variants.iter().map(|variant| format!("{}-{}", protocol.row.name, variant.name)),
+            protocol
+                .row
+                .variants
+                .iter()
+                .map(|variant| format!("{}-{}", protocol.row.name, variant.name)),
         );
     }
     names.into_iter().find(|name| is_spelling_of(typed, name))

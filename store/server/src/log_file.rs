@@ -32,7 +32,9 @@ impl LogFile {
 
     /// The stem and the extension of this file's name: what old files' names begin and end with.
     fn parts(&self) -> (String, String) {
-        let text = |part: Option<&std::ffi::OsStr>| part.unwrap_or_default().to_string_lossy().into_owned();
+        let text = |part: Option<&std::ffi::OsStr>| {
+            part.unwrap_or_default().to_string_lossy().into_owned()
+        };
         let extension = match text(self.path.extension()) {
             none if none.is_empty() => none,
             some => format!(".{some}"),
@@ -46,7 +48,8 @@ impl LogFile {
         let _ = Now.format_time(&mut Writer::new(&mut now));
         let (stem, extension) = self.parts();
         // Milliseconds suffice, and colons are no good in names.
-        let now = now.replace(':', "-").chars().take("2006-01-02T15-04-05.000".len()).collect::<String>();
+        let now =
+            now.replace(':', "-").chars().take("2006-01-02T15-04-05.000".len()).collect::<String>();
         fs::rename(&self.path, self.path.with_file_name(format!("{stem}{now}{extension}")))?;
         *self = LogFile::open(&self.path, self.rotation)?;
         let directory = self.path.parent().filter(|directory| !directory.as_os_str().is_empty());
@@ -54,16 +57,17 @@ impl LogFile {
         for entry in fs::read_dir(directory.unwrap_or(Path::new(".")))?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             let time = name.strip_prefix(&stem).and_then(|rest| rest.strip_suffix(&extension));
-            if time
-                .is_some_and(|time| time.len() == now.len() && time.starts_with(|c: char| c.is_ascii_digit()))
-            {
+            if time.is_some_and(|time| {
+                time.len() == now.len() && time.starts_with(|c: char| c.is_ascii_digit())
+            }) {
                 old.push((name, entry));
             }
         }
         // Names sort as their times do.
         old.sort_by(|(a, _), (b, _)| b.cmp(a));
         for (place, (_, entry)) in old.into_iter().enumerate() {
-            let written = entry.metadata().and_then(|found| found.modified()).unwrap_or(SystemTime::now());
+            let written =
+                entry.metadata().and_then(|found| found.modified()).unwrap_or(SystemTime::now());
             let age = written.elapsed().unwrap_or_default();
             if rotation.files_max.is_some_and(|max| place >= max)
                 || rotation.age_max.is_some_and(|max| age > max)
@@ -112,7 +116,8 @@ mod tests {
         let mut names: Vec<_> =
             fs::read_dir(&directory).expect("listed").flatten().map(|e| e.path()).collect();
         names.sort();
-        let texts: Vec<_> = names.iter().map(|path| fs::read_to_string(path).expect("read")).collect();
+        let texts: Vec<_> =
+            names.iter().map(|path| fs::read_to_string(path).expect("read")).collect();
         assert_eq!(texts, ["two 567\n", "three 7\n", "four 67\n"], "{names:?}");
         fs::remove_dir_all(directory).expect("removed");
     }

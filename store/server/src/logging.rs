@@ -25,7 +25,8 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: impl Into<LogOutput
         .with_env_filter(filter)
         .with_writer(writer)
         .with_target(false)
-        // If the reader of the log is gone, reporting that to the same place would panic in the thread that logs.
+        // If the reader of the log is gone, reporting that to the same place would panic in the
+        // thread that logs.
         .log_internal_errors(false);
     // A second start in one process (in tests) keeps the first logger.
     let _ = match format {
@@ -45,7 +46,8 @@ enum Output {
 }
 
 impl Outputs {
-    /// Opens the files. For one that cannot be opened, lines go to standard error, the first of which says why.
+    /// Opens the files. For one that cannot be opened, lines go to standard error, the first of
+    /// which says why.
     fn open(outputs: LogOutputs) -> Outputs {
         let open = |output: LogOutput| match output {
             LogOutput::Stderr => Output::Stderr,
@@ -69,7 +71,9 @@ impl io::Write for Outputs {
             let _ = match output {
                 Output::Stderr => io::stderr().write_all(line),
                 Output::Stdout => io::stdout().write_all(line),
-                Output::File(file) => file.lock().unwrap_or_else(PoisonError::into_inner).write_all(line),
+                Output::File(file) => {
+                    file.lock().unwrap_or_else(PoisonError::into_inner).write_all(line)
+                }
             };
         }
         Ok(line.len())

@@ -12,9 +12,9 @@ use synod_ctl::print::plain;
 
 /// Inspect a stopped member's data directory, and save its state
 ///
-/// For a cluster that has lost its majority permanently. The directory is not changed. Compare the directories of all
-/// remaining members, and continue with the most complete one. Of damaged files it saves all that is readable, and lists
-/// the rest. The directory may be read-only.
+/// For a cluster that has lost its majority permanently. The directory is not changed. Compare the
+/// directories of all remaining members, and continue with the most complete one. Of damaged files
+/// it saves all that is readable, and lists the rest. The directory may be read-only.
 #[derive(Args)]
 #[command(
     after_help = "Example:\n  synod recover /var/lib/synod\n  synod recover /var/lib/synod --save last.db\n  \
@@ -105,10 +105,13 @@ fn in_words(options: &Options, found: &Holding) -> String {
         let force = format!(
             "synod serve --data-dir {directory} --force-new-cluster ... (the member's other flags as before)"
         );
-        let save = format!("synod recover {directory} --save FILE, then synod snapshot restore FILE ...");
+        let save =
+            format!("synod recover {directory} --save FILE, then synod snapshot restore FILE ...");
         text += "\nTo continue with this member, once the other members are permanently stopped:\n";
         // `serve` would take a `member/` or `member.lost/` directory for an empty data directory.
-        if found.protocol == "raft" && found.damage.is_none() && !options.directory.join("identity").exists()
+        if found.protocol == "raft"
+            && found.damage.is_none()
+            && !options.directory.join("identity").exists()
         {
             text += &format!("  {force}\n");
         }
@@ -121,9 +124,22 @@ fn in_words(options: &Options, found: &Holding) -> String {
 fn losses(found: &Holding, state: &State) -> String {
     let values = state.lost_values.iter().map(|lost| {
         let effect = if lost.is_current { "the key is left out" } else { "an earlier version" };
-        format!("the value of '{}' at revision {}: {effect}", lost.key.escape_ascii(), lost.revision)
+        format!(
+            "the value of '{}' at revision {}: {effect}",
+            lost.key.escape_ascii(),
+            lost.revision
+        )
     });
-    let lost =
-        found.losses.iter().cloned().chain(values).map(|what| format!("  lost                {what}\n"));
-    found.damage.iter().map(|damage| format!("  damaged             {damage}\n")).chain(lost).collect()
+    let lost = found
+        .losses
+        .iter()
+        .cloned()
+        .chain(values)
+        .map(|what| format!("  lost                {what}\n"));
+    found
+        .damage
+        .iter()
+        .map(|damage| format!("  damaged             {damage}\n"))
+        .chain(lost)
+        .collect()
 }

@@ -14,9 +14,9 @@ use synod_tls::client::ClientFiles;
 
 /// Set the members of a cluster that runs with --auto-scale
 ///
-/// Members that are not listed are removed, one at a time: run this before you stop them. Listed members that do not
-/// exist yet may join when they start. The command uses the peer ports, so it needs the cluster token and a peer
-/// certificate instead of a user.
+/// Members that are not listed are removed, one at a time: run this before you stop them. Listed
+/// members that do not exist yet may join when they start. The command uses the peer ports, so it
+/// needs the cluster token and a peer certificate instead of a user.
 #[derive(Args)]
 #[command(
     after_help = "Example:\n  synod scale m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380,m3=http://10.0.0.3:2380"
@@ -65,13 +65,20 @@ fn scale(options: &Options) -> Result<()> {
         tls.clone().open()?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let scaling =
-        synod_member::scale(&wanted, &options.also_ask, tls, Duration::from_secs(options.wait), |line| {
-            eprintln!("{line}")
-        });
+    let scaling = synod_member::scale(
+        &wanted,
+        &options.also_ask,
+        tls,
+        Duration::from_secs(options.wait),
+        |line| eprintln!("{line}"),
+    );
     match runtime.block_on(scaling).map_err(|why| anyhow!(why))? {
-        Scaled::Done => println!("Scaled to {}", Vec::from_iter(wanted.members.into_keys()).join(", ")),
-        Scaled::Unconfirmed(why) if options.if_running => eprintln!("synod scale: not scaled: {why}"),
+        Scaled::Done => {
+            println!("Scaled to {}", Vec::from_iter(wanted.members.into_keys()).join(", "))
+        }
+        Scaled::Unconfirmed(why) if options.if_running => {
+            eprintln!("synod scale: not scaled: {why}")
+        }
         Scaled::Unconfirmed(why) => bail!(why),
     }
     Ok(())

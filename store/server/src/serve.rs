@@ -1,4 +1,5 @@
-//! `synod serve`, and the whole program under the name `etcd`: runs one member until a signal ends it.
+//! `synod serve`, and the whole program under the name `etcd`: runs one member until a signal ends
+//! it.
 
 use std::process::ExitCode;
 

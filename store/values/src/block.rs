@@ -5,8 +5,8 @@
 //! stored:  CRC-32C u32 · length of the frame u32 · plain length u32 · one Zstandard frame
 //! ```
 //!
-//! Numbers are little-endian. The checksum covers the block's file number and offset, and all bytes after it: a block in
-//! the wrong place is damaged.
+//! Numbers are little-endian. The checksum covers the block's file number and offset, and all bytes
+//! after it: a block in the wrong place is damaged.
 
 use std::cell::RefCell;
 use std::io;
@@ -93,12 +93,14 @@ pub(crate) fn unpack(stored: &[u8], file: u64, offset: u64, plain_bytes: usize) 
     if !is_intact(stored, file, offset) || header[8..] != (plain_bytes as u32).to_le_bytes() {
         return None;
     }
-    let plain =
-        DECOMPRESSOR.with_borrow_mut(|decompressor| decompressor.decompress(frame, plain_bytes)).ok()?;
+    let plain = DECOMPRESSOR
+        .with_borrow_mut(|decompressor| decompressor.decompress(frame, plain_bytes))
+        .ok()?;
     (plain.len() == plain_bytes).then(|| plain.into())
 }
 
-/// The stored length and the plain form of the block at the start of `bytes`, if an intact one is there.
+/// The stored length and the plain form of the block at the start of `bytes`, if an intact one is
+/// there.
 pub(crate) fn recognise(bytes: &[u8], file: u64, offset: u64) -> Option<(usize, Bytes)> {
     let number = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
     // Spares a checksum at nearly every offset of a damaged stretch.

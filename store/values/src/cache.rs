@@ -1,4 +1,5 @@
-//! Plain blocks in bounded memory. The oldest leaves first, unless it was read since it last came up.
+//! Plain blocks in bounded memory. The oldest leaves first, unless it was read since it last came
+//! up.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -69,7 +70,8 @@ impl Cache {
     /// Drops the blocks of a file.
     pub(crate) fn forget(&self, file: u64) {
         let mut held = self.held.lock();
-        let gone: Vec<_> = held.blocks.extract_if((file, 0)..=(file, u64::MAX), |_, _| true).collect();
+        let gone: Vec<_> =
+            held.blocks.extract_if((file, 0)..=(file, u64::MAX), |_, _| true).collect();
         if !gone.is_empty() {
             held.bytes -= gone.iter().map(|(_, (block, _))| block.len()).sum::<usize>();
             held.queue.retain(|key| key.0 != file);

@@ -1,7 +1,7 @@
 //! The segments of one member: sealing runs, and deleting the files that nothing needs.
 //!
-//! A run counts as sealed only when its blocks and its file's name are synced. After any failure the run stays in memory
-//! and the file gets no more blocks, so a failed sync is never repeated.
+//! A run counts as sealed only when its blocks and its file's name are synced. After any failure
+//! the run stays in memory and the file gets no more blocks, so a failed sync is never repeated.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -56,7 +56,8 @@ pub struct Files {
     queued: Condvar,
     /// The segment for new values; locked while runs are sealed.
     fresh: Mutex<Option<Arc<Segment>>>,
-    /// The segment for values that outlived their neighbours, and will probably live longer than new ones.
+    /// The segment for values that outlived their neighbours, and will probably live longer than
+    /// new ones.
     pub(crate) survivors: Mutex<Option<Arc<Segment>>>,
     /// The number of the first segment that this process has created.
     first_number: u64,
@@ -88,8 +89,8 @@ struct Known {
 }
 
 impl Files {
-    /// Lists the segments of a disk. The snapshot that the log stands on must be [announced](crate::Table::announce)
-    /// before the first [`Files::sweep`].
+    /// Lists the segments of a disk. The snapshot that the log stands on must be
+    /// [announced](crate::Table::announce) before the first [`Files::sweep`].
     ///
     /// # Errors
     /// If the disk cannot be listed.
@@ -99,7 +100,8 @@ impl Files {
         Ok(Files::new(disk, options, found.collect()))
     }
 
-    /// Nameless files in a directory, which end with the process. Where none can be written, values stay in memory.
+    /// Nameless files in a directory, which end with the process. Where none can be written, values
+    /// stay in memory.
     #[must_use]
     pub fn scratch(directory: &Path) -> Arc<Files> {
         // Few files, because the limit of open ones may be low; they are never reclaimed.
@@ -143,7 +145,8 @@ impl Files {
     /// The current figures.
     #[must_use]
     pub fn numbers(&self) -> Numbers {
-        let file_bytes = self.known.lock().segments.values().flatten().map(|segment| segment.length()).sum();
+        let file_bytes =
+            self.known.lock().segments.values().flatten().map(|segment| segment.length()).sum();
         let damaged_files =
             self.known.lock().segments.values().flatten().filter(|it| it.is_damaged()).count();
         Numbers {
@@ -208,7 +211,10 @@ impl Files {
         if bytes <= volume.free().saturating_sub(volume.floor(&self.options)) {
             return Ok(());
         }
-        let what = format!("{}: not enough disk space for {bytes} more bytes of values", self.disk.path(""));
+        let what = format!(
+            "{}: not enough disk space for {bytes} more bytes of values",
+            self.disk.path("")
+        );
         Err(io::Error::new(io::ErrorKind::StorageFull, what))
     }
 
@@ -246,7 +252,10 @@ impl Files {
         }
         // It goes back only if everything succeeds.
         let segment = to.take().map_or_else(|| self.create(), Ok)?;
-        assert!(segment.number >= self.first_number, "the files of an earlier process get no more blocks");
+        assert!(
+            segment.number >= self.first_number,
+            "the files of an earlier process get no more blocks"
+        );
         let start = segment.length();
         let mut bytes = if start == 0 { HEADER.to_vec() } else { Vec::new() };
         let (mut places, mut plains) = (Vec::new(), Vec::new());
@@ -306,9 +315,12 @@ impl Files {
     pub(crate) fn durable_segments(&self) -> BTreeMap<u64, Arc<Segment>> {
         let _deleting = self.deleting.lock();
         let numbers: Vec<u64> = self.known.lock().segments.keys().copied().collect();
-        let opened = numbers.into_iter().filter_map(|number| Some((number, self.segment(number).ok()?)));
+        let opened =
+            numbers.into_iter().filter_map(|number| Some((number, self.segment(number).ok()?)));
         // An earlier process may have ended before its sync. Opening the log has synced the names.
-        opened.filter(|(number, it)| *number >= self.first_number || it.file.settle(0).is_ok()).collect()
+        opened
+            .filter(|(number, it)| *number >= self.first_number || it.file.settle(0).is_ok())
+            .collect()
     }
 
     /// Appends no more to the segments that `is_spent` chooses, so that they can be deleted.
@@ -334,8 +346,8 @@ impl Files {
         guard
     }
 
-    /// Deletes the segments that no state in memory and no snapshot needs, and returns their number. Also measures the
-    /// [space](Files::space).
+    /// Deletes the segments that no state in memory and no snapshot needs, and returns their
+    /// number. Also measures the [space](Files::space).
     ///
     /// # Errors
     /// If the disk cannot be listed, or a file cannot be deleted; the next start finds it again.
@@ -350,7 +362,9 @@ impl Files {
         volume.stale_bytes = stale + crowding;
         volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
         // Each failed seal leaves an empty file, whose deletion is no progress.
-        let freed = deleted.iter().filter(|bytes| **bytes != Some(0) || Mutant::EmptyFileFreesSpace.is_on());
+        let freed = deleted
+            .iter()
+            .filter(|bytes| **bytes != Some(0) || Mutant::EmptyFileFreesSpace.is_on());
         volume.files_deleted += freed.count() as u64;
         Ok(deleted.len())
     }
@@ -360,7 +374,8 @@ impl Files {
         self.first_number..self.next_number.load(Relaxed)
     }
 
-    /// Deletes the unneeded segments from this number on. Returns the length of each, if it was opened.
+    /// Deletes the unneeded segments from this number on. Returns the length of each, if it was
+    /// opened.
     pub(crate) fn delete_unneeded(&self, first: u64) -> io::Result<Vec<Option<u64>>> {
         let _deleting = self.deleting.lock();
         let (mut gone, before): (BTreeSet<Index>, u64) = {
@@ -377,12 +392,14 @@ impl Files {
         }
         let doomed: BTreeMap<u64, Option<u64>> = {
             let Known { segments, snapshots, guarded, announcements } = &mut *self.known.lock();
-            gone.retain(|at| !guarded.iter().any(|(other, guard)| other == at && guard.strong_count() > 0));
+            gone.retain(|at| {
+                !guarded.iter().any(|(other, guard)| other == at && guard.strong_count() > 0)
+            });
             // A snapshot that had failed may have been begun again since the listing.
             snapshots.retain(|at, _| !gone.contains(at) || *announcements != before);
             let is_named = |number: &u64| snapshots.values().any(|named| named.contains(number));
-            let doomed =
-                segments.extract_if(first.., |number, segment| is_unused(segment) && !is_named(number));
+            let doomed = segments
+                .extract_if(first.., |number, segment| is_unused(segment) && !is_named(number));
             let close = |(number, segment): (u64, Option<Arc<Segment>>)| {
                 assert!(
                     number < self.next_number.load(Relaxed),

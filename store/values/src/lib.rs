@@ -1,19 +1,24 @@
 //! The store's long values: compressed, checksummed files behind a bounded cache.
 //!
-//! A value is found by the revision that wrote it. Values are appended in that order to a *block*, the unit of
-//! compression and of reading. Blocks form a *run*, which is *sealed* in the background: written to the end of a
-//! *segment* file and synced. Until then the log is what makes its values durable. A snapshot names sealed runs instead
-//! of copying them, and a file is deleted once neither a state in memory nor a snapshot on disk needs it.
+//! A value is found by the revision that wrote it. Values are appended in that order to a *block*,
+//! the unit of compression and of reading. Blocks form a *run*, which is *sealed* in the
+//! background: written to the end of a *segment* file and synced. Until then the log is what makes
+//! its values durable. A snapshot names sealed runs instead of copying them, and a file is deleted
+//! once neither a state in memory nor a snapshot on disk needs it.
 //!
 //! - [`Values`]: the values of one state of the store; copies share nearly everything
 //! - [`Files`]: the files and the cache of one member; sealing and deleting
 //! - [`Reader`]: reading, with or without waiting for the disk
-//! - `reclaim`: rewriting files that hold mostly compacted values; `table`: the list of runs in a snapshot
-//! - `repair`: the scrub, and replacing the runs of damaged files; `scan`: finding blocks without a table
+//! - `reclaim`: rewriting files that hold mostly compacted values; `table`: the list of runs in a
+//!   snapshot
+//! - `repair`: the scrub, and replacing the runs of damaged files; `scan`: finding blocks without a
+//!   table
 //! - `volume`: free space and the reserve; `reception`: the values of a peer's state
-//! - `block`, `segment`: the format; `scratch`: nameless files for commands that have no data directory
+//! - `block`, `segment`: the format; `scratch`: nameless files for commands that have no data
+//!   directory
 //!
-//! All access to a member's files goes through [`synod_wal::Disk`], so the simulator injects its faults here, too.
+//! All access to a member's files goes through [`synod_wal::Disk`], so the simulator injects its
+//! faults here, too.
 
 mod block;
 mod cache;

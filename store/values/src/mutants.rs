@@ -1,16 +1,19 @@
-//! The store with one rule left out; see [`synod_core::thread_mutants!`]. Most are bugs that etcd had, with
-//! their issue numbers there.
+//! The store with one rule left out; see [`synod_core::thread_mutants!`]. Most are bugs that etcd
+//! had, with their issue numbers there.
 
 synod_core::thread_mutants! {
     /// A snapshot holds no leases (of etcd: no users, 14571).
     SnapshotForgetsLeases,
-    /// A restored store takes its revision from the newest pair that is left, and forgets deletions (etcd 17780).
+    /// A restored store takes its revision from the newest pair that is left, and forgets deletions
+    /// (etcd 17780).
     RevisionOfPairs,
-    /// Half of the checks of a transaction happen only where a client waits for the answer (etcd 18667).
+    /// Half of the checks of a transaction happen only where a client waits for the answer (etcd
+    /// 18667).
     ChecksForClients,
     /// A restored store keeps the leases that it had.
     RestoreKeepsLeases,
-    /// A snapshot holds what memory still has of compacted versions, though other replicas have removed it (etcd 20650).
+    /// A snapshot holds what memory still has of compacted versions, though other replicas have
+    /// removed it (etcd 20650).
     SnapshotHoldsCompacted,
     /// A damaged value that no peer supplies counts as lost, although the member's own log has it.
     RepairSkipsOwnFiles,
@@ -20,7 +23,8 @@ synod_core::thread_mutants! {
     RepairMissesCompacted,
     /// Files that could not be rewritten right after a compaction stay as they are.
     ReclaimsOnce,
-    /// The deletion of an empty file counts as freed space, so that failing snapshots follow each other without a pause.
+    /// The deletion of an empty file counts as freed space, so that failing snapshots follow each
+    /// other without a pause.
     EmptyFileFreesSpace,
     /// All values of a peer's state are written again, beside the member's own copies.
     ReceivesSecondCopy,

@@ -5,7 +5,8 @@
 pub struct Options {
     /// Shorter values stay in memory, next to their keys.
     pub value_bytes_min: usize,
-    /// A block ends with the value that makes it this long. Longer ones compress better, and take longer to read.
+    /// A block ends with the value that makes it this long. Longer ones compress better, and take
+    /// longer to read.
     pub block_bytes: usize,
     /// The same for a run.
     pub run_bytes: usize,
@@ -15,7 +16,8 @@ pub struct Options {
     pub unsealed_bytes_max: u64,
     /// The size of the cache.
     pub cache_bytes: usize,
-    /// Whether snapshots name sealed runs. Otherwise they hold all values, and are the same on every member.
+    /// Whether snapshots name sealed runs. Otherwise they hold all values, and are the same on
+    /// every member.
     pub are_linked: bool,
 }
 

@@ -1,5 +1,5 @@
-//! Reads values from segments, with or without waiting for the disk. Files are read, never mapped, so a failure is an
-//! error and not a signal.
+//! Reads values from segments, with or without waiting for the disk. Files are read, never mapped,
+//! so a failure is an error and not a signal.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use crate::block;
 use crate::cache::Key;
 use crate::segment::{Segment, damaged, within};
 
-/// Bytes that one request may decompress on a thread that must not wait: about a fifth of a millisecond.
+/// Bytes that one request may decompress on a thread that must not wait: about a fifth of a
+/// millisecond.
 const AT_ONCE_BYTES: usize = 128 << 10;
 
 /// Where a value is.
@@ -50,13 +51,15 @@ impl Stored {
     pub(crate) fn load(&self) -> io::Result<Bytes> {
         let Stored { segment, offset, .. } = self;
         let mut stored = vec![0; self.bytes as usize];
-        let plain = segment
-            .file
-            .read_at(*offset, &mut stored)
-            .and_then(|()| self.unpack(&stored).ok_or_else(|| damaged("it does not match its checksum")));
+        let plain = segment.file.read_at(*offset, &mut stored).and_then(|()| {
+            self.unpack(&stored).ok_or_else(|| damaged("it does not match its checksum"))
+        });
         plain.map_err(|error| {
             segment.shared.reads_failed.fetch_add(1, Relaxed);
-            within(&format!("{}: the block at offset {offset}", segment.path), &segment.failed(error))
+            within(
+                &format!("{}: the block at offset {offset}", segment.path),
+                &segment.failed(error),
+            )
         })
     }
 }
@@ -75,7 +78,13 @@ pub struct Reader {
 
 impl Default for Reader {
     fn default() -> Reader {
-        Reader { budget: AT_ONCE_BYTES, fills_cache: true, logs_failures: true, uses_cache: true, last: None }
+        Reader {
+            budget: AT_ONCE_BYTES,
+            fills_cache: true,
+            logs_failures: true,
+            uses_cache: true,
+            last: None,
+        }
     }
 }
 
@@ -86,13 +95,15 @@ impl Reader {
         Reader { fills_cache: false, ..Reader::default() }
     }
 
-    /// As [`Reader::passing`], for a file that is known to be damaged: it shows what the disk has, and logs no failure.
+    /// As [`Reader::passing`], for a file that is known to be damaged: it shows what the disk has,
+    /// and logs no failure.
     #[must_use]
     pub fn salvaging() -> Reader {
         Reader { logs_failures: false, uses_cache: false, ..Reader::passing() }
     }
 
-    /// The value, if neither the disk nor much work is needed: its block is in the cache, or in the system's.
+    /// The value, if neither the disk nor much work is needed: its block is in the cache, or in the
+    /// system's.
     pub fn try_read(&mut self, place: &Place) -> Option<Bytes> {
         let stored = match place {
             Place::Memory(value) => return Some(value.clone()),
@@ -112,9 +123,11 @@ impl Reader {
     /// The value, after waiting for the disk if need be.
     ///
     /// # Errors
-    /// If its block cannot be read, or is damaged. The error names the file and the offset, and is logged.
+    /// If its block cannot be read, or is damaged. The error names the file and the offset, and is
+    /// logged.
     pub fn read(&mut self, place: &Place) -> io::Result<Bytes> {
-        let missing = |rev: Rev| damaged(format!("the value of revision {} is in no file", rev.main));
+        let missing =
+            |rev: Rev| damaged(format!("the value of revision {} is in no file", rev.main));
         let value = match place {
             Place::Memory(value) => Ok(value.clone()),
             Place::Missing(rev) => Err(missing(*rev)),

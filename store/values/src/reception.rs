@@ -1,7 +1,8 @@
 //! The values of a peer's state, which are written to segments while it arrives.
 //!
-//! The member's old state stays on the disk until the new one is durable. If both may not fit, the new state refers to
-//! the intact blocks of the old files that hold the same bytes under the same revision.
+//! The member's old state stays on the disk until the new one is durable. If both may not fit, the
+//! new state refers to the intact blocks of the old files that hold the same bytes under the same
+//! revision.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +13,8 @@ use crate::scan::BlockIndex;
 use crate::segment::Segment;
 use crate::{Files, Rev, Values};
 
-/// A state that is being received. Drop it after a state that was not saved: that deletes its segments.
+/// A state that is being received. Drop it after a state that was not saved: that deletes its
+/// segments.
 pub struct Reception<'a> {
     files: &'a Files,
     /// The first segment that it may delete.
@@ -35,8 +37,11 @@ impl Files {
     pub fn receive(&self) -> Reception<'_> {
         self.volume.lock().is_receiving = true;
         // A repair may find a last copy in any existing file.
-        let first =
-            if self.numbers().damaged_files > 0 { self.own_numbers().end } else { self.own_numbers().start };
+        let first = if self.numbers().damaged_files > 0 {
+            self.own_numbers().end
+        } else {
+            self.own_numbers().start
+        };
         self.drop_unfinished(first);
         Reception { files: self, first, own: None, reused: None }
     }
@@ -58,7 +63,8 @@ impl Files {
 }
 
 impl Reception<'_> {
-    /// Reads all files for blocks to reuse, unless a state of this size fits beside them even without compression.
+    /// Reads all files for blocks to reuse, unless a state of this size fits beside them even
+    /// without compression.
     ///
     /// # Errors
     /// For a failure that is not damage.
@@ -88,11 +94,13 @@ impl Reception<'_> {
         let Some((index, segments)) = &mut self.own else { return Ok(false) };
         drop(index.advance_to(rev)?);
         let found = index.places_of(value).find_map(|(number, place, plain_bytes)| {
-            let segment = segments.get(&number).filter(|it| !it.is_damaged() && place.end <= it.length())?;
+            let segment =
+                segments.get(&number).filter(|it| !it.is_damaged() && place.end <= it.length())?;
             Some((segment.clone(), place, plain_bytes as u32))
         });
         let Some((segment, place, plain_bytes)) = found else { return Ok(false) };
-        let block = |offset: u64| Block { last: rev, end: (place.end - offset) as u32, plain_bytes };
+        let block =
+            |offset: u64| Block { last: rev, end: (place.end - offset) as u32, plain_bytes };
         if let Some(run) = self.reused.as_mut().filter(|run| run.segment.number == segment.number) {
             let last = run.blocks.last_mut().expect("a run has a block");
             let end = run.offset + u64::from(last.end);
@@ -106,7 +114,8 @@ impl Reception<'_> {
             }
         }
         self.end_reused_run(values);
-        self.reused = Some(ReusedRun { segment, offset: place.start, blocks: vec![block(place.start)] });
+        self.reused =
+            Some(ReusedRun { segment, offset: place.start, blocks: vec![block(place.start)] });
         Ok(true)
     }
 

@@ -1,11 +1,12 @@
 //! Frees the space of compacted values.
 //!
-//! A run without a kept value is dropped. A segment that is less than half kept has its kept values rewritten, so
-//! files take at most about twice what is kept, and each removed byte moves at most one other. The work is done on a
-//! frozen state and changes no run: other frozen states and older snapshots keep what they need.
+//! A run without a kept value is dropped. A segment that is less than half kept has its kept values
+//! rewritten, so files take at most about twice what is kept, and each removed byte moves at most
+//! one other. The work is done on a frozen state and changes no run: other frozen states and older
+//! snapshots keep what they need.
 //!
-//! A round rewrites only as many segments as the volume has room for, the emptiest first. The next round follows when a
-//! snapshot has freed them.
+//! A round rewrites only as many segments as the volume has room for, the emptiest first. The next
+//! round follows when a snapshot has freed them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -52,7 +53,8 @@ pub enum Pace {
     OneFile,
 }
 
-/// The stored size of what a segment keeps, if all its values compress alike, and that of all its blocks.
+/// The stored size of what a segment keeps, if all its values compress alike, and that of all its
+/// blocks.
 #[derive(Clone, Copy)]
 struct Usage {
     kept: u64,
@@ -60,9 +62,14 @@ struct Usage {
 }
 
 impl Values {
-    /// Rewrites the segments that hold mostly removed values. `kept` gives the revision and the length of every value that
-    /// is still needed, in any order. Waits for the disk: call it on a copy, and pass the result to [`Values::replace`].
-    pub fn reclaim<I: Iterator<Item = (Rev, usize)>>(&self, pace: Pace, kept: impl Fn() -> I) -> Reclaimed {
+    /// Rewrites the segments that hold mostly removed values. `kept` gives the revision and the
+    /// length of every value that is still needed, in any order. Waits for the disk: call it on a
+    /// copy, and pass the result to [`Values::replace`].
+    pub fn reclaim<I: Iterator<Item = (Rev, usize)>>(
+        &self,
+        pace: Pace,
+        kept: impl Fn() -> I,
+    ) -> Reclaimed {
         let Some(files) = self.files.as_ref().filter(|_| self.has_runs()) else {
             self.files.iter().for_each(|files| files.volume.lock().is_reclaiming = false);
             return Reclaimed::default();
@@ -79,20 +86,27 @@ impl Values {
         let mut usages = BTreeMap::new();
         for (run, bytes) in before.iter().zip(&kept_bytes) {
             // Damaged segments are left to the repair.
-            let Some(sealed) = run.sealed().filter(|sealed| !sealed.segment.is_damaged()) else { continue };
+            let Some(sealed) = run.sealed().filter(|sealed| !sealed.segment.is_damaged()) else {
+                continue;
+            };
             let stored = sealed.segment.length().saturating_sub(HEADER.len() as u64);
             usages.entry(sealed.segment.number).or_insert(Usage { kept: 0, stored }).kept +=
                 sealed.bytes() * bytes / run.bytes.max(1);
         }
         let (chosen, mut remainder) = files.choose(usages, pace);
         let is_spent = |segment: &Segment| chosen.contains(&segment.number);
-        let moves: Vec<bool> =
-            before.iter().map(|run| run.sealed().is_some_and(|sealed| is_spent(&sealed.segment))).collect();
+        let moves: Vec<bool> = before
+            .iter()
+            .map(|run| run.sealed().is_some_and(|sealed| is_spent(&sealed.segment)))
+            .collect();
         files.stop_appending(is_spent);
         let mut moved: Vec<Rev> = Vec::new();
         if moves.iter().zip(&kept_bytes).any(|(moves, bytes)| *moves && *bytes > 0) {
-            moved
-                .extend(kept().map(|(rev, _)| rev).filter(|rev| moves.get(self.run_of(*rev)) == Some(&true)));
+            moved.extend(
+                kept()
+                    .map(|(rev, _)| rev)
+                    .filter(|rev| moves.get(self.run_of(*rev)) == Some(&true)),
+            );
             moved.sort_unstable();
         }
         let needed: Vec<usize> = (0..before.len()).filter(|run| kept_bytes[*run] > 0).collect();
@@ -108,10 +122,13 @@ impl Values {
                     })
                     .ok()
                 });
-            after.extend(rewritten.unwrap_or_else(|| group.iter().map(|run| before[*run].clone()).collect()));
+            after.extend(
+                rewritten.unwrap_or_else(|| group.iter().map(|run| before[*run].clone()).collect()),
+            );
         }
         let bytes: u64 = after.iter().map(|run| run.bytes).sum();
-        let needed_bytes = before.iter().zip(&kept_bytes).map(|(run, kept)| run.bytes.min(*kept)).sum();
+        let needed_bytes =
+            before.iter().zip(&kept_bytes).map(|(run, kept)| run.bytes.min(*kept)).sum();
         assert!(bytes >= needed_bytes, "reclaiming keeps every value that is needed");
         files.volume.lock().is_reclaiming = remainder != Remainder::None;
         Reclaimed { before, after, remainder }
@@ -123,8 +140,8 @@ impl Values {
         files.write_survivors(revs.iter().map(|rev| Ok((*rev, reader.read(&self.find(*rev))?))))
     }
 
-    /// Takes over what was reclaimed in an earlier copy of this state; a result for any other state is ignored. Dropping
-    /// the result afterwards frees the old runs.
+    /// Takes over what was reclaimed in an earlier copy of this state; a result for any other state
+    /// is ignored. Dropping the result afterwards frees the old runs.
     pub fn replace(&mut self, reclaimed: &Reclaimed) {
         let Reclaimed { before, after, .. } = reclaimed;
         if let Some((first, later)) = self.runs.split_at_checked(before.len())
@@ -146,12 +163,16 @@ impl Files {
         spent.sort_by_key(|(_, usage)| usage.kept * 1000 / usage.stored);
         // Only the first segment may use the reserve.
         let spare = match pace {
-            Pace::AsRoomAllows => volume.rewritable_bytes().saturating_sub(volume.reserve(&self.options)),
+            Pace::AsRoomAllows => {
+                volume.rewritable_bytes().saturating_sub(volume.reserve(&self.options))
+            }
             Pace::OneFile => 0,
         };
         let (mut chosen, mut bytes, mut left) = (BTreeSet::new(), 0, Vec::new());
         for (number, Usage { kept, .. }) in spent {
-            if kept == 0 || bytes + kept <= if bytes == 0 { volume.rewritable_bytes() } else { spare } {
+            if kept == 0
+                || bytes + kept <= if bytes == 0 { volume.rewritable_bytes() } else { spare }
+            {
                 chosen.insert(number);
                 bytes += kept;
             } else {
@@ -163,7 +184,8 @@ impl Files {
         (chosen, left.into_iter().min().map_or(Remainder::None, Remainder::Postponed))
     }
 
-    /// Whether there is room to rewrite so many bytes. The reserve is not used while a snapshot is about to free space.
+    /// Whether there is room to rewrite so many bytes. The reserve is not used while a snapshot is
+    /// about to free space.
     #[must_use]
     pub fn can_rewrite(&self, bytes: u64) -> bool {
         let volume = self.volume.lock();
@@ -194,7 +216,8 @@ impl Files {
 }
 
 impl Drop for Reclaimed {
-    /// The cache should not hold on to removed values until their files are deleted, which waits for a snapshot.
+    /// The cache should not hold on to removed values until their files are deleted, which waits
+    /// for a snapshot.
     fn drop(&mut self) {
         let segments = |runs: &[Arc<Run>]| -> BTreeMap<u64, Arc<Segment>> {
             let sealed = runs.iter().filter_map(|run| run.sealed());

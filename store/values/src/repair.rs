@@ -1,8 +1,8 @@
 //! Finds damaged segments, and replaces their runs.
 //!
-//! A segment is marked by the scrub or by a failed read. Each of its runs is then written again elsewhere, from what the
-//! caller could find. Values without a copy stay behind in *remnants*, which keep the file. Otherwise it is deleted like
-//! any other that nothing needs.
+//! A segment is marked by the scrub or by a failed read. Each of its runs is then written again
+//! elsewhere, from what the caller could find. Values without a copy stay behind in *remnants*,
+//! which keep the file. Otherwise it is deleted like any other that nothing needs.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -50,15 +50,24 @@ fn is_damaged(run: &Run) -> bool {
 }
 
 impl Values {
-    /// Checks the first unmarked segment after number `after` on the disk, and returns its number, with what keeps it from
-    /// being read. `pace` gets the size of each part that was read, may wait, and returns whether to continue.
-    pub fn scrub(&self, after: u64, pace: &mut dyn FnMut(usize) -> bool) -> Option<(u64, io::Result<()>)> {
+    /// Checks the first unmarked segment after number `after` on the disk, and returns its number,
+    /// with what keeps it from being read. `pace` gets the size of each part that was read, may
+    /// wait, and returns whether to continue.
+    pub fn scrub(
+        &self,
+        after: u64,
+        pace: &mut dyn FnMut(usize) -> bool,
+    ) -> Option<(u64, io::Result<()>)> {
         let sealed = || self.runs.iter().filter_map(|run| run.sealed());
-        let later = sealed().map(|run| &run.segment).filter(|it| it.number > after && !it.is_damaged());
+        let later =
+            sealed().map(|run| &run.segment).filter(|it| it.number > after && !it.is_damaged());
         let segment = later.min_by_key(|segment| segment.number)?;
         let runs = sealed().filter(|run| run.segment.number == segment.number);
         let checked = check(self.files.as_ref()?, segment, runs, pace);
-        Some((segment.number, checked.map_err(|error| within(&segment.path, &segment.failed(error)))))
+        Some((
+            segment.number,
+            checked.map_err(|error| within(&segment.path, &segment.failed(error))),
+        ))
     }
 
     /// Whether a run is in a damaged segment.
@@ -69,7 +78,10 @@ impl Values {
     }
 
     /// The damaged runs, each with those of `versions` whose values it holds.
-    pub fn damaged_runs<T>(&self, versions: impl Iterator<Item = (Rev, T)>) -> Vec<(DamagedRun, Vec<T>)> {
+    pub fn damaged_runs<T>(
+        &self,
+        versions: impl Iterator<Item = (Rev, T)>,
+    ) -> Vec<(DamagedRun, Vec<T>)> {
         self.files.iter().for_each(|files| files.stop_appending(Segment::is_damaged));
         let runs = self.runs.iter().enumerate().filter(|(_, run)| is_damaged(run));
         let mut found: BTreeMap<_, _> =
@@ -82,15 +94,25 @@ impl Values {
         found.into_values().collect()
     }
 
-    /// Writes the values of a damaged run that are still needed, for [`Values::swap`]. Those that are `None` stay where
-    /// they are.
+    /// Writes the values of a damaged run that are still needed, for [`Values::swap`]. Those that
+    /// are `None` stay where they are.
     ///
     /// # Errors
     /// If they cannot be written.
-    pub fn rewrite_run(&self, run: DamagedRun, values: &[(Rev, Option<Bytes>)]) -> io::Result<Rewritten> {
+    pub fn rewrite_run(
+        &self,
+        run: DamagedRun,
+        values: &[(Rev, Option<Bytes>)],
+    ) -> io::Result<Rewritten> {
         let (files, old) = (self.files.as_ref().expect("a run is in a file"), run.0);
-        assert!(values.is_sorted_by(|one, next| one.0 < next.0), "each value is written once, in order");
-        assert!(values.last().is_none_or(|(rev, _)| *rev <= old.last), "the values are those of the run");
+        assert!(
+            values.is_sorted_by(|one, next| one.0 < next.0),
+            "each value is written once, in order"
+        );
+        assert!(
+            values.last().is_none_or(|(rev, _)| *rev <= old.last),
+            "the values are those of the run"
+        );
         let stored = |rev| match old.find(rev) {
             Some(Place::Disk(stored)) => stored,
             _ => unreachable!("a damaged run is sealed"),
@@ -98,15 +120,20 @@ impl Values {
         let block_if_missing =
             |(rev, value): &(Rev, Option<Bytes>)| value.is_none().then(|| stored(*rev).offset);
         let mut new = Vec::new();
-        for stretch in values.chunk_by(|one, next| block_if_missing(one) == block_if_missing(next)) {
+        for stretch in values.chunk_by(|one, next| block_if_missing(one) == block_if_missing(next))
+        {
             if let [.., (last, None)] = stretch {
                 new.push(Arc::new(Run::remnant(stored(*last))));
             } else {
-                let found = stretch.iter().filter_map(|(rev, value)| Some(Ok((*rev, value.clone()?))));
+                let found =
+                    stretch.iter().filter_map(|(rev, value)| Some(Ok((*rev, value.clone()?))));
                 new.extend(files.write_survivors(found)?);
             }
         }
-        assert!(new.iter().all(|run| run.sealed().is_some()), "copies are durable before they replace a run");
+        assert!(
+            new.iter().all(|run| run.sealed().is_some()),
+            "copies are durable before they replace a run"
+        );
         Ok(Rewritten { old, new })
     }
 
@@ -115,7 +142,9 @@ impl Values {
     pub fn log_need(&self) -> LogNeed {
         match self.has_damage() {
             false => LogNeed::None,
-            true if self.runs.iter().all(|run| run.is_remnant || !is_damaged(run)) => LogNeed::Precaution,
+            true if self.runs.iter().all(|run| run.is_remnant || !is_damaged(run)) => {
+                LogNeed::Precaution
+            }
             true => LogNeed::LastCopy,
         }
     }
@@ -132,10 +161,12 @@ impl Values {
         relied_on.insert(at, segments);
     }
 
-    /// Whether the snapshot that was just written at `at` names a damaged run from before its repair.
+    /// Whether the snapshot that was just written at `at` names a damaged run from before its
+    /// repair.
     #[must_use]
     pub fn refers_to_damage(&self, at: Index) -> bool {
-        let segments = self.files.as_ref().and_then(|files| files.shared.relied_on.lock().remove(&at));
+        let segments =
+            self.files.as_ref().and_then(|files| files.shared.relied_on.lock().remove(&at));
         segments.iter().flatten().filter_map(Weak::upgrade).any(|segment| segment.is_damaged())
     }
 
@@ -168,7 +199,9 @@ fn check<'a>(
         for end in run.blocks.iter().map(|block| block.end as usize) {
             let offset = run.offset + start as u64;
             if !block::is_intact(&bytes[start..end], segment.number, offset) {
-                return Err(damaged(format!("the block at offset {offset} does not match its checksum")));
+                return Err(damaged(format!(
+                    "the block at offset {offset} does not match its checksum"
+                )));
             }
             start = end;
         }

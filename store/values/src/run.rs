@@ -1,7 +1,7 @@
 //! Runs: neighbouring blocks, first in memory and then side by side in a segment.
 //!
-//! All states of the store share a run. So sealing it frees its memory also for the frozen ones, and needs no lock of the
-//! store.
+//! All states of the store share a run. So sealing it frees its memory also for the frozen ones,
+//! and needs no lock of the store.
 
 use std::sync::{Arc, OnceLock};
 
@@ -45,7 +45,10 @@ pub(crate) struct Block {
 impl Run {
     /// A run of at least one block.
     pub(crate) fn new(plain: Vec<Plain>) -> Run {
-        assert!(plain.is_sorted_by(|one, next| one.last < next.last), "revisions ascend through a run");
+        assert!(
+            plain.is_sorted_by(|one, next| one.last < next.last),
+            "revisions ascend through a run"
+        );
         let last = plain.last().expect("a run has a block").last;
         let bytes = plain.iter().map(|block| block.bytes.len() as u64).sum();
         Run { last, bytes, is_remnant: false, plain: Mutex::new(plain), sealed: OnceLock::new() }
@@ -117,7 +120,8 @@ impl Sealed {
 
     /// The value of `rev` in the block with this number.
     pub(crate) fn stored(&self, number: usize, rev: Rev) -> Stored {
-        let (start, block) = (number.checked_sub(1).map_or(0, |it| self.blocks[it].end), self.blocks[number]);
+        let (start, block) =
+            (number.checked_sub(1).map_or(0, |it| self.blocks[it].end), self.blocks[number]);
         assert!(rev <= block.last, "a value is read from the block that covers its revision");
         Stored {
             segment: self.segment.clone(),

@@ -30,19 +30,23 @@ fn scan(disk: &dyn Disk, number: u64, mut visit: impl FnMut(Range<u64>, &[u8])) 
 }
 
 impl Values {
-    /// Passes to `visit` the values of all segments that may hold second copies: those that this state does not use, and
-    /// the damaged ones, which an operator may have put back.
+    /// Passes to `visit` the values of all segments that may hold second copies: those that this
+    /// state does not use, and the damaged ones, which an operator may have put back.
     ///
     /// # Errors
     /// For a failure that is not damage.
     pub fn scan_spare_files(&self, mut visit: impl FnMut(Rev, &[u8])) -> io::Result<()> {
         let Some(disk) = self.disk() else { return Ok(()) };
         let mut spare = segments_on(disk)?;
-        for run in self.runs.iter().filter_map(|run| run.sealed()).filter(|run| !run.segment.is_damaged()) {
+        for run in
+            self.runs.iter().filter_map(|run| run.sealed()).filter(|run| !run.segment.is_damaged())
+        {
             spare.remove(&run.segment.number);
         }
         spare.into_iter().try_for_each(|number| {
-            scan(disk, number, |_, plain| block::entries(plain).for_each(|(rev, value)| visit(rev, value)))
+            scan(disk, number, |_, plain| {
+                block::entries(plain).for_each(|(rev, value)| visit(rev, value))
+            })
         })
     }
 
@@ -52,17 +56,21 @@ impl Values {
         self.files.as_ref().map(|files| &*files.disk)
     }
 
-    /// The file, the bytes in it and the last revision of each sealed block, for tools that damage them.
+    /// The file, the bytes in it and the last revision of each sealed block, for tools that damage
+    /// them.
     pub fn blocks(&self) -> impl Iterator<Item = (String, Range<u64>, Rev)> {
         let runs = self.runs.iter().filter_map(|run| run.sealed());
         runs.flat_map(|run| {
             run.blocks.iter().enumerate().map(|(number, block)| run.stored(number, block.last))
         })
-        .map(|it| (segment::name(it.segment.number), it.offset..it.offset + u64::from(it.bytes), it.rev))
+        .map(|it| {
+            (segment::name(it.segment.number), it.offset..it.offset + u64::from(it.bytes), it.rev)
+        })
     }
 }
 
-/// Every intact block on a disk, for passes over values in the order of their revisions. Blocks may overlap.
+/// Every intact block on a disk, for passes over values in the order of their revisions. Blocks may
+/// overlap.
 #[derive(Clone)]
 pub struct BlockIndex {
     disk: Arc<dyn Disk>,
@@ -84,7 +92,10 @@ impl BlockIndex {
             scan(&*disk, number, |place, plain| {
                 let revs = || block::entries(plain).map(|(rev, _)| rev);
                 ahead.extend(
-                    revs().min().zip(revs().max()).map(|(first, last)| (first..=last, number, place)),
+                    revs()
+                        .min()
+                        .zip(revs().max())
+                        .map(|(first, last)| (first..=last, number, place)),
                 );
             })?;
         }
@@ -99,10 +110,12 @@ impl BlockIndex {
     pub fn advance_to(&mut self, rev: Rev) -> io::Result<impl Iterator<Item = &[u8]>> {
         assert!(std::mem::replace(&mut self.position, rev) <= rev, "a pass never goes back");
         self.open.retain(|(last, ..)| *last >= rev);
-        while let Some((revs, number, place)) = self.ahead.pop_if(|(revs, ..)| *revs.start() <= rev) {
+        while let Some((revs, number, place)) = self.ahead.pop_if(|(revs, ..)| *revs.start() <= rev)
+        {
             if revs.contains(&rev)
                 && let Some(mut file) = RawFile::open(&*self.disk, &segment::name(number))?
-                && let Some((_, plain)) = block::recognise(&file.read(place.clone())?, number, place.start)
+                && let Some((_, plain)) =
+                    block::recognise(&file.read(place.clone())?, number, place.start)
             {
                 self.open.push((*revs.end(), plain, number, place));
             }
@@ -110,10 +123,13 @@ impl BlockIndex {
         Ok(self.open.iter().filter_map(move |(_, plain, ..)| block::find(plain, rev)))
     }
 
-    /// The segment, the place and the plain length of each block that has this value at the current revision.
+    /// The segment, the place and the plain length of each block that has this value at the current
+    /// revision.
     pub(crate) fn places_of(&self, value: &[u8]) -> impl Iterator<Item = (u64, Range<u64>, usize)> {
-        let equal =
-            self.open.iter().filter(move |(_, plain, ..)| block::find(plain, self.position) == Some(value));
+        let equal = self
+            .open
+            .iter()
+            .filter(move |(_, plain, ..)| block::find(plain, self.position) == Some(value));
         equal.map(|(_, plain, number, place)| (*number, place.clone(), plain.len()))
     }
 }

@@ -1,7 +1,9 @@
-//! Segments: the files of blocks. One process appends to a segment, and nothing in it is ever changed.
+//! Segments: the files of blocks. One process appends to a segment, and nothing in it is ever
+//! changed.
 //!
-//! A file `values-NUMBER` begins with the magic `SYNODVAL` and the format version (u32, little-endian); blocks follow.
-//! A crash may leave anything after the last synced block, which nothing refers to.
+//! A file `values-NUMBER` begins with the magic `SYNODVAL` and the format version (u32,
+//! little-endian); blocks follow. A crash may leave anything after the last synced block, which
+//! nothing refers to.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -51,7 +53,14 @@ impl Segment {
     pub(crate) fn create(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
         let path = disk.path(&name(number));
         let file = disk.create(&name(number)).map_err(|error| within(&path, &error))?;
-        Ok(Segment { number, path, file, length: AtomicU64::new(0), is_damaged: false.into(), shared })
+        Ok(Segment {
+            number,
+            path,
+            file,
+            length: AtomicU64::new(0),
+            is_damaged: false.into(),
+            shared,
+        })
     }
 
     pub(crate) fn open(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
@@ -96,7 +105,11 @@ pub(crate) fn damaged(what: impl Into<String>) -> io::Error {
 
 /// Turns an unreadable sector into damage, before a wrapper hides the system's error number.
 fn of_read(error: io::Error) -> io::Error {
-    if synod_wal::is_media_error(&error) { damaged(format!("it cannot be read: {error}")) } else { error }
+    if synod_wal::is_media_error(&error) {
+        damaged(format!("it cannot be read: {error}"))
+    } else {
+        error
+    }
 }
 
 /// The same error, with the file that it concerns.

@@ -21,7 +21,9 @@ impl Files {
         volume.room = match volume.failure {
             Some(_) if unsealed / 2 > self.options.unsealed_bytes_max => Room::Overflowing,
             Some(kind) if synod_wal::is_full(&kind.into()) => Room::Full,
-            _ if free < volume.floor(&self.options).max(volume.snapshot_room() / 4 * 3) => Room::Full,
+            _ if free < volume.floor(&self.options).max(volume.snapshot_room() / 4 * 3) => {
+                Room::Full
+            }
             // The margin keeps a small file from switching writes on and off.
             _ if free.saturating_add(volume.borrowed_bytes) < reserve
                 || volume.room > Room::Ample && free < reserve + reserve / 8 =>
@@ -39,11 +41,14 @@ impl Files {
         (self.measure().free() / 32).max(SLACK_BYTES / 4)
     }
 
-    /// The size of the log and of the last snapshot, if a new snapshot should replace them early to make room.
+    /// The size of the log and of the last snapshot, if a new snapshot should replace them early to
+    /// make room.
     pub(crate) fn crowding_bytes(&self) -> io::Result<u64> {
         let volume = self.measure();
-        let (is_short, free, next) = (volume.room > Room::Ample, volume.free(), volume.snapshot_bytes);
-        let Some(space) = volume.space.filter(|it| self.are_linked() && (is_short || it.free < it.total / 2))
+        let (is_short, free, next) =
+            (volume.room > Room::Ample, volume.free(), volume.snapshot_bytes);
+        let Some(space) =
+            volume.space.filter(|it| self.are_linked() && (is_short || it.free < it.total / 2))
         else {
             return Ok(0);
         };
@@ -67,8 +72,11 @@ impl Files {
         let is_worthwhile = volume.stale_bytes >= volume.snapshot_bytes.max(volume.free() / 16);
         SpaceStatus {
             room: volume.room,
-            needs_alarm: is_short && !volume.is_receiving && volume.space.is_some_and(|it| !it.holds_log),
-            needs_snapshot: volume.stale_bytes > 0 && (is_short || volume.is_reclaiming || is_worthwhile),
+            needs_alarm: is_short
+                && !volume.is_receiving
+                && volume.space.is_some_and(|it| !it.holds_log),
+            needs_snapshot: volume.stale_bytes > 0
+                && (is_short || volume.is_reclaiming || is_worthwhile),
             files_deleted: volume.files_deleted,
         }
     }

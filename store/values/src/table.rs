@@ -26,8 +26,9 @@ use crate::values::Values;
 pub struct Table(pub Bytes);
 
 impl Values {
-    /// Lists the sealed runs for the snapshot at `at`, whose file must exist already, and keeps their segments as long as
-    /// it does. Also returns the last revision in them; the snapshot itself must hold the values of later ones.
+    /// Lists the sealed runs for the snapshot at `at`, whose file must exist already, and keeps
+    /// their segments as long as it does. Also returns the last revision in them; the snapshot
+    /// itself must hold the values of later ones.
     #[must_use]
     pub fn table_for(&self, at: Index) -> Option<(Table, Rev)> {
         let files = self.files.as_ref().filter(|files| files.are_linked())?;
@@ -45,7 +46,10 @@ impl Values {
             }
             let mut start = 0;
             for block in &run.blocks {
-                assert!(block.last > last, "a table that is written can be read: its revisions ascend");
+                assert!(
+                    block.last > last,
+                    "a table that is written can be read: its revisions ascend"
+                );
                 put_u64(&mut out, (block.last.main - last.main) as u64);
                 for number in [block.last.sub, block.end - start, block.plain_bytes] {
                     put_u64(&mut out, number.into());
@@ -58,7 +62,8 @@ impl Values {
 }
 
 impl Table {
-    /// Keeps the segments of the snapshot at `at`, which an earlier process has written, as long as it exists.
+    /// Keeps the segments of the snapshot at `at`, which an earlier process has written, as long as
+    /// it exists.
     ///
     /// # Errors
     /// If the table is malformed.
@@ -113,10 +118,13 @@ fn run(from: &mut Reader, segment: &Arc<Segment>, last: &mut Rev) -> io::Result<
         blocks.push(Block { last: rev, end, plain_bytes: short(from)? });
         *last = rev;
     }
-    let needed = offset.checked_add(end.into()).filter(|_| !blocks.is_empty()).ok_or_else(malformed)?;
+    let needed =
+        offset.checked_add(end.into()).filter(|_| !blocks.is_empty()).ok_or_else(malformed)?;
     if segment.length() < needed {
-        let what =
-            format!("it was truncated to {} bytes; the snapshot needs at least {needed}", segment.length());
+        let what = format!(
+            "it was truncated to {} bytes; the snapshot needs at least {needed}",
+            segment.length()
+        );
         return Err(within(&segment.path, &damaged(what)));
     }
     Ok(Sealed { segment: segment.clone(), offset, blocks: blocks.into() })

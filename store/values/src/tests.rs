@@ -46,12 +46,15 @@ fn read(values: &Values, main: i64) -> io::Result<Bytes> {
 }
 
 fn assert_holds(values: &Values, mains: impl IntoIterator<Item = i64>) {
-    mains.into_iter().for_each(|main| assert_eq!(read(values, main).unwrap(), value(main), "{main}"));
+    mains
+        .into_iter()
+        .for_each(|main| assert_eq!(read(values, main).unwrap(), value(main), "{main}"));
 }
 
 fn reclaim(values: &mut Values, kept: impl Iterator<Item = i64> + Clone) {
-    let reclaimed =
-        values.reclaim(crate::Pace::default(), || kept.clone().map(|main| (rev(main), value(main).len())));
+    let reclaimed = values.reclaim(crate::Pace::default(), || {
+        kept.clone().map(|main| (rev(main), value(main).len()))
+    });
     values.replace(&reclaimed);
 }
 
@@ -65,14 +68,17 @@ fn snapshot(disk: &SimDisk, values: &Values, at: u64) -> Option<(Table, Rev)> {
 #[test]
 fn the_files_of_failed_seals_free_nothing() {
     let disk = SimDisk::new(0);
-    disk.on_call(|call, _| if call == Call::Write { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) });
+    disk.on_call(
+        |call, _| if call == Call::Write { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) },
+    );
     let files = open(&disk);
     let _values = filled(&files, 20);
     assert!(files.sweep().unwrap() > 0);
     assert_eq!(files.space().files_deleted, 0);
 }
 
-/// Every value is read back from wherever it is, and neither the cache nor the unsealed runs outgrow their bounds.
+/// Every value is read back from wherever it is, and neither the cache nor the unsealed runs
+/// outgrow their bounds.
 #[test]
 fn memory_is_bounded() {
     let files = open(&SimDisk::new(0));
@@ -98,7 +104,8 @@ fn a_reader_that_must_not_wait_leaves_the_disk_alone() {
     assert_eq!(Reader::default().try_read(&values.find(rev(1))).unwrap(), value(1));
 }
 
-/// Files go when neither a copy nor a snapshot needs them, and then take about twice what is kept at most.
+/// Files go when neither a copy nor a snapshot needs them, and then take about twice what is kept
+/// at most.
 #[test]
 fn space_comes_back() {
     let disk = SimDisk::new(0);
@@ -121,8 +128,9 @@ fn space_comes_back() {
     assert_eq!(disk.names(), [""; 0]);
 }
 
-/// The disk dies at each operation of sealing, reclaiming and deleting, and loses some of what was not synced. The
-/// values stay readable in memory, and the last snapshot has all of its own after a restart.
+/// The disk dies at each operation of sealing, reclaiming and deleting, and loses some of what was
+/// not synced. The values stay readable in memory, and the last snapshot has all of its own after a
+/// restart.
 #[test]
 fn a_power_cut_at_any_point_loses_nothing() {
     let kept = (1..=150).step_by(3);
@@ -173,8 +181,9 @@ fn damage_is_found() {
     };
     for place in 0..disk.contents(name).unwrap().len() {
         let found = opened(&|bytes| bytes[place] ^= 1 << (place % 8)).and_then(|values| {
-            (1..=last.main)
-                .for_each(|main| assert!(read(&values, main).ok().is_none_or(|it| it == value(main))));
+            (1..=last.main).for_each(|main| {
+                assert!(read(&values, main).ok().is_none_or(|it| it == value(main)))
+            });
             values.verify()
         });
         assert!(found.unwrap_err().to_string().contains(name), "byte {place}");
@@ -198,8 +207,8 @@ fn malformed_tables_do_no_harm() {
     }
 }
 
-/// A peer's state fits where a second copy would not. Damaged blocks and other bytes under the same revision are not
-/// reused, and an attempt that does not fit leaves no file.
+/// A peer's state fits where a second copy would not. Damaged blocks and other bytes under the same
+/// revision are not reused, and an attempt that does not fit leaves no file.
 #[test]
 fn a_received_state_reuses_intact_blocks() {
     let disk = SimDisk::new(0);
@@ -220,5 +229,7 @@ fn a_received_state_reuses_intact_blocks() {
     let (table, last) = snapshot(&disk, &receive(1100).unwrap(), 1).unwrap();
     disk.power_cut(Loss::Everything);
     let values = table.open(&open(&disk)).unwrap().0;
-    assert!(last.main > 1080 && (1..=last.main).all(|main| read(&values, main).unwrap() == sent(main)));
+    assert!(
+        last.main > 1080 && (1..=last.main).all(|main| read(&values, main).unwrap() == sent(main))
+    );
 }

@@ -12,10 +12,11 @@ use crate::options::Options;
 use crate::reader::Place;
 use crate::run::{Run, find_in};
 
-/// Values by the revisions that wrote them. A copy takes some kilobytes, and does not change with the original.
+/// Values by the revisions that wrote them. A copy takes some kilobytes, and does not change with
+/// the original.
 ///
-/// Invariant: revisions ascend through `runs` and then `open`; the sealed runs come first, except during a
-/// [`Reception`](crate::Reception).
+/// Invariant: revisions ascend through `runs` and then `open`; the sealed runs come first, except
+/// during a [`Reception`](crate::Reception).
 #[derive(Clone, Debug, Default)]
 pub struct Values {
     /// `None` for a store that keeps everything in memory, and nothing here.
@@ -88,7 +89,8 @@ impl Values {
         !self.runs.is_empty()
     }
 
-    /// The size of all values before compression, with the compacted ones that are not reclaimed yet.
+    /// The size of all values before compression, with the compacted ones that are not reclaimed
+    /// yet.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.runs_bytes + self.open.bytes as u64
@@ -106,8 +108,8 @@ impl Values {
         self.open.bytes
     }
 
-    /// Appends a value that it [takes](Values::takes); revisions must ascend. Waits for the disk only if sealing has
-    /// fallen behind by [`Options::unsealed_bytes_max`].
+    /// Appends a value that it [takes](Values::takes); revisions must ascend. Waits for the disk
+    /// only if sealing has fallen behind by [`Options::unsealed_bytes_max`].
     pub fn push(&mut self, rev: Rev, value: &[u8]) {
         let files = self.files.as_ref().expect("without files it takes no value");
         assert!(self.runs.last().is_none_or(|run| run.last < rev), "revisions ascend");
@@ -166,7 +168,10 @@ impl Values {
     }
 
     pub(crate) fn set_runs(&mut self, runs: Vec<Arc<Run>>) {
-        assert!(runs.is_sorted_by(|one, next| one.last < next.last), "revisions ascend through the runs");
+        assert!(
+            runs.is_sorted_by(|one, next| one.last < next.last),
+            "revisions ascend through the runs"
+        );
         self.runs_bytes = runs.iter().map(|run| run.bytes).sum();
         self.runs = Arc::new(runs);
     }

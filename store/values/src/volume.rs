@@ -1,7 +1,8 @@
 //! The free space of the files' volume, and the reserve that makes it possible to free more.
 //!
-//! Freeing space takes space: the kept values of one segment are written again, and then a snapshot. So writes are
-//! refused while that much is left. Only threads that may wait for the disk measure; all others use the last figures.
+//! Freeing space takes space: the kept values of one segment are written again, and then a
+//! snapshot. So writes are refused while that much is left. Only threads that may wait for the disk
+//! measure; all others use the last figures.
 
 use std::io;
 
@@ -50,7 +51,8 @@ impl Volume {
             .max(self.snapshot_room() / 8 * 9)
     }
 
-    /// A state of short values may need half of the volume, for its next snapshot beside the last one.
+    /// A state of short values may need half of the volume, for its next snapshot beside the last
+    /// one.
     pub(crate) fn snapshot_room(&self) -> u64 {
         self.snapshot_bytes.min(self.total() / 2)
     }
@@ -62,8 +64,10 @@ impl Volume {
 
     /// What reclaiming may write, and still leave room for a snapshot and a segment of the log.
     pub(crate) fn rewritable_bytes(&self) -> u64 {
-        // The snapshot's size is an upper bound. If nothing else can free space, it is worth an attempt.
-        let last_resort = if self.is_reclaiming && self.stale_bytes == 0 { self.free() / 4 } else { 0 };
+        // The snapshot's size is an upper bound. If nothing else can free space, it is worth an
+        // attempt.
+        let last_resort =
+            if self.is_reclaiming && self.stale_bytes == 0 { self.free() / 4 } else { 0 };
         (self.free() - self.free() / 8).saturating_sub(self.snapshot_bytes).max(last_resort)
     }
 }

@@ -1,7 +1,8 @@
 //! The files of a crate do not import each other in a cycle.
 //!
-//! Imports are the `use` declarations at the top level of a file. A `mod.rs` or `lib.rs` is the entrance to its
-//! directory: what the files in it take from there does not count, nor does what it re-exports from them.
+//! Imports are the `use` declarations at the top level of a file. A `mod.rs` or `lib.rs` is the
+//! entrance to its directory: what the files in it take from there does not count, nor does what it
+//! re-exports from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,7 +11,8 @@ use syn::{Item, UseTree, Visibility};
 
 use super::{complain, rust_sources};
 
-/// The modules that each module imports. A module is named by its file: `store/kv/src/op`, `store/kv/src/auth`.
+/// The modules that each module imports. A module is named by its file: `store/kv/src/op`,
+/// `store/kv/src/auth`.
 type Imports = BTreeMap<PathBuf, BTreeSet<PathBuf>>;
 
 fn module_of(file: &Path) -> PathBuf {
@@ -32,7 +34,9 @@ fn resolve(tree: &UseTree, at: &Path, modules: &BTreeSet<PathBuf>, found: &mut V
         UseTree::Rename(rename) => (&rename.ident, None),
     };
     let next = match name.to_string().as_str() {
-        "crate" => at.ancestors().find(|directory| directory.ends_with("src")).expect("a crate").to_owned(),
+        "crate" => {
+            at.ancestors().find(|directory| directory.ends_with("src")).expect("a crate").to_owned()
+        }
         "super" => at.parent().expect("a parent module").to_owned(),
         "self" => at.to_owned(),
         child => at.join(child),

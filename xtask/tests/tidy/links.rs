@@ -1,4 +1,5 @@
-//! The links of the README and the manual, and the pages that programs, scripts and alert rules name.
+//! The links of the README and the manual, and the pages that programs, scripts and alert rules
+//! name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -63,8 +64,11 @@ impl Pages {
     /// The file that a link leads to; `None` if the file or its heading does not exist.
     fn follow(&self, from: &Path, link: &str) -> Option<PathBuf> {
         let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
-        let target =
-            if path.is_empty() { from.to_owned() } else { from.parent()?.join(path).canonicalize().ok()? };
+        let target = if path.is_empty() {
+            from.to_owned()
+        } else {
+            from.parent()?.join(path).canonicalize().ok()?
+        };
         (anchor.is_empty() || self.0.get(&target)?.anchors.contains(anchor)).then_some(target)
     }
 }
@@ -96,7 +100,8 @@ fn pages_that_are_named_outside_the_manual_exist() {
         let text = fs::read_to_string(root().join(&path)).unwrap_or_default();
         for (at, _) in text.match_indices("docs/") {
             // A placeholder such as NAME or {name} ends the word before its extension.
-            let ends = |letter: char| !matches!(letter, 'a'..='z' | '0'..='9' | '/' | '-' | '.' | '#');
+            let ends =
+                |letter: char| !matches!(letter, 'a'..='z' | '0'..='9' | '/' | '-' | '.' | '#');
             let link = text[at..].split(ends).next().unwrap_or_default().trim_end_matches('.');
             if link.contains(".md") && pages.follow(&canonical("README.md"), link).is_none() {
                 problems.push(format!("{}: {link}", path.display()));
@@ -111,7 +116,8 @@ fn few_links_of_the_readme_lead_to_every_page() {
     let pages = Pages::read();
     let mut queue = vec![canonical("README.md")];
     assert!(
-        pages.0[&queue[0]].links.iter().filter(|link| link.starts_with("docs/")).count() <= README_LINKS_MAX
+        pages.0[&queue[0]].links.iter().filter(|link| link.starts_with("docs/")).count()
+            <= README_LINKS_MAX
     );
     let mut reached = BTreeSet::new();
     while let Some(path) = queue.pop() {
@@ -122,7 +128,10 @@ fn few_links_of_the_readme_lead_to_every_page() {
                 .filter(|target| reached.insert(target.clone())),
         );
     }
-    let lost = pages.0.keys().filter(|path| path.starts_with(canonical("docs")) && !reached.contains(*path));
+    let lost = pages
+        .0
+        .keys()
+        .filter(|path| path.starts_with(canonical("docs")) && !reached.contains(*path));
     complain(
         &lost.map(|path| path.display().to_string()).collect::<Vec<_>>(),
         "links lead from the README to every page",

@@ -1,6 +1,8 @@
-//! A durable log with group commit: a thread writes all waiting records and calls `fdatasync` once for them.
+//! A durable log with group commit: a thread writes all waiting records and calls `fdatasync` once
+//! for them.
 //!
-//! Reads come from memory. Members never restart here, so the file is neither read nor compacted, which favours openraft.
+//! Reads come from memory. Members never restart here, so the file is neither read nor compacted,
+//! which favours openraft.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -98,7 +100,8 @@ fn write_groups(mut file: File, pending: &mpsc::Receiver<PendingWrite>) {
             // Only an optimization, which some file systems lack.
             let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, allocated);
         }
-        let result = file.write_all(&bytes).and_then(|()| file.sync_data()).map_err(|error| error.kind());
+        let result =
+            file.write_all(&bytes).and_then(|()| file.sync_data()).map_err(|error| error.kind());
         group.into_iter().for_each(|write| (write.on_synced)(result.map_err(io::Error::from)));
     }
 }

@@ -1,4 +1,5 @@
-//! The counter as openraft's state machine. Snapshots stay in memory, since the log's file keeps every entry.
+//! The counter as openraft's state machine. Snapshots stay in memory, since the log's file keeps
+//! every entry.
 
 use std::io;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ impl RaftSnapshotBuilder<Types> for Machine {
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, Counter>> {
         let mut state = self.0.lock();
-        let meta = SnapshotMeta { last_log_id: state.applied, last_membership: state.membership.clone() };
+        let meta =
+            SnapshotMeta { last_log_id: state.applied, last_membership: state.membership.clone() };
         let snapshot = Snapshot { meta, snapshot: state.counter };
         Ok(state.snapshot.insert(snapshot).clone())
     }
@@ -44,7 +46,9 @@ impl RaftStateMachine<Types> for Machine {
     type SnapshotData = Counter;
     type SnapshotBuilder = Machine;
 
-    async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
+    async fn applied_state(
+        &mut self,
+    ) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
         let state = self.0.lock();
         Ok((state.applied, state.membership.clone()))
     }
@@ -74,10 +78,18 @@ impl RaftStateMachine<Types> for Machine {
         self.clone()
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<Types>, counter: Counter) -> io::Result<()> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMetaOf<Types>,
+        counter: Counter,
+    ) -> io::Result<()> {
         let snapshot = Some(Snapshot { meta: meta.clone(), snapshot: counter });
-        *self.0.lock() =
-            State { counter, applied: meta.last_log_id, membership: meta.last_membership.clone(), snapshot };
+        *self.0.lock() = State {
+            counter,
+            applied: meta.last_log_id,
+            membership: meta.last_membership.clone(),
+            snapshot,
+        };
         Ok(())
     }
 

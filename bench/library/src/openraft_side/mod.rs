@@ -1,4 +1,5 @@
-//! The openraft side: the storage and network that openraft leaves to the application, and settings for throughput.
+//! The openraft side: the storage and network that openraft leaves to the application, and settings
+//! for throughput.
 
 mod log;
 mod machine;
@@ -23,7 +24,8 @@ type Raft = openraft::Raft<Types, Machine>;
 
 /// Entries in one message, and in one write to the log.
 const BATCH: u64 = 16_384;
-/// Entries between snapshots, and entries kept behind one. The default of 5,000 would mean many snapshots a second.
+/// Entries between snapshots, and entries kept behind one. The default of 5,000 would mean many
+/// snapshots a second.
 const SNAPSHOT_INTERVAL: u64 = 1_000_000;
 
 pub struct OpenraftMember {
@@ -48,10 +50,17 @@ impl Member for OpenraftMember {
         };
         let members: BTreeMap<_, _> =
             args.members().map(|(id, address)| (id, BasicNode::new(address))).collect();
-        let listener = TcpListener::bind(&members.get(&args.id).context("unknown id")?.addr).await?;
+        let listener =
+            TcpListener::bind(&members.get(&args.id).context("unknown id")?.addr).await?;
         let (log, machine) = (FileLog::create(&args.dir)?, Machine::default());
-        let raft =
-            Raft::new(args.id, Arc::new(config.validate()?), network::Network, log, machine.clone()).await?;
+        let raft = Raft::new(
+            args.id,
+            Arc::new(config.validate()?),
+            network::Network,
+            log,
+            machine.clone(),
+        )
+        .await?;
         tokio::spawn(network::serve(listener, raft.clone()));
         if args.id == 1 {
             network::wait_for_listeners(members.values()).await;

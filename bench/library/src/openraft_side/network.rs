@@ -31,8 +31,8 @@ enum Request {
     Vote(VoteRequest<Types>),
     Append(AppendEntriesRequest<Types>),
     Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>, Counter),
-    /// A stream of `Option<AppendEntriesRequest>` follows, answered by a stream of `Option<AppendResult>`.
-    /// `None` ends each.
+    /// A stream of `Option<AppendEntriesRequest>` follows, answered by a stream of
+    /// `Option<AppendResult>`. `None` ends each.
     Appends,
 }
 
@@ -53,7 +53,8 @@ impl Writer {
     async fn send(&mut self, message: impl Serialize) -> io::Result<()> {
         let Writer(socket, buffer) = self;
         buffer.resize(4, 0);
-        *buffer = postcard::to_extend(&message, std::mem::take(buffer)).map_err(io::Error::other)?;
+        *buffer =
+            postcard::to_extend(&message, std::mem::take(buffer)).map_err(io::Error::other)?;
         let length = buffer.len() as u32 - 4;
         buffer[..4].copy_from_slice(&length.to_be_bytes());
         socket.write_all(buffer).await
@@ -63,7 +64,10 @@ impl Writer {
 fn split(socket: TcpStream) -> io::Result<(Reader, Writer)> {
     socket.set_nodelay(true)?;
     let (reader, writer) = socket.into_split();
-    Ok((Reader(BufReader::with_capacity(128 << 10, reader), Vec::new()), Writer(writer, Vec::new())))
+    Ok((
+        Reader(BufReader::with_capacity(128 << 10, reader), Vec::new()),
+        Writer(writer, Vec::new()),
+    ))
 }
 
 /// Waits until all members accept connections, so that the first election succeeds.
@@ -91,7 +95,9 @@ async fn serve_connection(socket: TcpStream, raft: Raft) -> anyhow::Result<()> {
             Request::Vote(request) => writer.send(raft.vote(request).await?).await?,
             Request::Append(request) => writer.send(raft.append_entries(request).await?).await?,
             Request::Snapshot(vote, meta, snapshot) => {
-                writer.send(raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await?).await?;
+                writer
+                    .send(raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await?)
+                    .await?;
             }
             Request::Appends => {
                 let requests = stream::unfold(reader.clone(), |reader| async {
@@ -141,7 +147,10 @@ impl Peer {
         Ok((reader, writer))
     }
 
-    async fn call<T: DeserializeOwned>(&mut self, request: Request) -> Result<T, Unreachable<Types>> {
+    async fn call<T: DeserializeOwned>(
+        &mut self,
+        request: Request,
+    ) -> Result<T, Unreachable<Types>> {
         let (mut reader, writer) = self.begin(request).await.map_err(unreachable)?;
         let response = reader.receive().await.map_err(unreachable)?;
         self.idle = Some((reader, writer));
@@ -184,8 +193,9 @@ impl RaftNetworkV2<Types> for Peer {
                 }
                 writer.send(None::<AppendEntriesRequest<Types>>).await.map(|()| writer)
             });
-            let results =
-                stream::try_unfold((self, reader, sending), |(peer, mut reader, mut sending)| async {
+            let results = stream::try_unfold(
+                (self, reader, sending),
+                |(peer, mut reader, mut sending)| async {
                     if let Some(reply) =
                         reader.receive::<Option<AppendResult>>().await.map_err(unreachable)?
                     {
@@ -195,12 +205,17 @@ impl RaftNetworkV2<Types> for Peer {
                         peer.idle = Some((reader, writer));
                     }
                     Ok(None)
-                });
+                },
+            );
             Ok(results.boxed())
         })
     }
 
-    async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> RpcResult<VoteResponse<Types>> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<Types>,
+        _: RPCOption,
+    ) -> RpcResult<VoteResponse<Types>> {
         Ok(self.call(Request::Vote(request)).await?)
     }
 

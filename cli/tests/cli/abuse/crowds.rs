@@ -23,7 +23,8 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// The increment that raises an initial window to its maximum.
 const WIDE: u32 = 0x7fff_ffff - 65_535;
 
-/// The number of connections to test: ten thousand, or what the limit of file descriptors leaves beside other tests.
+/// The number of connections to test: ten thousand, or what the limit of file descriptors leaves
+/// beside other tests.
 fn connections_allowed() -> usize {
     const FOR_OTHER_TESTS: u64 = 3000;
     let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
@@ -48,8 +49,9 @@ fn answer(wire: &mut Wire, stream: u32) -> usize {
 
 /// Opens connections one by one, and reads a key on each.
 ///
-/// On a busy machine that can take longer than the 90 s after which a member closes a connection that answers no PING.
-/// Nobody reads these connections meanwhile, so they send an acknowledgement from time to time.
+/// On a busy machine that can take longer than the 90 s after which a member closes a connection
+/// that answers no PING. Nobody reads these connections meanwhile, so they send an acknowledgement
+/// from time to time.
 fn connect_crowd(port: u16, count: usize) -> Vec<Wire> {
     const SILENCE: Duration = Duration::from_secs(20);
     let mut read = BytesMut::new();
@@ -104,8 +106,9 @@ fn ten_thousand_connections() {
     victim.has_stood_it(before, 64 + count as u64 * 16 / 1024);
 }
 
-/// Two hundred watchers never read while 64 MB of events arrive: one that reads gets all events at once, the queues of
-/// the others are bounded, and one that starts to read late gets every event, too.
+/// Two hundred watchers never read while 64 MB of events arrive: one that reads gets all events at
+/// once, the queues of the others are bounded, and one that starts to read late gets every event,
+/// too.
 #[test]
 fn watchers_that_never_read() {
     const EVENTS: usize = 400;
@@ -137,7 +140,8 @@ fn watchers_that_never_read() {
     reading.join().expect("who reads hears everything");
     hear_all(&mut deaf[7], EVENTS);
     good.was_served();
-    // The events twice (in store and log), the queues of lagging watchers, and the allocator's overhead.
+    // The events twice (in store and log), the queues of lagging watchers, and the allocator's
+    // overhead.
     victim.has_stood_it(before, 450);
 }
 
@@ -162,7 +166,8 @@ fn hear_all(wire: &mut Wire, events: usize) {
             let message: Vec<u8> = held.drain(..5 + length).skip(5).collect();
             // An event contains the key as it was put.
             for at in 0..message.len().saturating_sub(8) {
-                if message[at..].starts_with(b"w/") && message[at + 2..at + 8].iter().all(u8::is_ascii_digit)
+                if message[at..].starts_with(b"w/")
+                    && message[at + 2..at + 8].iter().all(u8::is_ascii_digit)
                 {
                     assert_eq!(
                         message[at + 2..at + 8],
@@ -176,8 +181,9 @@ fn hear_all(wire: &mut Wire, events: usize) {
     }
 }
 
-/// A hundred concurrent reads of a large keyspace, over gRPC and JSON, plain and sorted, by slow clients: their total
-/// size is seven times the allowed growth of the member's memory, and each response is complete.
+/// A hundred concurrent reads of a large keyspace, over gRPC and JSON, plain and sorted, by slow
+/// clients: their total size is seven times the allowed growth of the member's memory, and each
+/// response is complete.
 #[test]
 fn a_hundred_full_ranges() {
     const KEYS: usize = 50_000;
@@ -228,7 +234,11 @@ fn a_hundred_full_ranges() {
     for mut body in json {
         // The revision in the header may differ by some digits.
         let bytes = io::copy(&mut body, &mut io::sink()).expect("a whole answer");
-        assert!(bytes.abs_diff(first.len() as u64) < 10, "{bytes} bytes instead of {}", first.len());
+        assert!(
+            bytes.abs_diff(first.len() as u64) < 10,
+            "{bytes} bytes instead of {}",
+            first.len()
+        );
     }
     good.was_served();
     victim.has_stood_it(before, 250);
@@ -301,8 +311,10 @@ fn excess_writes_are_refused() {
                 while done + busy < total.load(Relaxed) {
                     let came = wire.next().expect("every call is answered");
                     if came.head.kind != kind::HEADERS {
-                        // On a busy machine the last responses can take so long that the member sends a PING.
-                        let expected = [kind::DATA, kind::SETTINGS, kind::WINDOW_UPDATE, kind::PING];
+                        // On a busy machine the last responses can take so long that the member
+                        // sends a PING.
+                        let expected =
+                            [kind::DATA, kind::SETTINGS, kind::WINDOW_UPDATE, kind::PING];
                         assert!(expected.contains(&came.head.kind));
                         continue;
                     }

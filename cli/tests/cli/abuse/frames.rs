@@ -6,7 +6,8 @@ use std::net::TcpStream;
 use bytes::{BufMut, BytesMut};
 use serde_json::json;
 use synod_http2::frame::{
-    HEAD, flag, kind, put_head, put_ping, put_reset, put_settings, put_window_update, reason, setting,
+    HEAD, flag, kind, put_head, put_ping, put_reset, put_settings, put_window_update, reason,
+    setting,
 };
 use synod_http2::hpack::{put_indexed, put_literal, put_remembered};
 
@@ -23,8 +24,8 @@ fn put_request(key: &[u8], value: &[u8]) -> Vec<u8> {
     [field(1, key), field(2, value)].concat()
 }
 
-/// Rapid reset: two hundred thousand calls that are reset at once, puts on the fast path and watches on the general
-/// one. (CVE-2023-44487.)
+/// Rapid reset: two hundred thousand calls that are reset at once, puts on the fast path and
+/// watches on the general one. (CVE-2023-44487.)
 #[test]
 fn rapid_resets() {
     Victim::stands(100, |port| {
@@ -85,8 +86,8 @@ fn endless_header_blocks() {
     });
 }
 
-/// HPACK bombs: a field of 4,000 bytes is added to the table and referenced with one byte each, sixteen thousand times
-/// per block. (CVE-2016-6581.)
+/// HPACK bombs: a field of 4,000 bytes is added to the table and referenced with one byte each,
+/// sixteen thousand times per block. (CVE-2016-6581.)
 #[test]
 fn header_bombs() {
     Victim::stands(100, |port| {
@@ -122,7 +123,13 @@ fn header_bombs() {
                     let mut block = call_block(RANGE);
                     put_literal(&mut block, format!("x-{stream}").as_bytes(), &[b'z'; 15_000]);
                     let mut out = BytesMut::new();
-                    put_head(&mut out, block.len(), kind::HEADERS, flag::END_HEADERS, 2 * stream + 1);
+                    put_head(
+                        &mut out,
+                        block.len(),
+                        kind::HEADERS,
+                        flag::END_HEADERS,
+                        2 * stream + 1,
+                    );
                     out.put_slice(&block);
                     put_message(&mut out, 2 * stream + 1, &field(1, b"nothing"), flag::END_STREAM);
                     assert!(wire.send(&out));
@@ -134,7 +141,8 @@ fn header_bombs() {
     });
 }
 
-/// Floods of PING and SETTINGS whose acknowledgements are not read, and more SETTINGS than any client needs.
+/// Floods of PING and SETTINGS whose acknowledgements are not read, and more SETTINGS than any
+/// client needs.
 #[test]
 fn ping_and_settings_floods() {
     Victim::stands(100, |port| {
@@ -153,15 +161,16 @@ fn ping_and_settings_floods() {
             .collect();
         let mut wire = Wire::connect(port, &[]);
         let mut out = BytesMut::new();
-        (0..2000u32).for_each(|round| put_settings(&mut out, &[(setting::INITIAL_WINDOW_SIZE, round)]));
+        (0..2000u32)
+            .for_each(|round| put_settings(&mut out, &[(setting::INITIAL_WINDOW_SIZE, round)]));
         wire.send(&out);
         assert_eq!(wire.goaway(), (reason::ENHANCE_YOUR_CALM, "too many SETTINGS".to_owned()));
         deaf
     });
 }
 
-/// Large responses are requested without opening a window: the memory for all of them is bounded, and small requests
-/// are served. (CVE-2019-9511, CVE-2019-9517.)
+/// Large responses are requested without opening a window: the memory for all of them is bounded,
+/// and small requests are served. (CVE-2019-9511, CVE-2019-9517.)
 #[test]
 fn closed_windows() {
     let victim = Victim::start();
@@ -220,7 +229,10 @@ fn invalid_window_updates() {
             wire.send(&out);
             wire.goaway().0
         };
-        assert_eq!(ended(&|out| put_window_update(out, 0, 0x7fff_ffff)), reason::FLOW_CONTROL_ERROR);
+        assert_eq!(
+            ended(&|out| put_window_update(out, 0, 0x7fff_ffff)),
+            reason::FLOW_CONTROL_ERROR
+        );
         assert_eq!(ended(&|out| put_window_update(out, 0, 0)), reason::PROTOCOL_ERROR);
         assert_eq!(
             ended(&|out| put_settings(out, &[(setting::INITIAL_WINDOW_SIZE, 0x8000_0000)])),
@@ -229,8 +241,9 @@ fn invalid_window_updates() {
     });
 }
 
-/// Hundreds of thousands of DATA frames with one byte or none, on a stream whose handler does not read: no window
-/// limits the empty ones, and the others could cost eighty times their size. (CVE-2019-9518.)
+/// Hundreds of thousands of DATA frames with one byte or none, on a stream whose handler does not
+/// read: no window limits the empty ones, and the others could cost eighty times their size.
+/// (CVE-2019-9518.)
 #[test]
 fn tiny_data_frames() {
     Victim::stands(100, |port| {
@@ -238,7 +251,8 @@ fn tiny_data_frames() {
             let mut wire = Wire::connect(port, &[(setting::INITIAL_WINDOW_SIZE, 0)]);
             let mut out = BytesMut::new();
             put_call(&mut out, 1, WATCH);
-            // The created messages are blocked by the closed window, so that the handler stops reading requests.
+            // The created messages are blocked by the closed window, so that the handler stops
+            // reading requests.
             for _ in 0..4000 {
                 put_message(&mut out, 1, &field(1, &field(1, b"k")), 0);
             }
@@ -252,20 +266,24 @@ fn tiny_data_frames() {
     });
 }
 
-/// Sends a call whose response shows that everything before was processed, unless the connection has been closed.
+/// Sends a call whose response shows that everything before was processed, unless the connection
+/// has been closed.
 fn put_call_and_wait(wire: &mut Wire) {
     let mut out = BytesMut::new();
     put_call(&mut out, 3, RANGE);
     put_message(&mut out, 3, &[], flag::END_STREAM);
     wire.send(&out);
     while let Some(came) = wire.next() {
-        if came.head.kind == kind::GOAWAY || (came.head.stream == 3 && came.head.has(flag::END_STREAM)) {
+        if came.head.kind == kind::GOAWAY
+            || (came.head.stream == 3 && came.head.has(flag::END_STREAM))
+        {
             return;
         }
     }
 }
 
-/// A put whose body is longer or shorter than its content-length is not executed, as gRPC or as JSON.
+/// A put whose body is longer or shorter than its content-length is not executed, as gRPC or as
+/// JSON.
 #[test]
 fn wrong_content_length() {
     let victim = Victim::start();
@@ -294,8 +312,10 @@ fn wrong_content_length() {
                 if is_valid { kind::HEADERS } else { kind::RST_STREAM }
             );
             puts += i64::from(is_valid);
-            let found =
-                victim.client().call("/v3/kv/range", &json!({ "key": base64("k") })).expect("it serves");
+            let found = victim
+                .client()
+                .call("/v3/kv/range", &json!({ "key": base64("k") }))
+                .expect("it serves");
             assert_eq!(number(&found["kvs"][0]["version"]), puts);
         }
     }
@@ -315,7 +335,10 @@ fn pages_follow_the_protocol() {
     }
     let mut wire = Wire::connect(victim.port, &[]);
     wire.send(&out);
-    let first = std::iter::from_fn(|| wire.next()).find(|came| came.head.stream != 0).expect("a frame").head;
+    let first = std::iter::from_fn(|| wire.next())
+        .find(|came| came.head.stream != 0)
+        .expect("a frame")
+        .head;
     assert_eq!((first.stream, first.kind, first.has(flag::END_STREAM)), (3, kind::HEADERS, true));
 }
 
@@ -351,7 +374,11 @@ fn invalid_stream_ids() {
     assert_eq!(ended(&|out| put_reset(out, 9, 8)), wrong, "a reset of what has not begun");
     assert_eq!(ended(&|out| put_window_update(out, 9, 8)), wrong, "a window of what has not begun");
     assert_eq!(ended(&|out| put_head(out, 0, kind::PUSH_PROMISE, 0, 1)), wrong, "a push");
-    assert_eq!(ended(&|out| put_head(out, 0, kind::CONTINUATION, 0, 1)), wrong, "nothing is continued");
+    assert_eq!(
+        ended(&|out| put_head(out, 0, kind::CONTINUATION, 0, 1)),
+        wrong,
+        "nothing is continued"
+    );
     assert_eq!(
         ended(&|out| {
             put_head(out, 0, kind::HEADERS, 0, 1);
@@ -366,9 +393,11 @@ fn invalid_stream_ids() {
         out.put_bytes(0, 3);
     };
     assert_eq!(ended(&short), reason::FRAME_SIZE_ERROR);
-    let lower = |out: &mut BytesMut| [5, 3].into_iter().for_each(|stream| put_call(out, stream, RANGE));
+    let lower =
+        |out: &mut BytesMut| [5, 3].into_iter().for_each(|stream| put_call(out, stream, RANGE));
     assert_eq!(ended(&lower), wrong, "a number below an earlier one");
-    let count = victim.client().call("/v3/kv/range", &json!({ "key": base64("k") })).expect("it serves");
+    let count =
+        victim.client().call("/v3/kv/range", &json!({ "key": base64("k") })).expect("it serves");
     assert!(count["kvs"].is_null());
     good.was_served();
     victim.has_stood_it(before, 100);

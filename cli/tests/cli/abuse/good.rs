@@ -6,7 +6,8 @@ use std::thread::JoinHandle;
 
 use crate::common::{Client, Cluster, base64};
 
-/// A request times out after two election timeouts. A single member elects itself without waiting for one.
+/// A request times out after two election timeouts. A single member elects itself without waiting
+/// for one.
 const PATIENT: &str = "--election-timeout=20000";
 
 /// A member for one test.
@@ -22,8 +23,9 @@ impl Victim {
         Victim { cluster, port }
     }
 
-    /// Runs an attack on a new member's port, while a regular client goes on; see [`Victim::has_stood_it`]. What the
-    /// attack returns, such as open connections, stays until then.
+    /// Runs an attack on a new member's port, while a regular client goes on; see
+    /// [`Victim::has_stood_it`]. What the attack returns, such as open connections, stays until
+    /// then.
     pub(crate) fn stands<T>(growth_max: u64, attack: impl FnOnce(u16) -> T) {
         let victim = Victim::start();
         let before = victim.peak();
@@ -54,8 +56,8 @@ impl Victim {
         line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
     }
 
-    /// Checks after an attack that the member runs, serves, has grown by at most `growth_max` MB, and has not logged a
-    /// panic.
+    /// Checks after an attack that the member runs, serves, has grown by at most `growth_max` MB,
+    /// and has not logged a panic.
     pub(crate) fn has_stood_it(&self, before: u64, growth_max: u64) {
         let growth = self.peak().saturating_sub(before);
         println!("grew by {growth} MB at most, of {growth_max} allowed");

@@ -1,10 +1,11 @@
-//! Attacks on the built program by hostile clients and by large numbers of clients: its memory stays bounded, it
-//! responds as HTTP/2 requires, and a regular client is served throughout.
+//! Attacks on the built program by hostile clients and by large numbers of clients: its memory
+//! stays bounded, it responds as HTTP/2 requires, and a regular client is served throughout.
 //!
-//! `frames` has the attacks of a single HTTP/2 client (resets, floods, bombs, windows, invalid streams), `crowds` those
-//! of many (connections, watchers that never read, large ranges). Memory is the kernel's peak value of the process, so
-//! that no short peak is missed. `resources` has the limits of file descriptors and of incomplete requests. `secrets`
-//! checks what a client learns without a login. `unread` has clients that send and never read.
+//! `frames` has the attacks of a single HTTP/2 client (resets, floods, bombs, windows, invalid
+//! streams), `crowds` those of many (connections, watchers that never read, large ranges). Memory
+//! is the kernel's peak value of the process, so that no short peak is missed. `resources` has the
+//! limits of file descriptors and of incomplete requests. `secrets` checks what a client learns
+//! without a login. `unread` has clients that send and never read.
 
 mod crowds;
 mod frames;

@@ -22,13 +22,15 @@ fn metric(client: &mut Client, name: &str, port: &str) -> f64 {
         .expect("the metric")
 }
 
-/// More idle connections than a member may open files, on each of its ports: it refuses the excess, still writes a
-/// snapshot and a new log file for the client that it has, and serves new clients once there is room.
+/// More idle connections than a member may open files, on each of its ports: it refuses the excess,
+/// still writes a snapshot and a new log file for the client that it has, and serves new clients
+/// once there is room.
 #[test]
 fn idle_connections_leave_descriptors_for_files() {
     const LIMIT: usize = 200;
     let metrics = free_ports(1)[0];
-    let flags = [&format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"), "--snapshot-count=10"];
+    let flags =
+        [&format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"), "--snapshot-count=10"];
     let cluster = Cluster::start(1, &flags);
     let member = &cluster.members[0];
     let limit = Rlimit { current: Some(LIMIT as u64), maximum: Some(LIMIT as u64) };
@@ -63,19 +65,23 @@ fn queues_are_empty(port: u16) -> bool {
     let (table, port) =
         (std::fs::read_to_string("/proc/net/tcp").expect("the table"), format!(":{port:04X}"));
     table.lines().all(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, local, remote, "01", queues, ..] if local.ends_with(&port) || remote.ends_with(&port) => {
+        [_, local, remote, "01", queues, ..]
+            if local.ends_with(&port) || remote.ends_with(&port) =>
+        {
             queues == "00000000:00000000"
         }
         _ => true,
     })
 }
 
-/// Half-sent JSON bodies beyond the budget for incomplete requests take about the budget of 256 MiB.
+/// Half-sent JSON bodies beyond the budget for incomplete requests take about the budget of 256
+/// MiB.
 #[test]
 fn half_sent_json_bodies() {
     const BYTES: usize = 500_000;
     for path in ["/v3/kv/put", "/v3/watch"] {
-        let head = format!("POST {path} HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n", 2 * BYTES);
+        let head =
+            format!("POST {path} HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n", 2 * BYTES);
         let request = format!("{head}{{\"key\":\"{}", "A".repeat(BYTES));
         let victim = Victim::start();
         let before = victim.peak();

@@ -2,7 +2,8 @@
 
 use crate::common::{Client, Cluster, free_ports, until};
 
-/// The metrics port does not serve the command line. No page and no log line shows a password of the command line.
+/// The metrics port does not serve the command line. No page and no log line shows a password of
+/// the command line.
 #[test]
 fn passwords_of_the_command_line_are_not_shown() {
     let ports = free_ports(2);
@@ -20,7 +21,9 @@ fn passwords_of_the_command_line_are_not_shown() {
         ],
     );
     cluster.start_all();
-    until("it serves", || Client::at(http).page("/health").is_ok_and(|page| page.contains("\"true\"")));
+    until("it serves", || {
+        Client::at(http).page("/health").is_ok_and(|page| page.contains("\"true\""))
+    });
     let get = |port, path| Client::at(port).page(path).expect("a page");
     for path in ["/metrics", "/health", "/livez", "/readyz", "/version", "/dashboard"] {
         let page = get(metrics, path);
@@ -28,6 +31,9 @@ fn passwords_of_the_command_line_are_not_shown() {
     }
     assert_eq!(get(metrics, "/debug/vars"), "404 page not found\n");
     let variables = get(http, "/debug/vars");
-    assert!(variables.contains("--log-level=debug") && !variables.contains("hunter2"), "{variables}");
+    assert!(
+        variables.contains("--log-level=debug") && !variables.contains("hunter2"),
+        "{variables}"
+    );
     assert!(!cluster.members[0].log().contains("hunter2"));
 }

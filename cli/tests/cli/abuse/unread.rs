@@ -1,4 +1,5 @@
-//! Clients that send and never read: the member stops reading from them, instead of queueing responses.
+//! Clients that send and never read: the member stops reading from them, instead of queueing
+//! responses.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -20,7 +21,8 @@ const GROWTH_MB: u64 = 40;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Sends `opening` once, and then `unit` repeatedly until the member stops reading. Returns the open connection.
+/// Sends `opening` once, and then `unit` repeatedly until the member stops reading. Returns the
+/// open connection.
 fn flood(port: u16, opening: &str, unit: &[u8]) -> TcpStream {
     let mut socket = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     socket.set_write_timeout(Some(Duration::from_millis(500))).expect("a timeout");
@@ -65,8 +67,8 @@ fn pipelined_requests() {
     });
 }
 
-/// Sends requests on a gRPC watch stream whose window for responses stays closed, as far as the member's window allows.
-/// Returns the connection and the number of requests.
+/// Sends requests on a gRPC watch stream whose window for responses stays closed, as far as the
+/// member's window allows. Returns the connection and the number of requests.
 fn flood_watch_stream(port: u16, request: &[u8]) -> (Wire, usize) {
     const BATCH: usize = 1000;
     const BATCHES: usize = 2000;
@@ -118,7 +120,10 @@ fn watch_request_floods() {
     Victim::stands(GROWTH_MB, |port| {
         [progress, empty_range, valid].map(|request| {
             let (wire, requests) = flood_watch_stream(port, &request);
-            assert!(requests < 1_000_000, "the member has read {requests} requests without sending a reply");
+            assert!(
+                requests < 1_000_000,
+                "the member has read {requests} requests without sending a reply"
+            );
             wire
         })
     });
@@ -163,18 +168,29 @@ fn a_paused_watch_stream_continues() {
 #[test]
 fn page_floods() {
     let mut block = BytesMut::new();
-    let fields =
-        [(":method", "GET"), (":scheme", "http"), (":path", "/dashboard"), (":authority", "localhost")];
+    let fields = [
+        (":method", "GET"),
+        (":scheme", "http"),
+        (":path", "/dashboard"),
+        (":authority", "localhost"),
+    ];
     for (name, value) in fields {
         put_literal(&mut block, name.as_bytes(), value.as_bytes());
     }
-    // The budget for responses is 256 MB. Without a limit, these streams would take more than 900 MB.
+    // The budget for responses is 256 MB. Without a limit, these streams would take more than 900
+    // MB.
     Victim::stands(256, |port| {
         let mut wire = Wire::connect(port, &[(setting::INITIAL_WINDOW_SIZE, 0)]);
         wire.socket.set_write_timeout(Some(Duration::from_millis(500))).expect("a timeout");
         let mut out = BytesMut::new();
         for stream in (1..500_000).step_by(2) {
-            put_head(&mut out, block.len(), kind::HEADERS, flag::END_HEADERS | flag::END_STREAM, stream);
+            put_head(
+                &mut out,
+                block.len(),
+                kind::HEADERS,
+                flag::END_HEADERS | flag::END_STREAM,
+                stream,
+            );
             out.extend_from_slice(&block);
         }
         wire.send(&out);

@@ -31,8 +31,8 @@ impl Wire {
         Wire { socket }
     }
 
-    /// Sends bytes; returns whether all were accepted. A peer that does not read or has closed the connection is no
-    /// error here.
+    /// Sends bytes; returns whether all were accepted. A peer that does not read or has closed the
+    /// connection is no error here.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> bool {
         self.socket.write_all(bytes).is_ok()
     }
@@ -44,7 +44,9 @@ impl Wire {
         let head = Head::read(&head)?;
         let mut payload = vec![0; head.length];
         self.socket.read_exact(&mut payload).ok()?;
-        if let (kind::PING, false, Ok(asked)) = (head.kind, head.has(flag::ACK), payload.clone().try_into()) {
+        if let (kind::PING, false, Ok(asked)) =
+            (head.kind, head.has(flag::ACK), payload.clone().try_into())
+        {
             // Answers PINGs.
             let mut out = BytesMut::new();
             put_ping(&mut out, asked, flag::ACK);
@@ -85,7 +87,9 @@ pub(crate) fn call_block(path: &str) -> BytesMut {
         ("content-type", "application/grpc"),
         ("te", "trailers"),
     ];
-    fields.iter().for_each(|(name, value)| put_literal(&mut block, name.as_bytes(), value.as_bytes()));
+    fields
+        .iter()
+        .for_each(|(name, value)| put_literal(&mut block, name.as_bytes(), value.as_bytes()));
     block
 }
 

@@ -1,7 +1,8 @@
 //! Synod under the name `etcdctl`, compared with the recorded output of etcdctl 3.7.4.
 //!
-//! The files are in `testdata/etcd/etcdctl/`: `script.txt` has the command lines, `recorded.jsonl` and `commands.txt`
-//! are written by `just record-etcdctl`, and `differences.txt` lists the accepted differences.
+//! The files are in `testdata/etcd/etcdctl/`: `script.txt` has the command lines, `recorded.jsonl`
+//! and `commands.txt` are written by `just record-etcdctl`, and `differences.txt` lists the
+//! accepted differences.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -30,7 +31,8 @@ fn content_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// Runs the script in every format, each against a cluster of its own. `programs` contains `etcd` and `etcdctl`.
+/// Runs the script in every format, each against a cluster of its own. `programs` contains `etcd`
+/// and `etcdctl`.
 fn run_all(programs: &Path) -> Vec<Value> {
     let steps = script::parse(content_lines(&read("script.txt")));
     let steps: &[Step] = &steps;
@@ -55,16 +57,24 @@ fn help(programs: &Path, command: &str) -> String {
 
 /// The long flags that a help text lists.
 fn flags(help: &str) -> Vec<&str> {
-    let listed = help.lines().filter(|line| line.starts_with(' ') && line.trim_start().starts_with('-'));
-    let names = listed.filter_map(|line| line.split_whitespace().take(2).find(|word| word.starts_with("--")));
-    names.filter_map(|name| name.split(['=', '[']).next()).filter(|name| *name != "--help").collect()
+    let listed =
+        help.lines().filter(|line| line.starts_with(' ') && line.trim_start().starts_with('-'));
+    let names = listed
+        .filter_map(|line| line.split_whitespace().take(2).find(|word| word.starts_with("--")));
+    names
+        .filter_map(|name| name.split(['=', '[']).next())
+        .filter(|name| *name != "--help")
+        .collect()
 }
 
 /// Appends a line with the flags for each command below `command`, as etcdctl's help lists them.
 fn list_commands(programs: &Path, command: &str, lines: &mut String) {
     let help = help(programs, command);
     let is_list = |section: &&str| {
-        section.lines().next().is_some_and(|head| head.ends_with("Commands:") || head.ends_with(" commands"))
+        section
+            .lines()
+            .next()
+            .is_some_and(|head| head.ends_with("Commands:") || head.ends_with(" commands"))
     };
     let sections = help.split("\n\n").skip(1).filter(is_list);
     let names: Vec<&str> = sections
@@ -126,8 +136,11 @@ fn covers(known: &str, stream: &str, record: &Value) -> bool {
 
 /// The parts of a text in sorted order, for lists whose order depends on random IDs or on timing.
 fn unordered(text: &Value) -> Vec<&str> {
-    let mut parts: Vec<&str> =
-        text.as_str().unwrap_or_default().split([',', '{', '}', '[', ']', '"', '\n', ' ']).collect();
+    let mut parts: Vec<&str> = text
+        .as_str()
+        .unwrap_or_default()
+        .split([',', '{', '}', '[', ']', '"', '\n', ' '])
+        .collect();
     parts.sort_unstable();
     parts
 }
@@ -152,7 +165,12 @@ struct Difference {
 impl fmt::Display for Difference {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Difference { record, stream, found } = self;
-        writeln!(out, "{} {stream}\n  recorded: {}\n  found:    {found}", name(record), record[stream])
+        writeln!(
+            out,
+            "{} {stream}\n  recorded: {}\n  found:    {found}",
+            name(record),
+            record[stream]
+        )
     }
 }
 
@@ -171,13 +189,18 @@ fn differences(run: &[Value]) -> Vec<Difference> {
     );
     let mut differences = Vec::new();
     for (record, outcome) in recorded.iter().zip(run) {
-        let is_unordered = record["command"].as_str().is_some_and(|line| line.contains("# unordered"));
+        let is_unordered =
+            record["command"].as_str().is_some_and(|line| line.contains("# unordered"));
         for stream in STREAMS {
             let found = &outcome[stream];
             let is_reordered =
                 is_unordered && found.is_string() && unordered(&record[stream]) == unordered(found);
             if without_address(&record[stream]) != without_address(found) && !is_reordered {
-                differences.push(Difference { record: record.clone(), stream, found: found.clone() });
+                differences.push(Difference {
+                    record: record.clone(),
+                    stream,
+                    found: found.clone(),
+                });
             }
         }
     }
@@ -191,7 +214,9 @@ fn output_is_etcdctls() {
     let mut unused: BTreeSet<&str> = content_lines(&accepted).collect();
     let mut unknown = String::new();
     for difference in differences(&run_all(synod_as_etcd().path())) {
-        match content_lines(&accepted).find(|known| covers(known, difference.stream, &difference.record)) {
+        match content_lines(&accepted)
+            .find(|known| covers(known, difference.stream, &difference.record))
+        {
             Some(known) => drop(unused.remove(known)),
             None => unknown += &difference.to_string(),
         }

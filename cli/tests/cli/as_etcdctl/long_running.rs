@@ -11,7 +11,8 @@ fn with_root() -> (Cluster, Ctl) {
     (cluster, ctl)
 }
 
-/// A restart closes the connections and invalidates the tokens. Every command continues, and no event is repeated.
+/// A restart closes the connections and invalidates the tokens. Every command continues, and no
+/// event is repeated.
 #[test]
 fn commands_continue_after_a_restart() {
     let (source, ctl) = with_root();
@@ -47,7 +48,8 @@ fn commands_continue_after_a_restart() {
 #[test]
 fn a_lock_outlives_its_token() {
     let (_cluster, ctl) = with_root();
-    let mut holder = Process::piped(&mut ctl.command("--user=root:secret lock --ttl=600 job -- head -n1"));
+    let mut holder =
+        Process::piped(&mut ctl.command("--user=root:secret lock --ttl=600 job -- head -n1"));
     until("it holds the lock", || ctl.ok("--user=root:secret get --prefix job/").contains("job/"));
     // This invalidates all of the user's tokens.
     let mut change =

@@ -84,7 +84,8 @@ fn watches_are_typed() {
     let cluster = Cluster::start(1, &[]);
     let ctl = Ctl::of(&cluster);
     let errors = tempfile::NamedTempFile::new().expect("a file");
-    let mut watch = Process::piped(ctl.command("watch -i").stderr(errors.reopen().expect("a file")));
+    let mut watch =
+        Process::piped(ctl.command("watch -i").stderr(errors.reopen().expect("a file")));
     watch.write("watch 'a b' --rev 1\nnonsense\nwatch c --prefix --rev=1\n");
     let mut client = cluster.members[0].client();
     client.put("a b", "1").expect("a put");
@@ -110,7 +111,8 @@ fn watches_are_named_by_variables() {
     assert_eq!(String::from_utf8_lossy(&output.stdout), "PUT\nk\n1\n");
 }
 
-/// A token takes the place of user and password, a mirror has a user of its own, and --debug hides what is secret.
+/// A token takes the place of user and password, a mirror has a user of its own, and --debug hides
+/// what is secret.
 #[test]
 fn users_and_tokens() {
     let (source, destination) = (Cluster::start(1, &[]), Cluster::start(1, &["--bcrypt-cost=4"]));
@@ -120,20 +122,23 @@ fn users_and_tokens() {
     to.ok("auth enable");
     assert!(to.fails("get a").contains("user name is empty"));
     let login = json!({ "name": "root", "password": "secret" });
-    let token = destination.members[0].client().call("/v3/auth/authenticate", &login).expect("a login");
+    let token =
+        destination.members[0].client().call("/v3/auth/authenticate", &login).expect("a login");
     let token = token["token"].as_str().expect("a token").to_owned();
     to.ok(&format!("--auth-jwt-token={token} put b 2"));
     assert!(to.fails("--auth-jwt-token=wrong get b").contains("invalid auth token"));
     let said = to.ok("--debug --user=root:secret get b");
     assert!(
-        said.contains("ETCDCTL_ENDPOINTS=") && said.contains("connecting to") && !said.contains("secret"),
+        said.contains("ETCDCTL_ENDPOINTS=")
+            && said.contains("connecting to")
+            && !said.contains("secret"),
         "{said}"
     );
 
     from.ok("put a 1");
     assert!(from.fails(&format!("make-mirror {}", to.endpoints)).contains("user name is empty"));
-    let mut mirror =
-        from.command(&format!("make-mirror --dest-user=root --dest-password=secret {}", to.endpoints));
+    let mut mirror = from
+        .command(&format!("make-mirror --dest-user=root --dest-password=secret {}", to.endpoints));
     let _mirror = Process::start(mirror.stdout(Stdio::null()));
     until("the key is there", || to.ok("--user=root:secret get a") == "a\n1\n");
 }

@@ -37,11 +37,14 @@ pub(crate) fn text(
     replacements: &Replacements,
 ) -> String {
     // Some commands print lines of text before the message.
-    let mut starts = (0..bytes.len()).filter(|at| is_protobuf && (*at == 0 || bytes[at - 1] == b'\n'));
-    // The header's tag is a line feed too, but its length never is: that tells it from an empty line.
+    let mut starts =
+        (0..bytes.len()).filter(|at| is_protobuf && (*at == 0 || bytes[at - 1] == b'\n'));
+    // The header's tag is a line feed too, but its length never is: that tells it from an empty
+    // line.
     let is_header = |rest: &[u8]| rest.starts_with(b"\n") && !rest.starts_with(b"\n\n");
-    let decoded = starts
-        .find_map(|at| Some((at, protobuf(&bytes[at..], 0).filter(|_| at == 0 || is_header(&bytes[at..]))?)));
+    let decoded = starts.find_map(|at| {
+        Some((at, protobuf(&bytes[at..], 0).filter(|_| at == 0 || is_header(&bytes[at..]))?))
+    });
     let (at, message) = decoded.unwrap_or((bytes.len(), String::new()));
     let text = String::from_utf8_lossy(&bytes[..at]).into_owned() + &message;
     // The log of etcd's client library, and the help that follows a usage error.
@@ -60,7 +63,8 @@ pub(crate) fn text(
         text = mask_figures(&text);
     }
     // A column is as wide as its ID or time.
-    for filler in ["  ", "──"].into_iter().filter(|_| text.contains('│')).collect::<Vec<_>>() {
+    for filler in ["  ", "──"].into_iter().filter(|_| text.contains('│')).collect::<Vec<_>>()
+    {
         while text.contains(filler) {
             text = text.replace(filler, &filler[filler.len() / 2..]);
         }
@@ -72,7 +76,9 @@ pub(crate) fn text(
 fn mask_after(text: &str, label: &str) -> String {
     let mut parts = text.split(label);
     let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |all, part| all + label + "N" + part.trim_start_matches(|c: char| c.is_ascii_digit()))
+    parts.fold(first, |all, part| {
+        all + label + "N" + part.trim_start_matches(|c: char| c.is_ascii_digit())
+    })
 }
 
 /// Replaces every number, with its unit of time or size; not the digits in a word.
@@ -88,11 +94,12 @@ fn mask_figures(mut text: &str) -> String {
         }
         let unit = |units: &[&str]| units.iter().find_map(|unit| rest.strip_prefix(unit));
         let placeholder;
-        (placeholder, text) = match (unit(&["ns", "µs", "ms", "s"]), unit(&[" B", " kB", " MB", " GB"])) {
-            (Some(rest), _) => ("<time>", rest),
-            (_, Some(rest)) => ("<size>", rest),
-            _ => ("N", rest),
-        };
+        (placeholder, text) =
+            match (unit(&["ns", "µs", "ms", "s"]), unit(&[" B", " kB", " MB", " GB"])) {
+                (Some(rest), _) => ("<time>", rest),
+                (_, Some(rest)) => ("<size>", rest),
+                _ => ("N", rest),
+            };
         masked.push_str(placeholder);
     }
     masked + text

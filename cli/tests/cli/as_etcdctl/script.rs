@@ -1,4 +1,5 @@
-//! Runs `testdata/etcd/etcdctl/script.txt` with etcd's programs or with Synod; that file describes the syntax.
+//! Runs `testdata/etcd/etcdctl/script.txt` with etcd's programs or with Synod; that file describes
+//! the syntax.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -42,17 +43,20 @@ struct Run {
 pub(crate) fn run(programs: &Path, format: &str, steps: &[Step]) -> Vec<Value> {
     // The long election timeout keeps the leader in place on a loaded machine.
     let flags = ["--bcrypt-cost=4", "--strict-reconfig-check=false", "--election-timeout=3000"];
-    let mut cluster = Cluster::of(Program::etcd(&programs.join("etcd")).expect("etcd").with_flags(flags), 1);
+    let mut cluster =
+        Cluster::of(Program::etcd(&programs.join("etcd")).expect("etcd").with_flags(flags), 1);
     cluster.prepare_member();
     let gateway = cluster.members[0].client();
-    let mut run = Run { cluster, gateway, variables: BTreeMap::new(), replacements: Replacements::default() };
+    let mut run =
+        Run { cluster, gateway, variables: BTreeMap::new(), replacements: Replacements::default() };
     run.define_address("DEAD", free_ports(1)[0]);
     for i in 0..2 {
         run.define_address(&format!("CLIENT{i}"), run.cluster.members[i].client);
         run.define_address(&format!("PEER{i}"), run.cluster.members[i].peer);
     }
     let etcdctl = programs.join("etcdctl").display().to_string();
-    let ctl = format!("{etcdctl} --endpoints=http://{} --command-timeout=60s", run.variables["CLIENT0"]);
+    let ctl =
+        format!("{etcdctl} --endpoints=http://{} --command-timeout=60s", run.variables["CLIENT0"]);
     // The default of two seconds is too short for a loaded machine.
     run.variables.insert("CTL".to_owned(), format!("{ctl} --dial-timeout=60s -w {format}"));
     run.variables.insert("ETCDCTL".to_owned(), etcdctl);
@@ -85,8 +89,9 @@ impl Run {
         until("the member has published its URLs", || {
             self.gateway.call("/v3/cluster/member/list", &json!({})).is_ok_and(is_listed)
         });
-        let index =
-            number(&self.gateway.call("/v3/maintenance/status", &json!({})).expect("a status")["raftIndex"]);
+        let index = number(
+            &self.gateway.call("/v3/maintenance/status", &json!({})).expect("a status")["raftIndex"],
+        );
         until("the member has applied that, too", || {
             member.client().call("/v3/maintenance/status", &json!({})).is_ok_and(|status| {
                 status["leader"].is_string() && number(&status["raftAppliedIndex"]) >= index
@@ -95,7 +100,8 @@ impl Run {
         self.learn_ids();
     }
 
-    /// Asks the cluster for its random IDs. This fails, and is not needed, while authentication is enabled.
+    /// Asks the cluster for its random IDs. This fails, and is not needed, while authentication is
+    /// enabled.
     fn learn_ids(&mut self) {
         let id = |value: &Value| value.as_str().and_then(|id| id.parse::<u64>().ok());
         let members = self.gateway.call("/v3/cluster/member/list", &json!({})).unwrap_or_default();
@@ -103,18 +109,22 @@ impl Run {
             self.replacements.add_id(cluster, "cluster");
         }
         for member in members["members"].as_array().into_iter().flatten() {
-            let number = usize::from(!member["peerURLs"].to_string().contains(&self.variables["PEER0"]));
+            let number =
+                usize::from(!member["peerURLs"].to_string().contains(&self.variables["PEER0"]));
             let id = id(&member["ID"]).expect("an ID");
             self.replacements.add_id(id, &format!("member{number}"));
             self.variables.insert(format!("ID{number}"), format!("{id:x}"));
         }
         let leases = self.gateway.call("/v3/lease/leases", &json!({})).unwrap_or_default();
-        let leases = leases["leases"].as_array().into_iter().flatten().filter_map(|lease| id(&lease["ID"]));
+        let leases =
+            leases["leases"].as_array().into_iter().flatten().filter_map(|lease| id(&lease["ID"]));
         // The script's own leases have small IDs.
         for lease in leases.filter(|lease| *lease > u64::from(u32::MAX)) {
             self.replacements.add_id(lease, "lease");
-            self.replacements.add(base64(format!("queue/{lease:x}")), "<queue/lease in base64>".to_owned());
-            let escaped = format!("queue/{lease:x}").bytes().map(|byte| format!("\\x{byte:02x}")).collect();
+            self.replacements
+                .add(base64(format!("queue/{lease:x}")), "<queue/lease in base64>".to_owned());
+            let escaped =
+                format!("queue/{lease:x}").bytes().map(|byte| format!("\\x{byte:02x}")).collect();
             self.replacements.add(escaped, "<queue/lease in hex>".to_owned());
             self.variables.insert("LEASE".to_owned(), format!("{lease:x}"));
         }
@@ -125,10 +135,14 @@ impl Run {
         let (stdout, stderr) = (directory.join("stdout"), directory.join("stderr"));
         let mut shell = Command::new("sh");
         shell.args(["-c", line]).envs(&self.variables).current_dir(&directory).stdin(Stdio::null());
-        shell.stdout(File::create(&stdout).expect("a file")).stderr(File::create(&stderr).expect("a file"));
+        shell
+            .stdout(File::create(&stdout).expect("a file"))
+            .stderr(File::create(&stderr).expect("a file"));
         let mut shell = Process::start(&mut shell);
         if line.starts_with("exec ") {
-            until(line, || shell.has_exited() || fs::metadata(&stdout).is_ok_and(|file| file.len() > 0));
+            until(line, || {
+                shell.has_exited() || fs::metadata(&stdout).is_ok_and(|file| file.len() > 0)
+            });
             if !shell.has_exited() {
                 self.learn_ids();
                 shell.signal(Signal::TERM);
@@ -143,7 +157,12 @@ impl Run {
         }
         let text = |path| {
             let bytes = fs::read(path).expect("the output");
-            normalise::text(&bytes, format == "protobuf", line.contains("# figures vary"), &self.replacements)
+            normalise::text(
+                &bytes,
+                format == "protobuf",
+                line.contains("# figures vary"),
+                &self.replacements,
+            )
         };
         json!({ "format": format, "command": line, "status": status, "stdout": text(&stdout), "stderr": text(&stderr) })
     }

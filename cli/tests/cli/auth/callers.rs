@@ -43,32 +43,38 @@ impl Outcome {
             ("permission denied", Outcome::Denied),
             ("connect to a member", Outcome::NoProxy),
         ];
-        kinds.iter().find(|(text, _)| message.contains(text)).map_or(Outcome::LetIn, |(_, kind)| *kind)
+        kinds
+            .iter()
+            .find(|(text, _)| message.contains(text))
+            .map_or(Outcome::LetIn, |(_, kind)| *kind)
     }
 }
 
 /// Calls any method with a request in JSON, up to its first response.
 pub(crate) fn call(port: u16, token: Option<&str>, method: Method, request: &Value) -> Outcome {
-    let request = DynamicMessage::deserialize(method.input(), request).expect("a request of this method");
+    let request =
+        DynamicMessage::deserialize(method.input(), request).expect("a request of this method");
     let metadata = token.map(|token| ("token".to_owned(), token.to_owned())).into_iter().collect();
     // A watch is refused in a response, not in the call's status.
     let mut cancel_reason = String::new();
-    let outcome = grpc::with_client(port, metadata, async |client| match (method, method.shape()) {
-        (_, Shape::Unary) => client.call::<()>(method, &request).await,
-        (Method::Watch, _) => {
-            let keep_reason = |response: pb::WatchResponse| {
-                cancel_reason = response.cancel_reason;
-                ControlFlow::Break(())
-            };
-            client.stream(method, &request, keep_reason).await
-        }
-        _ => client.stream(method, &request, |()| ControlFlow::Break(())).await,
-    });
+    let outcome =
+        grpc::with_client(port, metadata, async |client| match (method, method.shape()) {
+            (_, Shape::Unary) => client.call::<()>(method, &request).await,
+            (Method::Watch, _) => {
+                let keep_reason = |response: pb::WatchResponse| {
+                    cancel_reason = response.cancel_reason;
+                    ControlFlow::Break(())
+                };
+                client.stream(method, &request, keep_reason).await
+            }
+            _ => client.stream(method, &request, |()| ControlFlow::Break(())).await,
+        });
     let (code, message) = grpc::status(outcome);
     Outcome::of(if code == 0 { &cancel_reason } else { &message })
 }
 
-/// A member with the users `root`, `with`, who may do everything below `a/`, and `without`, who may do nothing.
+/// A member with the users `root`, `with`, who may do everything below `a/`, and `without`, who may
+/// do nothing.
 pub(crate) struct Guarded {
     pub(crate) cluster: Cluster,
     pub(crate) port: u16,
@@ -82,7 +88,10 @@ impl Guarded {
         let port = cluster.members[0].client;
         let guarded = Guarded { cluster, port };
         for user in ["root", "with", "without"] {
-            guarded.change("/v3/auth/user/add", json!({ "name": user, "password": password_of(user) }));
+            guarded.change(
+                "/v3/auth/user/add",
+                json!({ "name": user, "password": password_of(user) }),
+            );
         }
         guarded.change("/v3/auth/user/grant", json!({ "user": "root", "role": "root" }));
         guarded.grant("r", "READWRITE", "a/", "a0");
@@ -117,7 +126,8 @@ impl Guarded {
     /// A new token.
     pub(crate) fn token(&self, user: &str) -> String {
         let request = json!({ "name": user, "password": password_of(user) });
-        let answer = self.member().call("/v3/auth/authenticate", &request).expect("the right password");
+        let answer =
+            self.member().call("/v3/auth/authenticate", &request).expect("the right password");
         answer["token"].as_str().expect("a token").to_owned()
     }
 }
@@ -133,10 +143,14 @@ pub(crate) fn assert_secret(cluster: &Cluster, secrets: &[String]) {
     files(cluster.directory(), &mut places);
     for member in &cluster.members {
         for page in ["/metrics", "/debug/vars"] {
-            places.push((page.to_owned(), member.client().page(page).expect("a page").into_bytes()));
+            places
+                .push((page.to_owned(), member.client().page(page).expect("a page").into_bytes()));
         }
     }
-    assert!(places.iter().any(|(name, bytes)| name.contains("m0") && !bytes.is_empty()), "there is data");
+    assert!(
+        places.iter().any(|(name, bytes)| name.contains("m0") && !bytes.is_empty()),
+        "there is data"
+    );
     for (place, bytes) in &places {
         // The log's files end with zeros.
         for text in bytes.split(|byte| *byte == 0).filter(|text| text.len() >= SECRET_BYTES_MIN) {

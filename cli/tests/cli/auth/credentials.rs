@@ -6,7 +6,8 @@ use synod_api::Method;
 use super::callers::{Guarded, Outcome, call, password_of};
 use crate::common::base64;
 
-/// After a password was changed to nothing, neither the old nor the empty one logs in, also after a restart.
+/// After a password was changed to nothing, neither the old nor the empty one logs in, also after a
+/// restart.
 #[test]
 fn a_password_changed_to_nothing_admits_nobody() {
     let guarded = Guarded::start(&[]);
@@ -20,12 +21,15 @@ fn a_password_changed_to_nothing_admits_nobody() {
         guarded.cluster.members[0].kill();
         guarded.cluster.revive(0);
     }
-    guarded
-        .change_as_root("/v3/auth/user/changepw", json!({ "name": "with", "password": password_of("with") }));
+    guarded.change_as_root(
+        "/v3/auth/user/changepw",
+        json!({ "name": "with", "password": password_of("with") }),
+    );
     assert!(!guarded.token("with").is_empty());
 }
 
-/// A signed token from before a change of roles still renews and reads any lease for root, and one without keys for others.
+/// A signed token from before a change of roles still renews and reads any lease for root, and one
+/// without keys for others.
 #[test]
 fn leases_are_renewed_after_a_change_of_roles() {
     let secret = tempfile::NamedTempFile::new().expect("a file");

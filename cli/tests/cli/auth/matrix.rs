@@ -76,8 +76,8 @@ fn expected(method: Method, who: Who, jwt: bool) -> Outcome {
     }
 }
 
-/// A request that touches keys below `a/` alone, and does no harm to the test when it is carried out. It
-/// never waits for another caller.
+/// A request that touches keys below `a/` alone, and does no harm to the test when it is carried
+/// out. It never waits for another caller.
 fn request(method: Method, who: Who, lease: i64) -> Value {
     let name = format!("a/{}", method.name());
     let key = base64(&name);
@@ -156,7 +156,10 @@ fn run(guarded: &Guarded, jwt: bool) -> (usize, Vec<String>) {
         guarded.change_as_root("/v3/kv/put", json!({ "key": key, "lease": lease }));
         let stale = guarded.token("with");
         let password = password_of("with");
-        guarded.change_as_root("/v3/auth/user/changepw", json!({ "name": "with", "password": password }));
+        guarded.change_as_root(
+            "/v3/auth/user/changepw",
+            json!({ "name": "with", "password": password }),
+        );
         let token_of = |who| match who {
             Who::Nobody => None,
             Who::Bad => Some("abcdefghijklmnop.3".to_owned()),
@@ -167,7 +170,8 @@ fn run(guarded: &Guarded, jwt: bool) -> (usize, Vec<String>) {
         };
         for who in EVERYBODY {
             let token = token_of(who);
-            let outcome = call(guarded.port, token.as_deref(), method, &request(method, who, lease));
+            let outcome =
+                call(guarded.port, token.as_deref(), method, &request(method, who, lease));
             let expected = expected(method, who, jwt);
             if outcome != expected {
                 wrong.push(format!("{method:?} by {who:?}: {outcome:?} instead of {expected:?}"));

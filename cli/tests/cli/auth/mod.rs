@@ -1,6 +1,6 @@
-//! Users, roles and permissions with real members: `matrix` has every method for every kind of caller, `transactions`
-//! what stands inside of transactions, `stories` the life of a cluster with users, `credentials` passwords
-//! and tokens after a change.
+//! Users, roles and permissions with real members: `matrix` has every method for every kind of
+//! caller, `transactions` what stands inside of transactions, `stories` the life of a cluster with
+//! users, `credentials` passwords and tokens after a change.
 
 mod callers;
 mod credentials;

@@ -1,4 +1,5 @@
-//! The life of a cluster with users, with `synod`'s own commands and, where it is installed, with etcdctl.
+//! The life of a cluster with users, with `synod`'s own commands and, where it is installed, with
+//! etcdctl.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -42,7 +43,11 @@ impl Ctl<'_> {
 
     fn fails(&self, user: &str, words: &[&str], why: &str) {
         let (succeeded, said, wrong) = self.run(user, words);
-        assert!(!succeeded && wrong.contains(why), "{} {words:?} by {user:?}: {said}{wrong}", self.program);
+        assert!(
+            !succeeded && wrong.contains(why),
+            "{} {words:?} by {user:?}: {said}{wrong}",
+            self.program
+        );
     }
 }
 
@@ -54,17 +59,20 @@ fn leader(cluster: &Cluster) -> Option<usize> {
     let (name, password) = ANNA.split_once(':')?;
     cluster.members.iter().position(|member| {
         let mut client = member.client();
-        let asked = client.call("/v3/auth/authenticate", &json!({ "name": name, "password": password }));
-        let Some(token) = asked.ok().and_then(|answer| answer["token"].as_str().map(str::to_owned)) else {
+        let asked =
+            client.call("/v3/auth/authenticate", &json!({ "name": name, "password": password }));
+        let Some(token) = asked.ok().and_then(|answer| answer["token"].as_str().map(str::to_owned))
+        else {
             return false;
         };
-        let status = client.with_header("Authorization", &token).call("/v3/maintenance/status", &json!({}));
+        let status =
+            client.with_header("Authorization", &token).call("/v3/maintenance/status", &json!({}));
         status.is_ok_and(|status| status["leader"] == status["header"]["member_id"])
     })
 }
 
-/// Three members; users are added, authentication is enabled, a right is revoked while its watch is open, the leader is
-/// killed, and all members are restarted.
+/// Three members; users are added, authentication is enabled, a right is revoked while its watch is
+/// open, the leader is killed, and all members are restarted.
 fn story(program: &str) {
     let cluster = Cluster::start(3, &["--bcrypt-cost=4", "--log-level=debug"]);
     let ctl = Ctl { program, endpoints: cluster.endpoints() };
@@ -72,7 +80,10 @@ fn story(program: &str) {
         (&["user", "add", ROOT][..], "User root created"),
         (&["user", "add", ANNA], "User anna created"),
         (&["role", "add", "kitchen"], "Role kitchen created"),
-        (&["role", "grant-permission", "--prefix", "kitchen", "readwrite", "soup/"], "Role kitchen updated"),
+        (
+            &["role", "grant-permission", "--prefix", "kitchen", "readwrite", "soup/"],
+            "Role kitchen updated",
+        ),
         (&["role", "grant-permission", "kitchen", "read", "menu"], "Role kitchen updated"),
         (&["user", "grant-role", "anna", "kitchen"], "Role kitchen is granted to user anna"),
         (&["auth", "enable"], "Authentication Enabled"),
@@ -90,8 +101,9 @@ fn story(program: &str) {
     let role = "Role kitchen\nKV Read:\n\tmenu\n\t[soup/, soup0) (prefix soup/)\nKV Write:\n\t[soup/, soup0) (prefix soup/)";
     assert_eq!(ctl.ok(ANNA, &["role", "get", "kitchen"]), role);
 
-    let mut watch =
-        Process::piped(ctl.command(ANNA, &["watch", "--rev=1", "--prefix", "soup/"]).stderr(Stdio::null()));
+    let mut watch = Process::piped(
+        ctl.command(ANNA, &["watch", "--rev=1", "--prefix", "soup/"]).stderr(Stdio::null()),
+    );
     assert_eq!(watch.lines(3), "PUT soup/1 leek");
     ctl.ok(ANNA, &["put", "soup/1", "potato"]);
     assert_eq!(watch.lines(3), "PUT soup/1 potato");
@@ -139,7 +151,8 @@ fn etcdctl_manages_users() {
 fn unused_tokens_expire() {
     let guarded = Guarded::start(&["--auth-token-ttl=2"]);
     let status = |token: &str| call(guarded.port, Some(token), Method::Status, &json!({}));
-    // If this thread is held up for the whole TTL, both kinds of token expire, and the attempt is repeated.
+    // If this thread is held up for the whole TTL, both kinds of token expire, and the attempt is
+    // repeated.
     until("a token in use outlives a younger, unused one", || {
         let used = guarded.token("with");
         // A look at a token is a use, so each poll takes another.

@@ -1,4 +1,5 @@
-//! Everything that may stand inside of a transaction, at any depth, for users with every combination of permissions.
+//! Everything that may stand inside of a transaction, at any depth, for users with every
+//! combination of permissions.
 //!
 //! The expectation is computed from the single accesses that an operation consists of.
 
@@ -38,7 +39,11 @@ fn samples() -> Vec<(&'static str, Value, Vec<Access>)> {
             vec![reads("a/x"), reads("b/x")],
         ),
         ("request_put", json!({ "key": key("a/x") }), vec![writes("a/x")]),
-        ("request_put", json!({ "key": key("a/x"), "prev_kv": true }), vec![writes("a/x"), reads("a/x")]),
+        (
+            "request_put",
+            json!({ "key": key("a/x"), "prev_kv": true }),
+            vec![writes("a/x"), reads("a/x")],
+        ),
         (
             "request_put",
             json!({ "key": key("a/x"), "lease": LEASE }),
@@ -81,7 +86,8 @@ fn transaction(kind: &str, operation: &Value, depth: usize, branch: &str) -> Val
     txn
 }
 
-/// A transaction is let in exactly if its user may do everything in it, also in the branch that is not taken.
+/// A transaction is let in exactly if its user may do everything in it, also in the branch that is
+/// not taken.
 #[test]
 fn nothing_hides_in_a_transaction() {
     let guarded = Guarded::start(&[]);
@@ -96,15 +102,20 @@ fn nothing_hides_in_a_transaction() {
         guarded.change_as_root("/v3/auth/user/grant", json!({ "user": name, "role": name }));
         for (number, (kind, key, end)) in PERMISSIONS.iter().enumerate() {
             if user & (1 << number) != 0 {
-                let perm = json!({ "permType": kind, "key": base64(key), "range_end": base64(end) });
+                let perm =
+                    json!({ "permType": kind, "key": base64(key), "range_end": base64(end) });
                 // A second permission for the same interval would replace the first one.
                 let (role, other) = (&name, format!("{name}-{number}"));
                 let role = if *kind == "WRITE" { &other } else { role };
                 if *kind == "WRITE" {
                     guarded.change_as_root("/v3/auth/role/add", json!({ "name": role }));
-                    guarded.change_as_root("/v3/auth/user/grant", json!({ "user": name, "role": role }));
+                    guarded.change_as_root(
+                        "/v3/auth/user/grant",
+                        json!({ "user": name, "role": role }),
+                    );
                 }
-                guarded.change_as_root("/v3/auth/role/grant", json!({ "name": role, "perm": perm }));
+                guarded
+                    .change_as_root("/v3/auth/role/grant", json!({ "name": role, "perm": perm }));
             }
         }
     }
@@ -113,13 +124,16 @@ fn nothing_hides_in_a_transaction() {
         let token = guarded.token(&format!("u{user}"));
         for (kind, operation, accesses) in samples() {
             let allowed = accesses.iter().all(|access| may(user, *access));
-            for (depth, branch) in [(0, "success"), (0, "failure"), (2, "success"), (3, "failure")] {
+            for (depth, branch) in [(0, "success"), (0, "failure"), (2, "success"), (3, "failure")]
+            {
                 let request = transaction(kind, &operation, depth, branch);
                 let outcome = call(guarded.port, Some(&token), Method::Txn, &request);
                 let expected = if allowed { Outcome::LetIn } else { Outcome::Denied };
                 let_in[usize::from(allowed)] += 1;
                 if outcome != expected {
-                    wrong.push(format!("user {user:04b}: {outcome:?} instead of {expected:?}: {request}"));
+                    wrong.push(format!(
+                        "user {user:04b}: {outcome:?} instead of {expected:?}: {request}"
+                    ));
                 }
             }
         }

@@ -22,7 +22,8 @@ pub(crate) enum Expect {
     Passes(fn(&Value) -> bool),
 }
 
-/// A request over the JSON gateway: its subject, the path below `/v3/`, the body, and the expected response.
+/// A request over the JSON gateway: its subject, the path below `/v3/`, the body, and the expected
+/// response.
 pub(crate) type Row = (&'static str, &'static str, Value, Expect);
 
 /// A member under test.
@@ -74,7 +75,11 @@ impl Bench {
         self.put("still here?", &value);
         // Also on a new connection: the listener could be dead while old connections work.
         let mut fresh = self.cluster.members[0].client();
-        assert_eq!(fresh.read("still here?").expect("a read"), Some(base64(&value)), "after {after}");
+        assert_eq!(
+            fresh.read("still here?").expect("a read"),
+            Some(base64(&value)),
+            "after {after}"
+        );
         let log = self.cluster.members[0].log();
         assert!(!log.contains("panicked"), "after {after}: {log}");
     }
@@ -108,7 +113,11 @@ fn judge(got: Result<Value, CallError>, expected: &Expect) -> Result<(), String>
         Expect::Answer(answer) => answer.to_string(),
         Expect::Passes(_) => "a success of a certain form".to_owned(),
     };
-    if fits { Ok(()) } else { Err(format!("expected {expected:.400}, got {:.400}", format!("{got:?}"))) }
+    if fits {
+        Ok(())
+    } else {
+        Err(format!("expected {expected:.400}, got {:.400}", format!("{got:?}")))
+    }
 }
 
 pub(crate) fn refused(code: i64, sentence: &'static str) -> Expect {

@@ -1,5 +1,5 @@
-//! Every key of etcd's configuration file, in the forms that `bench/config-keys` tried with a real etcd: Synod starts with
-//! the same files, knows every key, and reads the same values.
+//! Every key of etcd's configuration file, in the forms that `bench/config-keys` tried with a real
+//! etcd: Synod starts with the same files, knows every key, and reads the same values.
 
 use std::fs;
 use std::path::Path;
@@ -13,8 +13,9 @@ use synod_rig::Port;
 use crate::common::authority::Authority;
 use crate::common::{Process, SYNOD, eventually};
 
-/// Keys that restrict access and that Synod cannot enforce, so that it refuses a value. `TLSInfo` is that of clients and peers.
-/// The last three are refused only without TLS, as in the recorded files.
+/// Keys that restrict access and that Synod cannot enforce, so that it refuses a value. `TLSInfo`
+/// is that of clients and peers. The last three are refused only without TLS, as in the recorded
+/// files.
 const REFUSED: &str = "TLSInfo.TrustedCAFile TLSInfo.ClientCertAuth TLSInfo.ServerName TLSInfo.CipherSuites TLSInfo.MinVersion \
     TLSInfo.MaxVersion TLSInfo.AllowedCNs TLSInfo.AllowedHostnames ClientTLSInfo.EmptyCN discovery-config.client.secure.server-name \
     discovery-config.client.auth.token TLSInfo.CRLFile TLSInfo.AllowedCN TLSInfo.AllowedHostname";
@@ -34,14 +35,20 @@ const TOLERATED: [(&str, &str); 5] = [
         "null",
         "discovery-config.client.secure discovery-config.client.auth peer-transport-security ServerFeatureGate FlagsExplicitlySet",
     ),
-    ("usual", "cors client-transport-security.client-cert-file client-transport-security.client-key-file"),
+    (
+        "usual",
+        "cors client-transport-security.client-cert-file client-transport-security.client-key-file",
+    ),
 ];
 
-/// Whether docs/reference/etcd-differences.md lists that Synod treats this form of this key in another way.
+/// Whether docs/reference/etcd-differences.md lists that Synod treats this form of this key in
+/// another way.
 fn is_listed(key: &str, form: &str) -> bool {
     let is_refused = REFUSED.split(' ').any(|refused| key.ends_with(refused));
     (is_refused && matches!(form, "usual" | "float"))
-        || TOLERATED.iter().any(|(its, keys)| *its == form && keys.split(' ').any(|listed| listed == key))
+        || TOLERATED
+            .iter()
+            .any(|(its, keys)| *its == form && keys.split(' ').any(|listed| listed == key))
 }
 
 /// Starts a member; returns whether it serves, and its log until then.
@@ -49,8 +56,9 @@ fn start(file: &Path, dir: &Path) -> (bool, String) {
     let mut command = Command::new(SYNOD);
     command.args(["serve", "--config-file"]).arg(file).current_dir(dir);
     let path = dir.join("stderr");
-    let mut member =
-        Process::start(command.stdout(Stdio::null()).stderr(fs::File::create(&path).expect("a log")));
+    let mut member = Process::start(
+        command.stdout(Stdio::null()).stderr(fs::File::create(&path).expect("a log")),
+    );
     eventually("the member serves or exits", || {
         let has_exited = member.has_exited();
         let log = fs::read_to_string(&path).expect("a log");
@@ -64,7 +72,8 @@ fn other_value(file: &Path, key: &str, logged: &Value) -> Option<String> {
     all_flags().find(|flag| flag.name == key && matches!(flag.support, Support::Honoured))?;
     let parsed = config::parse(&[format!("--config-file={}", file.display())], std::iter::empty());
     let Ok(Invocation::Run(values)) = parsed else { panic!("{key}: {parsed:?}") };
-    let (ours, theirs) = (values.get(key), logged.as_str().map_or_else(|| logged.to_string(), str::to_owned));
+    let (ours, theirs) =
+        (values.get(key), logged.as_str().map_or_else(|| logged.to_string(), str::to_owned));
     let ours = match (key, ours) {
         ("heartbeat-interval" | "election-timeout", _) => format!("{ours}ms"),
         ("auto-compaction-retention", _) => format!("{ours}h"),
@@ -72,7 +81,8 @@ fn other_value(file: &Path, key: &str, logged: &Value) -> Option<String> {
         ("data-dir", "") => "m.etcd".to_owned(),
         _ => ours.to_owned(),
     };
-    let is_same = ours == theirs || duration(key, &ours).is_ok_and(|ours| duration(key, &theirs) == Ok(ours));
+    let is_same =
+        ours == theirs || duration(key, &ours).is_ok_and(|ours| duration(key, &theirs) == Ok(ours));
     (!is_same).then(|| format!("the value is {ours}, and etcd's {theirs}"))
 }
 
@@ -94,7 +104,9 @@ fn difference(bases: &Value, row: &Value) -> Option<String> {
         (true, false) => Some("it starts, and etcd does not".to_owned()),
         (false, true) => Some(format!("it does not start: {log}")),
         // etcd logs a zero or an empty text before it replaces it by the default.
-        (true, true) if !row["value"].is_null() && row["form"] != "zero" && row["form"] != "empty" => {
+        (true, true)
+            if !row["value"].is_null() && row["form"] != "zero" && row["form"] != "empty" =>
+        {
             other_value(&file, &text(&row["key"]), &row["value"])
         }
         _ => None,
@@ -105,11 +117,13 @@ fn difference(bases: &Value, row: &Value) -> Option<String> {
 #[test]
 fn every_key_is_treated_as_etcd_treats_it() {
     let record = include_str!("../../../../testdata/etcd/config-keys.jsonl");
-    let rows: Vec<Value> = record.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    let rows: Vec<Value> =
+        record.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let (head, rows) = rows.split_first().expect("a head");
     assert!(rows.len() > 500, "{} rows", rows.len());
     let problem = |row: &Value| {
-        let (key, form) = (row["key"].as_str().expect("a key"), row["form"].as_str().expect("a form"));
+        let (key, form) =
+            (row["key"].as_str().expect("a key"), row["form"].as_str().expect("a form"));
         match (difference(&head["bases"], row), is_listed(key, form)) {
             (Some(difference), false) => Some(format!("{key} ({form}): {difference}")),
             (None, true) => Some(format!("{key} ({form}): listed, but there is no difference")),
@@ -118,8 +132,9 @@ fn every_key_is_treated_as_etcd_treats_it() {
     };
     let problems: Vec<String> = std::thread::scope(|scope| {
         let chunks = rows.chunks(rows.len().div_ceil(4));
-        let threads: Vec<_> =
-            chunks.map(|rows| scope.spawn(|| rows.iter().filter_map(problem).collect::<Vec<_>>())).collect();
+        let threads: Vec<_> = chunks
+            .map(|rows| scope.spawn(|| rows.iter().filter_map(problem).collect::<Vec<_>>()))
+            .collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("no panic")).collect()
     });
     assert!(problems.is_empty(), "{}", problems.join("\n"));

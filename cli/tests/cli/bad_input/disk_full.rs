@@ -1,6 +1,7 @@
 //! A full disk causes a clear error, loses nothing, and has a way out.
 //!
-//! The tests mount a small file system of their own, which needs root; otherwise they report that they were skipped.
+//! The tests mount a small file system of their own, which needs root; otherwise they report that
+//! they were skipped.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -18,7 +19,10 @@ impl Mounted {
         std::fs::create_dir(folder).expect("made");
         let option = format!("size={size},mode=0700");
         let mut command = Command::new("mount");
-        command.args(["-t", "tmpfs", "-o", &option, "synod-test"]).arg(folder).stderr(Stdio::null());
+        command
+            .args(["-t", "tmpfs", "-o", &option, "synod-test"])
+            .arg(folder)
+            .stderr(Stdio::null());
         command.status().is_ok_and(|status| status.success()).then(|| Mounted(folder.to_owned()))
     }
 
@@ -62,9 +66,13 @@ fn value(seed: u64) -> String {
 
 /// Writes keys until one is refused for lack of space; returns their number.
 fn fill_up(client: &mut Client) -> u64 {
-    let refused = (0..2000).find_map(|key| Some((key, client.put(&format!("k{key}"), &value(key)).err()?)));
+    let refused =
+        (0..2000).find_map(|key| Some((key, client.put(&format!("k{key}"), &value(key)).err()?)));
     let (count, refusal) = refused.expect("the volume is small");
-    assert!(count > 50 && format!("{refusal:?}").contains("space exceeded"), "{count}: {refusal:?}");
+    assert!(
+        count > 50 && format!("{refusal:?}").contains("space exceeded"),
+        "{count}: {refusal:?}"
+    );
     count
 }
 
@@ -72,13 +80,17 @@ fn fill_up(client: &mut Client) -> u64 {
 fn thin_out(client: &mut Client, count: u64) {
     let mut revision = json!(0);
     for key in (0..count).filter(|key| key % 3 > 0) {
-        let deleted = client.call("/v3/kv/deleterange", &json!({ "key": base64(format!("k{key}")) }));
+        let deleted =
+            client.call("/v3/kv/deleterange", &json!({ "key": base64(format!("k{key}")) }));
         revision = deleted.expect("deleting needs no room")["header"]["revision"].clone();
     }
-    client.call("/v3/kv/compaction", &json!({ "revision": revision })).expect("nor does compacting");
+    client
+        .call("/v3/kv/compaction", &json!({ "revision": revision }))
+        .expect("nor does compacting");
 }
 
-/// A member whose log cannot grow waits, says so, and continues when there is room. It can be stopped meanwhile.
+/// A member whose log cannot grow waits, says so, and continues when there is room. It can be
+/// stopped meanwhile.
 #[test]
 fn while_it_writes() {
     let cluster = Cluster::prepare(3, &[]);
@@ -95,7 +107,9 @@ fn while_it_writes() {
             count += 1;
             assert!(count < 500, "a disk of 64 MiB took 100 MB");
         }
-        until("it is not ready", || full.http().get("/readyz").is_ok_and(|it| it.text().contains("is full")));
+        until("it is not ready", || {
+            full.http().get("/readyz").is_ok_and(|it| it.text().contains("is full"))
+        });
         ballast
     };
     drop(fill_log(1));
@@ -125,7 +139,8 @@ fn a_compaction_is_the_way_out() {
     assert_eq!(everything(&mut revived(&cluster)).len() as u64, count.div_ceil(3));
 }
 
-/// A member whose log is elsewhere stops the writes at the others, too, until a compaction has freed its data volume.
+/// A member whose log is elsewhere stops the writes at the others, too, until a compaction has
+/// freed its data volume.
 #[test]
 fn a_full_data_volume_raises_the_alarm() {
     let cluster = Cluster::prepare(3, &[]);
@@ -143,8 +158,8 @@ fn a_full_data_volume_raises_the_alarm() {
     until("the alarm is cleared", || client.put("k0", &value(0)).is_ok());
 }
 
-/// The state is larger than the volume before compression, and more than half of it after. A member gets it again, once
-/// with nearly all of its own files left, and once with none.
+/// The state is larger than the volume before compression, and more than half of it after. A member
+/// gets it again, once with nearly all of its own files left, and once with none.
 #[test]
 fn a_repair_fits_on_the_volume() {
     let cluster = Cluster::prepare(3, &["--snapshot-count=5", "--snapshot-bytes=2000000"]);
@@ -153,7 +168,8 @@ fn a_repair_fits_on_the_volume() {
     cluster.start_all();
     cluster.await_ready();
     let mut client = cluster.members[1].client();
-    (0..360).for_each(|key| _ = client.put(&format!("k{key}"), &value(key)).expect("there is room"));
+    (0..360)
+        .for_each(|key| _ = client.put(&format!("k{key}"), &value(key)).expect("there is room"));
     for (round, lost) in [1, usize::MAX].into_iter().enumerate() {
         until("it has caught up", || member.client().read("k359").is_ok());
         assert!(member.terminate().success());
@@ -161,24 +177,29 @@ fn a_repair_fits_on_the_volume() {
         let mut files: Vec<_> =
             entries.filter(|it| it.file_name().to_string_lossy().starts_with("values-")).collect();
         files.sort_by_key(std::fs::DirEntry::file_name);
-        files.iter().take(lost).for_each(|file| std::fs::remove_file(file.path()).expect("deleted"));
+        files
+            .iter()
+            .take(lost)
+            .for_each(|file| std::fs::remove_file(file.path()).expect("deleted"));
         let mut repaired = revived(&cluster);
-        assert!(
-            (0..360).all(|key| repaired.read(&format!("k{key}")).expect("read") == Some(base64(value(key))))
-        );
+        assert!((0..360).all(
+            |key| repaired.read(&format!("k{key}")).expect("read") == Some(base64(value(key)))
+        ));
         assert!(member.log().matches("received a peer's snapshot").count() > round);
     }
 }
 
-/// If there is no space for a log, the start fails with an error that names the folder, and succeeds once there is
-/// space.
+/// If there is no space for a log, the start fails with an error that names the folder, and
+/// succeeds once there is space.
 #[test]
 fn before_it_begins() {
     let cluster = Cluster::prepare(1, &[]);
     let Some(disk) = Mounted::at(&cluster.members[0].data, "1m") else { return skipped() };
     let (status, output) = cluster.members[0].run_to_the_end("--log-level=info");
     assert!(
-        !status.success() && output.contains("not enough disk space for") && output.contains("log-"),
+        !status.success()
+            && output.contains("not enough disk space for")
+            && output.contains("log-"),
         "{output}"
     );
     disk.grow("32m");
@@ -219,14 +240,15 @@ fn short_values_leave_room_for_a_snapshot() {
     let Some(_disk) = Mounted::at(&cluster.members[0].data, "8m") else { return skipped() };
     let mut client = revived(&cluster);
     let put = |key: u64| json!({ "request_put": { "key": base64(format!("k{key}")), "value": base64("v".repeat(350)) } });
-    let batch =
-        |number: u64| json!({ "success": (0..100).map(|key| put(number * 100 + key)).collect::<Vec<_>>() });
+    let batch = |number: u64| json!({ "success": (0..100).map(|key| put(number * 100 + key)).collect::<Vec<_>>() });
     let refusal = (0..400).find_map(|number| client.call("/v3/kv/txn", &batch(number)).err());
     assert!(format!("{refusal:?}").contains("space exceeded"), "{refusal:?}");
-    let deleted =
-        client.call("/v3/kv/deleterange", &json!({ "key": base64("k"), "range_end": base64("k6") }));
+    let deleted = client
+        .call("/v3/kv/deleterange", &json!({ "key": base64("k"), "range_end": base64("k6") }));
     let revision = &deleted.expect("deleting needs no room")["header"]["revision"];
-    client.call("/v3/kv/compaction", &json!({ "revision": revision })).expect("nor does compacting");
+    client
+        .call("/v3/kv/compaction", &json!({ "revision": revision }))
+        .expect("nor does compacting");
     (0..30).for_each(|number| {
         until("there is room again", || client.call("/v3/kv/txn", &batch(number)).is_ok())
     });

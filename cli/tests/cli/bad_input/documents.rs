@@ -1,4 +1,5 @@
-//! `docs/reference/errors.md` explains every error message for clients, and every reason for a member not to start.
+//! `docs/reference/errors.md` explains every error message for clients, and every reason for a
+//! member not to start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,8 +35,11 @@ fn source(ending: &str) -> String {
 
 /// The string literals of a source file.
 fn literals(source: &str) -> Vec<String> {
-    let code =
-        source.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
+    let code = source
+        .lines()
+        .filter(|line| !line.trim_start().starts_with("//"))
+        .collect::<Vec<_>>()
+        .join("\n");
     code.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
@@ -44,14 +48,16 @@ fn literals(source: &str) -> Vec<String> {
 fn every_sentence_for_clients_is_explained() {
     let document = document();
     let sentences = literals(&source("front/src/status.rs"));
-    let sentences: Vec<_> = sentences.iter().filter(|it| it.contains(' ') && !it.contains('{')).collect();
+    let sentences: Vec<_> =
+        sentences.iter().filter(|it| it.contains(' ') && !it.contains('{')).collect();
     assert!(sentences.len() > 30, "{sentences:?}");
-    let missing: Vec<_> = sentences.into_iter().filter(|it| !document.contains(it.as_str())).collect();
+    let missing: Vec<_> =
+        sentences.into_iter().filter(|it| !document.contains(it.as_str())).collect();
     assert!(missing.is_empty(), "docs/reference/errors.md lacks {missing:#?}");
 }
 
-/// Every error of the log, the folder and the member is explained. The search uses the first constant words of a
-/// message.
+/// Every error of the log, the folder and the member is explained. The search uses the first
+/// constant words of a message.
 #[test]
 fn every_reason_not_to_start_is_explained() {
     let document = document();
@@ -60,12 +66,16 @@ fn every_reason_not_to_start_is_explained() {
         for error in source(ending).split("#[error(").skip(1) {
             let sentence = literals(error).remove(0);
             // The text between placeholders.
-            let constant =
-                sentence.split('{').map(|piece| piece.split_once('}').map_or(piece, |(_, rest)| rest));
+            let constant = sentence
+                .split('{')
+                .map(|piece| piece.split_once('}').map_or(piece, |(_, rest)| rest));
             let mut parts = constant.flat_map(|piece| piece.split([':', ';'])).map(str::trim);
             let Some(phrase) = parts.find(|part| part.contains(' ')) else { continue };
             seen += 1;
-            assert!(document.contains(phrase), "docs/reference/errors.md lacks '{phrase}' of {ending}");
+            assert!(
+                document.contains(phrase),
+                "docs/reference/errors.md lacks '{phrase}' of {ending}"
+            );
         }
     }
     assert!(seen > 15, "only {seen} errors were found");

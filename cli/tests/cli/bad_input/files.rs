@@ -1,9 +1,10 @@
-//! Damaged data folders: files that are truncated, changed, swapped, replaced, missing, of another cluster, or of a
-//! later version.
+//! Damaged data folders: files that are truncated, changed, swapped, replaced, missing, of another
+//! cluster, or of a later version.
 //!
-//! In every case the member either refuses to start, with an error that names the file (or the folder, if a file is
-//! missing), or serves everything acknowledged. The tests of `synod-wal` cover every byte; these run the built program
-//! on a sample: every boundary of every structure, and some offsets in between.
+//! In every case the member either refuses to start, with an error that names the file (or the
+//! folder, if a file is missing), or serves everything acknowledged. The tests of `synod-wal` cover
+//! every byte; these run the built program on a sample: every boundary of every structure, and some
+//! offsets in between.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -15,16 +16,18 @@ use super::specimen::{End, Outcome, Specimen};
 const LOG_HEADER: usize = 128;
 const BATCH_HEADER: usize = 40;
 
-/// A few hundred values and a snapshot: the log is a checkpoint, followed by the records since the snapshot.
+/// A few hundred values and a snapshot: the log is a checkpoint, followed by the records since the
+/// snapshot.
 fn with_snapshot(end: End) -> Specimen {
-    let specimen = Specimen::make("a", 300, 100, &["--snapshot-count=1", "--snapshot-bytes=30000"], end);
+    let specimen =
+        Specimen::make("a", 300, 100, &["--snapshot-count=1", "--snapshot-bytes=30000"], end);
     snapshot_of(&specimen);
     assert_eq!(specimen.files("log-").len(), 2);
     specimen
 }
 
-/// The name of the snapshot that the log is based on, by the log's header. There may be a later one, complete or
-/// partial, without a checkpoint.
+/// The name of the snapshot that the log is based on, by the log's header. There may be a later
+/// one, complete or partial, without a checkpoint.
 fn snapshot_of(specimen: &Specimen) -> String {
     let log = specimen.content(&specimen.files("log-").remove(0));
     let at = u64::from_le_bytes(log[56..64].try_into().expect("eight bytes"));
@@ -72,16 +75,19 @@ fn batches(content: &[u8]) -> Vec<usize> {
         .collect()
 }
 
-/// Whether the byte at `at` of a log belongs to its header or to a batch of records, and not to an end mark or to
-/// padding.
+/// Whether the byte at `at` of a log belongs to its header or to a batch of records, and not to an
+/// end mark or to padding.
 fn holds_records(content: &[u8], at: usize) -> bool {
     const MARK: u8 = 3;
     let ends = |start: usize| {
-        let body = u32::from_le_bytes(content[start + 4..start + 8].try_into().expect("four bytes"));
+        let body =
+            u32::from_le_bytes(content[start + 4..start + 8].try_into().expect("four bytes"));
         start + BATCH_HEADER + body as usize
     };
     at < LOG_HEADER
-        || batches(content).into_iter().any(|it| content[it] != MARK && (it..ends(it)).contains(&at))
+        || batches(content)
+            .into_iter()
+            .any(|it| content[it] != MARK && (it..ends(it)).contains(&at))
 }
 
 /// Every boundary of the structures of a file, and some offsets in between.
@@ -116,7 +122,8 @@ fn places(name: &str, content: &[u8]) -> Vec<usize> {
     places
 }
 
-/// Whether a start does not need a file: `applied` and `outline` repeat the log, and `identity` has a copy.
+/// Whether a start does not need a file: `applied` and `outline` repeat the log, and `identity` has
+/// a copy.
 fn is_dispensable(file: &str) -> bool {
     ["lock", "applied", "outline", "runs", "peers", "identity", "identity.copy"].contains(&file)
         || file.ends_with(".tmp")
@@ -135,12 +142,16 @@ fn truncated() {
             // A page of zeros proves the end of the log.
             let is_end = file.starts_with("log-") && at >= data_end(&content) + 4096;
             let empty_of_promises = is_dispensable(&file) || is_end;
-            assert!(empty_of_promises || outcome != Outcome::Whole, "{file} cut at {at} was not noticed");
+            assert!(
+                empty_of_promises || outcome != Outcome::Whole,
+                "{file} cut at {at} was not noticed"
+            );
         }
     }
 }
 
-/// Zeros over the end of the log and its mark look like an unfinished write, but `applied` proves that it was synced.
+/// Zeros over the end of the log and its mark look like an unfinished write, but `applied` proves
+/// that it was synced.
 #[test]
 fn zeroed_end() {
     let specimen = Specimen::make("a", 200, 100, &[], End::Orderly);
@@ -174,14 +185,16 @@ fn flipped() {
     }
 }
 
-/// Another kind of file under the same name causes an error; it is never waited for, followed or overwritten.
+/// Another kind of file under the same name causes an error; it is never waited for, followed or
+/// overwritten.
 #[test]
 fn replaced() {
     let specimen = with_snapshot(End::Killed);
     let outside = tempfile::tempdir().expect("a directory");
     let log = specimen.files("log-").remove(0);
     let snapshot = snapshot_of(&specimen);
-    let fifo = |path: &Path| assert!(Command::new("mkfifo").arg(path).status().expect("mkfifo").success());
+    let fifo =
+        |path: &Path| assert!(Command::new("mkfifo").arg(path).status().expect("mkfifo").success());
     let remove = |path: &Path| {
         if path.exists() {
             fs::remove_file(path).expect("removed");
@@ -213,8 +226,14 @@ fn replaced() {
         let target = outside.path().join("precious");
         fs::write(&target, "precious").expect("written");
         refuse("a link to another file", &|path| symlink(&target, path).expect("linked"));
-        assert_eq!(fs::read(&target).expect("still there"), b"precious", "{file}: a link was followed");
-        refuse("a link to nothing", &|path| symlink(outside.path().join("nothing"), path).expect("linked"));
+        assert_eq!(
+            fs::read(&target).expect("still there"),
+            b"precious",
+            "{file}: a link was followed"
+        );
+        refuse("a link to nothing", &|path| {
+            symlink(outside.path().join("nothing"), path).expect("linked")
+        });
         assert!(!outside.path().join("nothing").exists(), "{file}: a link was followed");
     }
     for file in [&log, &snapshot] {
@@ -234,19 +253,22 @@ fn unreadable_without_capabilities() {
     let specimen = with_snapshot(End::Killed);
     let log = specimen.files("log-").remove(0);
     let snapshot = snapshot_of(&specimen);
-    // Root can read files of any mode, so the members that this thread starts run without those capabilities.
+    // Root can read files of any mode, so the members that this thread starts run without those
+    // capabilities.
     if rustix::process::geteuid().is_root() {
         #[cfg(not(target_os = "linux"))]
         return crate::common::skip("root can read files of any mode");
         #[cfg(target_os = "linux")]
-        for capability in
-            [rustix::thread::CapabilitySet::DAC_OVERRIDE, rustix::thread::CapabilitySet::DAC_READ_SEARCH]
-        {
+        for capability in [
+            rustix::thread::CapabilitySet::DAC_OVERRIDE,
+            rustix::thread::CapabilitySet::DAC_READ_SEARCH,
+        ] {
             rustix::thread::remove_capability_from_bounding_set(capability)
                 .expect("root may drop a capability");
         }
     }
-    let closed = |path: &Path| fs::set_permissions(path, fs::Permissions::from_mode(0o0)).expect("closed");
+    let closed =
+        |path: &Path| fs::set_permissions(path, fs::Permissions::from_mode(0o0)).expect("closed");
     for file in ["identity", &log, &snapshot] {
         assert_ne!(spoil(&specimen, file, "of mode 0", closed), Outcome::Whole, "{file} of mode 0");
     }
@@ -277,8 +299,10 @@ fn swapped() {
     let content = specimen.content(&log);
     // Two adjacent batches of the same length.
     let starts = batches(&content);
-    let pair =
-        starts.windows(3).find(|it| it[2] - it[1] == it[1] - it[0]).expect("two batches of one length");
+    let pair = starts
+        .windows(3)
+        .find(|it| it[2] - it[1] == it[1] - it[0])
+        .expect("two batches of one length");
     let (a, b, c) = (pair[0], pair[1], pair[2]);
     let swapped = [&content[..a], &content[b..c], &content[a..b], &content[c..]].concat();
     must_refuse(&specimen, &log, "is damaged", |path| fs::write(path, swapped).expect("written"));
@@ -288,13 +312,16 @@ fn swapped() {
     must_refuse(&specimen, &log, "is damaged", |path| {
         fs::write(path, specimen.content(&snapshot)).expect("written")
     });
-    must_refuse(&specimen, &snapshot, "is damaged", |path| fs::write(path, &content).expect("written"));
-    let repaired =
-        specimen.spoilt(|data| fs::write(data.join("identity"), &content[..4096]).expect("written"));
+    must_refuse(&specimen, &snapshot, "is damaged", |path| {
+        fs::write(path, &content).expect("written")
+    });
+    let repaired = specimen
+        .spoilt(|data| fs::write(data.join("identity"), &content[..4096]).expect("written"));
     assert_eq!(repaired, Outcome::Whole);
 
     let later = "snapshot-00000000ffffffff";
-    // Alone, it is not the snapshot that the log is based on; in addition to that one, it does no harm.
+    // Alone, it is not the snapshot that the log is based on; in addition to that one, it does no
+    // harm.
     must_refuse(&specimen, &snapshot, "is missing, but the log depends on it", |path| {
         fs::rename(path, path.with_file_name(later)).expect("renamed");
     });
@@ -315,7 +342,10 @@ fn two_segments() {
     assert_eq!(logs.len(), 2);
     for lost in &logs {
         let outcome = specimen.spoilt(|data| fs::remove_file(data.join(lost)).expect("removed"));
-        assert!(matches!(&outcome, Outcome::Refused(said) if said.contains("log-")), "{lost}: {outcome:?}");
+        assert!(
+            matches!(&outcome, Outcome::Refused(said) if said.contains("log-")),
+            "{lost}: {outcome:?}"
+        );
     }
     let exchanged = specimen.spoilt(|data| {
         fs::write(data.join(&logs[0]), specimen.content(&logs[1])).expect("written");
@@ -334,23 +364,37 @@ fn two_segments() {
 #[test]
 fn foreign_and_later() {
     let ours = with_snapshot(End::Orderly);
-    let theirs =
-        Specimen::make("b", 300, 100, &["--snapshot-count=1", "--snapshot-bytes=30000"], End::Orderly);
+    let theirs = Specimen::make(
+        "b",
+        300,
+        100,
+        &["--snapshot-count=1", "--snapshot-bytes=30000"],
+        End::Orderly,
+    );
     let (log, their_log) = (ours.files("log-").remove(0), theirs.files("log-").remove(0));
-    must_refuse(&ours, &log, "", |path| fs::write(path, theirs.content(&their_log)).expect("written"));
+    must_refuse(&ours, &log, "", |path| {
+        fs::write(path, theirs.content(&their_log)).expect("written")
+    });
     let alone = ours.spoilt(|data| {
         ours.files("log-").iter().for_each(|log| fs::remove_file(data.join(log)).expect("removed"));
         fs::write(data.join(&their_log), theirs.content(&their_log)).expect("written");
     });
-    assert!(matches!(&alone, Outcome::Refused(said) if said.contains("belongs to cluster")), "{alone:?}");
+    assert!(
+        matches!(&alone, Outcome::Refused(said) if said.contains("belongs to cluster")),
+        "{alone:?}"
+    );
     let snapshot = snapshot_of(&ours);
     let their_snapshot = snapshot_of(&theirs);
     must_refuse(&ours, &snapshot, "", |path| {
         fs::write(path, theirs.content(&their_snapshot)).expect("written")
     });
-    let other =
-        ours.spoilt(|data| fs::write(data.join("identity"), theirs.content("identity")).expect("written"));
-    assert!(matches!(&other, Outcome::Refused(said) if said.contains("belongs to cluster")), "{other:?}");
+    let other = ours.spoilt(|data| {
+        fs::write(data.join("identity"), theirs.content("identity")).expect("written")
+    });
+    assert!(
+        matches!(&other, Outcome::Refused(said) if said.contains("belongs to cluster")),
+        "{other:?}"
+    );
 
     // With a valid checksum, so that the version is the reason for the refusal.
     let later = |content: &[u8], version: u32, sum_at: usize| {
@@ -363,15 +407,25 @@ fn foreign_and_later() {
     must_refuse(&ours, &log, "has format version 3, but this release supports up to 2", |path| {
         fs::write(path, later(&ours.content(&log), 3, 124)).expect("written")
     });
-    must_refuse(&ours, &snapshot, "has format version 2, but this release supports up to 1", |path| {
-        fs::write(path, later(&ours.content(&snapshot), 2, 60)).expect("written");
-    });
+    must_refuse(
+        &ours,
+        &snapshot,
+        "has format version 2, but this release supports up to 1",
+        |path| {
+            fs::write(path, later(&ours.content(&snapshot), 2, 60)).expect("written");
+        },
+    );
     let text = String::from_utf8(ours.content("identity"))
         .expect("text")
         .replace("synod-member 2", "synod-member 3");
     let (body, _) = text.rsplit_once("sum ").expect("a sum");
     let text = format!("{body}sum {:08x}\n", crc32c::crc32c(body.as_bytes()));
-    must_refuse(&ours, "identity", "'synod-member 3' is not a format that this version knows", |path| {
-        fs::write(path, text).expect("written");
-    });
+    must_refuse(
+        &ours,
+        "identity",
+        "'synod-member 3' is not a format that this version knows",
+        |path| {
+            fs::write(path, text).expect("written");
+        },
+    );
 }

@@ -1,7 +1,8 @@
 //! Invalid flags, variables and folders; `serve` has the more common ones.
 //!
-//! An invalid flag ends the program with status 2 and one sentence, an unusable folder or port with status 1 and a log
-//! line. The messages are compared word by word, because operators depend on them.
+//! An invalid flag ends the program with status 2 and one sentence, an unusable folder or port with
+//! status 1 and a log line. The messages are compared word by word, because operators depend on
+//! them.
 
 use std::fs;
 use std::io;
@@ -161,10 +162,15 @@ fn expect(flags: &[&str], variables: &[(&str, &str)], sentence: &str) {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(said, format!("synod serve: {sentence}\n"), "{flags:?} {variables:?}");
     assert_eq!(output.status.code(), Some(2), "{flags:?} {variables:?}");
-    assert_eq!(fs::read_dir(folder.path()).expect("a folder").count(), 0, "{flags:?}: something was made");
+    assert_eq!(
+        fs::read_dir(folder.path()).expect("a folder").count(),
+        0,
+        "{flags:?}: something was made"
+    );
 }
 
-/// A variable that conflicts with a flag, or with its older name, is an error; an unknown one is reported.
+/// A variable that conflicts with a flag, or with its older name, is an error; an unknown one is
+/// reported.
 #[test]
 fn variables_that_conflict() {
     let shadowed = |variable: &str, flag: &str| {
@@ -178,14 +184,26 @@ fn variables_that_conflict() {
     expect(&["--name=a"], &[("ETCD_NAME", "b")], &shadowed("ETCD_NAME", "name"));
     expect(&["--name=a"], &[("ETCD_NAME", "a")], &shadowed("ETCD_NAME", "name"));
     expect(&["--watch-progress-notify-interval=1m"], &[(OLD, "1m")], &shadowed(OLD, FLAG));
-    expect(&["--experimental-watch-progress-notify-interval=1m"], &[(NEW, "1m")], &shadowed(NEW, FLAG));
+    expect(
+        &["--experimental-watch-progress-notify-interval=1m"],
+        &[(NEW, "1m")],
+        &shadowed(NEW, FLAG),
+    );
     expect(
         &[],
         &[("ETCD_PRE_VOTE", "maybe")],
         "ETCD_PRE_VOTE in the environment: --pre-vote=maybe: not a boolean; expected true or false",
     );
-    expect(&[], &[("ETCD_CERT_FILE", "x.pem")], "--cert-file is set, but --key-file is not: both are needed");
-    expect(&[], &[("ETCD_ELECTION_TIMEOUT", "x")], &format!("--election-timeout=x: {WHOLE} 1 to 50000"));
+    expect(
+        &[],
+        &[("ETCD_CERT_FILE", "x.pem")],
+        "--cert-file is set, but --key-file is not: both are needed",
+    );
+    expect(
+        &[],
+        &[("ETCD_ELECTION_TIMEOUT", "x")],
+        &format!("--election-timeout=x: {WHOLE} 1 to 50000"),
+    );
     expect(
         &[],
         &[("ETCD_LISTEN_PEER_URLS", "http://h:0")],
@@ -196,17 +214,21 @@ fn variables_that_conflict() {
     quiet(command.arg("serve")).envs([(OLD, "1m"), (NEW, "2m")]);
     let said = String::from_utf8_lossy(&command.output().expect("it ends").stderr).into_owned();
     assert!(
-        said.ends_with("sets --watch-progress-notify-interval a second time (unset one of the two)\n"),
+        said.ends_with(
+            "sets --watch-progress-notify-interval a second time (unset one of the two)\n"
+        ),
         "{said}"
     );
     // An unknown variable may belong to another program: it only causes a warning.
     let cluster = Cluster::prepare(1, &[]);
-    cluster.members[0].configure(|launch| _ = launch.env.insert("ETCD_NMAE".into(), Some("b".into())));
+    cluster.members[0]
+        .configure(|launch| _ = launch.env.insert("ETCD_NMAE".into(), Some("b".into())));
     cluster.revive(0);
     cluster.members[0].await_log("unrecognized environment variable ETCD_NMAE\"");
 }
 
-/// An unusable folder or port ends the start with status 1 and its name; a folder in use is not changed.
+/// An unusable folder or port ends the start with status 1 and its name; a folder in use is not
+/// changed.
 #[test]
 fn folders_and_ports() {
     let cluster = Cluster::start(1, &[]);
@@ -239,7 +261,8 @@ fn folders_and_ports() {
             "{data}: expected '{sentence}' in {said}"
         );
     }
-    let in_use = format!("--listen-client-urls=http://[::ffff:127.0.0.1]:{}", cluster.members[0].client);
+    let in_use =
+        format!("--listen-client-urls=http://[::ffff:127.0.0.1]:{}", cluster.members[0].client);
     let (status, said) = other.members[0].run_to_the_end(&in_use);
     assert!(status.code() == Some(1) && said.contains("(--listen-client-urls): "), "{said}");
     assert_eq!(cluster.members[0].client().read("a").expect("it serves on"), Some(base64("1")));
@@ -275,11 +298,17 @@ fn wrong_clocks() {
     let member = &cluster.members[0];
     let library = cluster.directory().join("wrong_clock.so");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/wrong_clock.c");
-    let (status, said) = ended(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source));
+    let (status, said) =
+        ended(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source));
     assert!(status.success(), "{said}");
 
-    let clocks =
-        [(60 * YEAR, "2029"), (-1, "1969"), (0, "1970"), (9000 * YEAR, "10964"), (56 * YEAR, "2025")];
+    let clocks = [
+        (60 * YEAR, "2029"),
+        (-1, "1969"),
+        (0, "1970"),
+        (9000 * YEAR, "10964"),
+        (56 * YEAR, "2025"),
+    ];
     for (round, (seconds, year)) in clocks.into_iter().enumerate() {
         member.configure(|launch| {
             launch.env.insert("LD_PRELOAD".into(), Some(library.clone().into()));

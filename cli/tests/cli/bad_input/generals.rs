@@ -1,6 +1,7 @@
 //! Invalid numbers of generals, traitors and rounds for `synod simulate generals`.
 //!
-//! They give status 2 and one sentence with the allowed values, compared word by word, or clap's message.
+//! They give status 2 and one sentence with the allowed values, compared word by word, or clap's
+//! message.
 
 use std::process::{Command, Stdio};
 
@@ -38,7 +39,10 @@ fn wrong_numbers() {
         ),
         (&["--generals=4", "--seeds=0"], "--seeds 0: 1 to 10000000 are possible"),
         (&["--seeds=10000001"], "--seeds 10000001: 1 to 10000000 are possible"),
-        (&["--generals=4", "--seed=18446744073709551615"], "--seed and --seeds together are beyond 2^64"),
+        (
+            &["--generals=4", "--seed=18446744073709551615"],
+            "--seed and --seeds together are beyond 2^64",
+        ),
         (
             &["--generals=3", "--exhaustive", "--game=12"],
             "--game 12: 0 to 11 are possible with OM(1), 3 generals, 1 traitor",

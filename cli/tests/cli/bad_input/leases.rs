@@ -35,9 +35,19 @@ fn edges() {
             grant(9_000_000_000, 9),
             answer(json!({ "ID": "9", "TTL": "9000000000" })),
         ),
-        ("a second longer", "lease/grant", grant(9_000_000_001, 10), refused(OUT_OF_RANGE, TOO_LONG)),
+        (
+            "a second longer",
+            "lease/grant",
+            grant(9_000_000_001, 10),
+            refused(OUT_OF_RANGE, TOO_LONG),
+        ),
         ("span i64::MAX", "lease/grant", grant(i64::MAX, 10), refused(OUT_OF_RANGE, TOO_LONG)),
-        ("a negative id", "lease/grant", grant(600, -5), answer(json!({ "ID": "-5", "TTL": "600" }))),
+        (
+            "a negative id",
+            "lease/grant",
+            grant(600, -5),
+            answer(json!({ "ID": "-5", "TTL": "600" })),
+        ),
         (
             "the smallest id",
             "lease/grant",
@@ -56,7 +66,12 @@ fn edges() {
             grant(600, -5),
             refused(PRECONDITION, "etcdserver: lease already exists"),
         ),
-        ("too long, and an id twice", "lease/grant", grant(i64::MAX, -5), refused(OUT_OF_RANGE, TOO_LONG)),
+        (
+            "too long, and an id twice",
+            "lease/grant",
+            grant(i64::MAX, -5),
+            refused(OUT_OF_RANGE, TOO_LONG),
+        ),
         (
             "a key on a negative lease",
             "kv/put",
@@ -77,7 +92,9 @@ fn edges() {
             "renewed without an id",
             "lease/keepalive",
             json!({}),
-            Expect::Passes(|line| line["result"]["header"].is_object() && line["result"]["TTL"].is_null()),
+            Expect::Passes(|line| {
+                line["result"]["header"].is_object() && line["result"]["TTL"].is_null()
+            }),
         ),
         (
             "what is left of a revoked one",
@@ -103,7 +120,8 @@ fn edges() {
     bench.is_sound("the edges of leases");
 }
 
-/// Thousands of leases that expire at the same time are revoked with their keys, while other requests are served.
+/// Thousands of leases that expire at the same time are revoked with their keys, while other
+/// requests are served.
 #[test]
 fn thousands_end_together() {
     // A member revokes at most 750 per second.
@@ -115,12 +133,19 @@ fn thousands_end_together() {
         assert_eq!(status, (0, String::new()));
     }
     // A key for each lease that still exists, the youngest first.
-    let put = |lease| pb::PutRequest { key: format!("leased-{lease}").into(), lease, ..Default::default() };
+    let put = |lease| pb::PutRequest {
+        key: format!("leased-{lease}").into(),
+        lease,
+        ..Default::default()
+    };
     let puts: Vec<_> = (1..=COUNT).rev().map(|lease| put(lease).encode_to_vec()).collect();
     let mut attached = 0;
     for (code, message) in grpc::call_all(bench.port(), Method::Put, &puts) {
         attached += u32::from(code == 0);
-        assert!(code == 0 || (code, message.as_str()) == (NOT_FOUND, NOT_THERE), "{code}: {message}");
+        assert!(
+            code == 0 || (code, message.as_str()) == (NOT_FOUND, NOT_THERE),
+            "{code}: {message}"
+        );
     }
     assert!(attached > 0, "all leases ended before a single key was put");
     let mut round = 0;
@@ -129,7 +154,8 @@ fn thousands_end_together() {
         bench.put("served", round.to_string());
         bench.must("lease/leases", &json!({}))["leases"].is_null()
     });
-    let leased = json!({ "key": base64("leased-"), "range_end": base64("leased."), "count_only": true });
+    let leased =
+        json!({ "key": base64("leased-"), "range_end": base64("leased."), "count_only": true });
     bench.ask([("no key is left", "kv/range", leased, answer(json!({})))]);
     bench.is_sound("the end of many leases");
 }
@@ -151,8 +177,8 @@ fn renew(port: u16, id: i64, count: usize) -> Vec<i64> {
     ttls
 }
 
-/// A lease is revoked while it is renewed: every renewal gets a response, in order; after the first TTL of 0, no other
-/// follows.
+/// A lease is revoked while it is renewed: every renewal gets a response, in order; after the first
+/// TTL of 0, no other follows.
 #[test]
 fn revoked_while_renewed() {
     const RENEWALS: usize = 2000;

@@ -18,7 +18,8 @@ fn keys_of(answer: &Value) -> Vec<&str> {
     answer["kvs"].as_array().into_iter().flatten().filter_map(|kv| kv["key"].as_str()).collect()
 }
 
-/// A key may be any non-empty bytes; empty ranges return nothing; a key of 1.4 MB and ten thousand prefixes work.
+/// A key may be any non-empty bytes; empty ranges return nothing; a key of 1.4 MB and ten thousand
+/// prefixes work.
 #[test]
 fn keys() {
     let mut bench = Bench::start(&[]);
@@ -75,7 +76,8 @@ fn keys() {
     for (code, message) in grpc::call_all(bench.port(), Method::Txn, &txns) {
         assert_eq!(code, 0, "{message}");
     }
-    let count = json!({ "key": base64("prefix-"), "range_end": base64("prefix."), "count_only": true });
+    let count =
+        json!({ "key": base64("prefix-"), "range_end": base64("prefix."), "count_only": true });
     bench.ask([("ten thousand prefixes", "kv/range", count, answer(json!({ "count": "10000" })))]);
     bench.is_sound("the keys");
 }
@@ -99,8 +101,11 @@ fn ranges() {
     let two = || Expect::Passes(|answer| answer["kvs"][0]["value"] == "Mg==");
     let three = || Expect::Passes(|answer| answer["kvs"][0]["value"] == "Mw==");
     let unsorted = || refused(INVALID, "etcdserver: invalid sort option");
-    let whole =
-        || Expect::Passes(|answer| keys_of(answer) == ["aw==", "bA==", "bQ=="] && answer["more"].is_null());
+    let whole = || {
+        Expect::Passes(|answer| {
+            keys_of(answer) == ["aw==", "bA==", "bQ=="] && answer["more"].is_null()
+        })
+    };
     bench.ask([
         ("revision -1 is the newest", "kv/range", at(-1), three()),
         ("i64::MIN, too", "kv/range", at(i64::MIN), three()),
@@ -170,7 +175,8 @@ fn alone_in_a_cluster_of_two() {
     cluster.members[1].kill();
     let local = json!({ "key": base64("k"), "serializable": true });
     assert_eq!(client.call("/v3/kv/range", &local).expect("local")["kvs"][0]["value"], base64("1"));
-    // The message depends on when the member noticed; all have the same code, so that a client tries another endpoint.
+    // The message depends on when the member noticed; all have the same code, so that a client
+    // tries another endpoint.
     for (path, request) in [
         ("/v3/kv/range", json!({ "key": base64("k") })),
         ("/v3/kv/put", json!({ "key": base64("k"), "value": base64("2") })),
@@ -185,7 +191,8 @@ fn alone_in_a_cluster_of_two() {
                     "there is no connection available",
                 ];
                 assert!(
-                    refusal["code"] == UNAVAILABLE && known.iter().any(|known| sentence.starts_with(known)),
+                    refusal["code"] == UNAVAILABLE
+                        && known.iter().any(|known| sentence.starts_with(known)),
                     "{path}: {refusal}"
                 );
             }
@@ -210,7 +217,9 @@ fn puts() {
     let no_lease = || refused(NOT_FOUND, "etcdserver: requested lease not found");
     let with = |key: &str, more: Value| {
         let mut put = json!({ "key": base64(key) });
-        put.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
+        put.as_object_mut()
+            .expect("an object")
+            .extend(more.as_object().expect("an object").clone());
         put
     };
     let x = base64("x");
@@ -241,7 +250,12 @@ fn puts() {
         ),
         ("lease 424242", "kv/put", with("k", json!({ "lease": 424_242, "value": x })), no_lease()),
         ("lease -1", "kv/put", with("k", json!({ "lease": -1, "value": x })), no_lease()),
-        ("lease i64::MIN", "kv/put", with("k", json!({ "lease": i64::MIN, "value": x })), no_lease()),
+        (
+            "lease i64::MIN",
+            "kv/put",
+            with("k", json!({ "lease": i64::MIN, "value": x })),
+            no_lease(),
+        ),
         (
             "nothing of it changed the key",
             "kv/range",
@@ -275,7 +289,8 @@ fn puts() {
         assert_eq!(request.len(), size);
         request
     };
-    let value_of = |size: usize| [grpc::field(1, b"big"), grpc::field(2, &vec![b'v'; size])].concat();
+    let value_of =
+        |size: usize| [grpc::field(1, b"big"), grpc::field(2, &vec![b'v'; size])].concat();
     for (what, request, code, sentence) in [
         ("a request of 1.5 MiB - 1", request_of(REQUEST - 1), 0, ""),
         ("a request of 1.5 MiB", request_of(REQUEST), 0, ""),
@@ -291,7 +306,11 @@ fn puts() {
             "grpc: received message larger than max (2097153 vs. 2097152)",
         ),
     ] {
-        assert_eq!(grpc::call(bench.port(), Method::Put, request), (code, sentence.to_owned()), "{what}");
+        assert_eq!(
+            grpc::call(bench.port(), Method::Put, request),
+            (code, sentence.to_owned()),
+            "{what}"
+        );
     }
     bench.ask([
         (

@@ -7,7 +7,8 @@ use serde_json::json;
 
 use crate::common::{Client, Cluster, Process, base64, number, until};
 
-/// Short timers, because each test starts a member many times. A single member cannot lose an election.
+/// Short timers, because each test starts a member many times. A single member cannot lose an
+/// election.
 const QUICK: [&str; 2] = ["--heartbeat-interval=5", "--election-timeout=25"];
 
 /// The folder of a stopped member, and its acknowledged writes.
@@ -36,7 +37,13 @@ pub(crate) enum Outcome {
 
 impl Specimen {
     /// A member that stored `puts` values of `bytes` bytes each, and was stopped in this way.
-    pub(crate) fn make(token: &str, puts: usize, bytes: usize, extra: &[&str], end: End) -> Specimen {
+    pub(crate) fn make(
+        token: &str,
+        puts: usize,
+        bytes: usize,
+        extra: &[&str],
+        end: End,
+    ) -> Specimen {
         let flag = format!("--initial-cluster-token={token}");
         let flags = [&QUICK[..], extra, &[flag.as_str()]].concat();
         let cluster = Cluster::start(1, &flags);
@@ -74,8 +81,8 @@ impl Specimen {
         fs::read(place(&self.data, name)).expect("a file")
     }
 
-    /// Damages a copy of the folder with `spoil`; the member must then serve everything acknowledged, or refuse to
-    /// start.
+    /// Damages a copy of the folder with `spoil`; the member must then serve everything
+    /// acknowledged, or refuse to start.
     pub(crate) fn spoilt(&self, spoil: impl FnOnce(&Path)) -> Outcome {
         let home = tempfile::tempdir().expect("a folder");
         let data = home.path().join("data");
@@ -88,7 +95,8 @@ impl Specimen {
         spoil(&flat);
         fs::create_dir_all(data.join("member/wal")).expect("made");
         for entry in fs::read_dir(&flat).expect("a directory").flatten() {
-            fs::rename(entry.path(), place(&data, &entry.file_name().to_string_lossy())).expect("moved");
+            fs::rename(entry.path(), place(&data, &entry.file_name().to_string_lossy()))
+                .expect("moved");
         }
         self.judge(home.path(), &data)
     }
@@ -112,7 +120,11 @@ impl Specimen {
                 Outcome::Refused(told)
             }
             (None, found) => {
-                assert_eq!(found.as_ref(), Some(&self.acknowledged), "promises were broken: {told}");
+                assert_eq!(
+                    found.as_ref(),
+                    Some(&self.acknowledged),
+                    "promises were broken: {told}"
+                );
                 Outcome::Whole
             }
         }

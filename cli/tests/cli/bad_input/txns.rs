@@ -27,12 +27,14 @@ fn done() -> Expect {
     Expect::Passes(|answer| answer["succeeded"] == true && answer["responses"].is_array())
 }
 
-/// 128 operations are accepted and 129 refused, in each of the three lists and in total with nested transactions.
+/// 128 operations are accepted and 129 refused, in each of the three lists and in total with nested
+/// transactions.
 #[test]
 fn sizes() {
     let mut bench = Bench::start(&[]);
     let compares = |count: usize| -> Vec<Value> {
-        let compare = |i: usize| json!({ "key": base64(format!("c{i}")), "target": "VERSION", "version": 0 });
+        let compare =
+            |i: usize| json!({ "key": base64(format!("c{i}")), "target": "VERSION", "version": 0 });
         (0..count).map(compare).collect()
     };
     let many = || refused(INVALID, TOO_MANY);
@@ -68,7 +70,12 @@ fn sizes() {
     ]);
     let rows = ["b0", "x", "p0", "q0"];
     let nothing = rows.map(|key| -> Row {
-        ("nothing of a refused one happened", "kv/range", json!({ "key": base64(key) }), answer(json!({})))
+        (
+            "nothing of a refused one happened",
+            "kv/range",
+            json!({ "key": base64(key) }),
+            answer(json!({})),
+        )
     });
     bench.ask(nothing);
     bench.is_sound("the sizes");
@@ -89,7 +96,8 @@ fn nested(depth: usize) -> Vec<u8> {
     message
 }
 
-/// Every depth from 1 to 1000 gets a response: success up to the limit of operations, and an error beyond it.
+/// Every depth from 1 to 1000 gets a response: success up to the limit of operations, and an error
+/// beyond it.
 #[test]
 fn depths() {
     let mut bench = Bench::start(&[]);
@@ -106,17 +114,33 @@ fn depths() {
     bench.is_sound("the depths");
 }
 
-/// Two writes of one key in one branch are refused in any form; in exclusive branches they are accepted.
+/// Two writes of one key in one branch are refused in any form; in exclusive branches they are
+/// accepted.
 #[test]
 fn duplicates() {
     let mut bench = Bench::start(&[]);
     let duplicate = || refused(INVALID, DUPLICATE);
     bench.ask([
         ("two puts", TXN, branch(vec![op_put("a"), op_put("a")]), duplicate()),
-        ("in the branch not taken", TXN, json!({ "failure": [op_put("a"), op_put("a")] }), duplicate()),
+        (
+            "in the branch not taken",
+            TXN,
+            json!({ "failure": [op_put("a"), op_put("a")] }),
+            duplicate(),
+        ),
         ("a put and its delete", TXN, branch(vec![op_put("a"), op_delete("a", "")]), duplicate()),
-        ("a delete and then its put", TXN, branch(vec![op_delete("a", ""), op_put("a")]), duplicate()),
-        ("a put in a deleted range", TXN, branch(vec![op_delete("a", "c"), op_put("b")]), duplicate()),
+        (
+            "a delete and then its put",
+            TXN,
+            branch(vec![op_delete("a", ""), op_put("a")]),
+            duplicate(),
+        ),
+        (
+            "a put in a deleted range",
+            TXN,
+            branch(vec![op_delete("a", "c"), op_put("b")]),
+            duplicate(),
+        ),
         (
             "a put deeper",
             TXN,
@@ -147,27 +171,57 @@ fn duplicates() {
             json!({ "key": base64("a"), "range_end": base64("c") }),
             answer(json!({})),
         ),
-        ("in both branches", TXN, json!({ "success": [op_put("a")], "failure": [op_put("a")] }), done()),
+        (
+            "in both branches",
+            TXN,
+            json!({ "success": [op_put("a")], "failure": [op_put("a")] }),
+            done(),
+        ),
         (
             "in both branches of a nested one",
             TXN,
             branch(vec![op_txn(vec![op_put("b")], vec![op_put("b")])]),
             done(),
         ),
-        // etcd's check treats a range end of NUL as a key and not as the end of all keys, so both operations run in
-        // order.
-        ("everything deleted, and then a put", TXN, branch(vec![op_delete("\0", "\0"), op_put("b")]), done()),
+        // etcd's check treats a range end of NUL as a key and not as the end of all keys, so both
+        // operations run in order.
+        (
+            "everything deleted, and then a put",
+            TXN,
+            branch(vec![op_delete("\0", "\0"), op_put("b")]),
+            done(),
+        ),
         (
             "it is there",
             "kv/range",
             json!({ "key": base64("b"), "count_only": true }),
             answer(json!({ "count": "1" })),
         ),
-        ("a put, and then everything deleted", TXN, branch(vec![op_put("b"), op_delete("\0", "\0")]), done()),
-        ("it is gone", "kv/range", json!({ "key": base64("b"), "count_only": true }), answer(json!({}))),
+        (
+            "a put, and then everything deleted",
+            TXN,
+            branch(vec![op_put("b"), op_delete("\0", "\0")]),
+            done(),
+        ),
+        (
+            "it is gone",
+            "kv/range",
+            json!({ "key": base64("b"), "count_only": true }),
+            answer(json!({})),
+        ),
         ("two deletes", TXN, branch(vec![op_delete("a", "c"), op_delete("b", "d")]), done()),
-        ("a range that ends where the put is", TXN, branch(vec![op_delete("a", "b"), op_put("b")]), done()),
-        ("a range whose end is before its key", TXN, branch(vec![op_delete("c", "a"), op_put("b")]), done()),
+        (
+            "a range that ends where the put is",
+            TXN,
+            branch(vec![op_delete("a", "b"), op_put("b")]),
+            done(),
+        ),
+        (
+            "a range whose end is before its key",
+            TXN,
+            branch(vec![op_delete("c", "a"), op_put("b")]),
+            done(),
+        ),
     ]);
     bench.is_sound("the duplicates");
 }
@@ -177,11 +231,11 @@ fn duplicates() {
 fn contents() {
     let mut bench = Bench::start(&[]);
     bench.put("k", "v");
-    let compare =
-        |compare: Value| json!({ "compare": [compare], "success": [op_put("s")], "failure": [op_put("f")] });
+    let compare = |compare: Value| json!({ "compare": [compare], "success": [op_put("s")], "failure": [op_put("f")] });
     let no_key = || refused(INVALID, NO_KEY);
     let holds = || Expect::Passes(|answer| answer["succeeded"] == true);
-    let fails = || Expect::Passes(|answer| answer["succeeded"].is_null() && answer["responses"].is_array());
+    let fails =
+        || Expect::Passes(|answer| answer["succeeded"].is_null() && answer["responses"].is_array());
     let nil = || refused(INVALID, "etcdserver: key not found");
     bench.ask([
         ("nothing at all", TXN, json!({}), answer(json!({ "succeeded": true }))),
@@ -249,9 +303,12 @@ fn reads_of_lost_revisions_take_the_writes_with_them() {
     let first = bench.put("k", "1");
     let current = bench.put("k", "2");
     bench.must("kv/compaction", &json!({ "revision": current }));
-    let read = |revision: i64| json!({ "request_range": { "key": base64("k"), "revision": revision } });
-    let compacted = || refused(OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted");
-    let future = || refused(OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision");
+    let read =
+        |revision: i64| json!({ "request_range": { "key": base64("k"), "revision": revision } });
+    let compacted =
+        || refused(OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted");
+    let future =
+        || refused(OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision");
     bench.ask([
         ("compacted, behind the write", TXN, branch(vec![op_put("w"), read(first)]), compacted()),
         ("compacted, before it", TXN, branch(vec![read(first), op_put("w")]), compacted()),
@@ -271,7 +328,12 @@ fn reads_of_lost_revisions_take_the_writes_with_them() {
         // The write would create this revision, which does not exist when the transaction starts.
         ("of the future", TXN, branch(vec![op_put("w"), read(current + 1)]), future()),
         ("of the far future", TXN, branch(vec![op_put("w"), read(i64::MAX)]), future()),
-        ("none of the writes happened", "kv/range", json!({ "key": base64("w") }), answer(json!({}))),
+        (
+            "none of the writes happened",
+            "kv/range",
+            json!({ "key": base64("w") }),
+            answer(json!({})),
+        ),
         (
             "in the branch that is not taken it does not matter",
             TXN,

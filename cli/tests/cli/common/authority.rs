@@ -16,8 +16,8 @@ impl Authority {
         let mut asked = CertificateParams::new(Vec::new()).expect("no hosts");
         asked.distinguished_name.push(rcgen::DnType::CommonName, name);
         asked.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let issuer =
-            CertifiedIssuer::self_signed(asked, KeyPair::generate().expect("a key")).expect("signed");
+        let issuer = CertifiedIssuer::self_signed(asked, KeyPair::generate().expect("a key"))
+            .expect("signed");
         let file = folder.join(format!("{name}.pem"));
         fs::write(&file, issuer.pem()).expect("written");
         Authority { issuer, file }

@@ -29,7 +29,11 @@ impl Browser {
         command.args(["-c", "exec chromium \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1", "sh"]);
         command.args(["--headless", "--no-sandbox", "--disable-gpu", "--remote-debugging-pipe"]);
         // Its own services would call home.
-        command.args(["--disable-background-networking", "--disable-component-update", "--disable-sync"]);
+        command.args([
+            "--disable-background-networking",
+            "--disable-component-update",
+            "--disable-sync",
+        ]);
         command.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1");
         command.arg(format!("--user-data-dir={}", profile.path().display()));
         command.arg(format!("--window-size={width},{height}"));
@@ -48,7 +52,8 @@ impl Browser {
         let wish = json!({"targetId": target["targetId"], "flatten": true});
         let session = browser.call("Target.attachToTarget", wish);
         browser.session = session["sessionId"].as_str().map(str::to_owned);
-        let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        let size =
+            json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         browser.call("Emulation.setDeviceMetricsOverride", size);
         browser
     }
@@ -79,7 +84,11 @@ impl Browser {
     pub(crate) fn eval(&mut self, expression: &str) -> Value {
         let wish = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
         let answer = self.call("Runtime.evaluate", wish);
-        assert!(answer["exceptionDetails"].is_null(), "{expression}: {}", answer["exceptionDetails"]);
+        assert!(
+            answer["exceptionDetails"].is_null(),
+            "{expression}: {}",
+            answer["exceptionDetails"]
+        );
         answer["result"]["value"].clone()
     }
 
@@ -96,7 +105,8 @@ impl Browser {
         until(expression, || self.eval(expression) == json!(true));
     }
 
-    /// Clicks with the mouse on the middle of what a selector finds; with `text`, the first that has this text.
+    /// Clicks with the mouse on the middle of what a selector finds; with `text`, the first that
+    /// has this text.
     pub(crate) fn click(&mut self, selector: &str, text: &str) {
         let find = format!(
             "(() => {{ const it = [...document.querySelectorAll({selector:?})].find((it) => it.textContent.trim().startsWith({text:?})); \

@@ -50,7 +50,8 @@ impl Client {
 
     /// Puts a key; returns its revision.
     pub(crate) fn put(&mut self, key: &str, value: &str) -> Result<i64, CallError> {
-        let reply = self.0.call("/v3/kv/put", &json!({ "key": base64(key), "value": base64(value) }))?;
+        let reply =
+            self.0.call("/v3/kv/put", &json!({ "key": base64(key), "value": base64(value) }))?;
         Ok(number(&reply["header"]["revision"]))
     }
 
@@ -92,6 +93,8 @@ impl Watch {
     #[track_caller]
     pub(crate) fn next_with(&mut self, text: &str) -> String {
         let mut lines = (&mut self.0).lines().map(|line| line.expect("a line in time"));
-        lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("the watch ended before {text}"))
+        lines
+            .find(|line| line.contains(text))
+            .unwrap_or_else(|| panic!("the watch ended before {text}"))
     }
 }

@@ -13,8 +13,9 @@ use super::client::Client;
 use super::process::{SYNOD, ended};
 use super::wait::{eventually, until};
 
-/// The timing of every cluster of several members, unless a test sets another. The default timeout adapts down to
-/// 300 ms, so a busy machine would cause elections. A killed leader is replaced without the timeout.
+/// The timing of every cluster of several members, unless a test sets another. The default timeout
+/// adapts down to 300 ms, so a busy machine would cause elections. A killed leader is replaced
+/// without the timeout.
 pub(crate) const TIMING: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=2000"];
 
 /// Ports that nobody else gets. Connections to them are refused until a server listens there.
@@ -56,7 +57,8 @@ impl Cluster {
         Cluster { rig, members }
     }
 
-    /// Prepares one more member with the cluster's flags; returns its number. The cluster is not told of it.
+    /// Prepares one more member with the cluster's flags; returns its number. The cluster is not
+    /// told of it.
     pub(crate) fn prepare_member(&mut self) -> usize {
         self.members.push(Member::new(self.rig.add_member().expect("a member")));
         self.members.len() - 1
@@ -119,7 +121,8 @@ impl Cluster {
     }
 }
 
-/// A member of a [`Cluster`]. Its name, data directory, flags and log are those of the rig's member.
+/// A member of a [`Cluster`]. Its name, data directory, flags and log are those of the rig's
+/// member.
 pub(crate) struct Member {
     rig: Arc<synod_rig::Member>,
     /// The client port.

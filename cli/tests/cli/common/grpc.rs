@@ -1,4 +1,5 @@
-//! Blocking gRPC calls with `synod-client`, also of messages that the generated types cannot express.
+//! Blocking gRPC calls with `synod-client`, also of messages that the generated types cannot
+//! express.
 
 use std::net::SocketAddr;
 
@@ -16,7 +17,8 @@ pub(crate) fn with_client<T>(
     metadata: Vec<(String, String)>,
     calls: impl AsyncFnOnce(&mut Client) -> T,
 ) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let endpoint = SocketAddr::from(([127, 0, 0, 1], port));
         let mut client = Client::connect(&[endpoint], metadata).await.expect("a connection");
@@ -36,7 +38,8 @@ pub(crate) fn status(outcome: Result<(), CallError>) -> (i64, String) {
     }
 }
 
-/// Makes a unary call for each message, over several connections; returns each [`status`], in order.
+/// Makes a unary call for each message, over several connections; returns each [`status`], in
+/// order.
 pub(crate) fn call_all(port: u16, method: Method, messages: &[Vec<u8>]) -> Vec<(i64, String)> {
     const CONNECTIONS: usize = 20;
     let call_in_turn = |messages: &[Vec<u8>]| {
@@ -51,7 +54,10 @@ pub(crate) fn call_all(port: u16, method: Method, messages: &[Vec<u8>]) -> Vec<(
     std::thread::scope(|scope| {
         let parts = messages.chunks(messages.len().div_ceil(CONNECTIONS));
         let threads: Vec<_> = parts.map(|part| scope.spawn(move || call_in_turn(part))).collect();
-        threads.into_iter().flat_map(|thread| thread.join().expect("every call is answered")).collect()
+        threads
+            .into_iter()
+            .flat_map(|thread| thread.join().expect("every call is answered"))
+            .collect()
     })
 }
 

@@ -1,4 +1,5 @@
-//! What the tests share: a thin layer on `synod-rig` that panics on errors, clients, and checks of the machine.
+//! What the tests share: a thin layer on `synod-rig` that panics on errors, clients, and checks of
+//! the machine.
 
 // Only the laboratory's tests use some of it.
 #![cfg_attr(not(feature = "lab"), allow(dead_code, unused_imports))]
@@ -44,10 +45,13 @@ pub(crate) fn assert_recorded(path: &Path, text: &str) {
 
 /// The directory of etcd 3.7's programs, for the tests of the long run.
 pub(crate) fn etcd_directory() -> PathBuf {
-    std::env::var_os("SYNOD_ETCD").expect("SYNOD_ETCD names the directory of etcd's programs").into()
+    std::env::var_os("SYNOD_ETCD")
+        .expect("SYNOD_ETCD names the directory of etcd's programs")
+        .into()
 }
 
-/// Reports that a test cannot run on this machine. CI sets `SYNOD_NO_SKIP`, which makes that a failure.
+/// Reports that a test cannot run on this machine. CI sets `SYNOD_NO_SKIP`, which makes that a
+/// failure.
 #[track_caller]
 pub(crate) fn skip(reason: &str) {
     assert!(std::env::var_os("SYNOD_NO_SKIP").is_none(), "SYNOD_NO_SKIP is set, but {reason}");
@@ -59,7 +63,8 @@ pub(crate) fn skip(reason: &str) {
 /// Whether a program can be started. If not, the test is reported as [skipped](skip).
 #[track_caller]
 pub(crate) fn installed_or_skip(program: &str, argument: &str) -> bool {
-    let status = Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status();
+    let status =
+        Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status();
     if status.is_err() {
         skip(&format!("{program} is not installed"));
     }

@@ -11,7 +11,9 @@ pub(crate) const SYNOD: &str = env!("CARGO_BIN_EXE_synod");
 
 /// Keeps a command from inheriting the variables that configure etcd, etcdctl and Synod.
 pub(crate) fn quiet(command: &mut Command) -> &mut Command {
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("ETCD") || name == "SYNOD_LOG") {
+    for (name, _) in
+        std::env::vars().filter(|(name, _)| name.starts_with("ETCD") || name == "SYNOD_LOG")
+    {
         if !command.get_envs().any(|(own, _)| *own == *name) {
             command.env_remove(name);
         }
@@ -19,7 +21,8 @@ pub(crate) fn quiet(command: &mut Command) -> &mut Command {
     command
 }
 
-/// Runs a command to its end, without input; returns its status, and its standard output followed by its errors.
+/// Runs a command to its end, without input; returns its status, and its standard output followed
+/// by its errors.
 #[track_caller]
 pub(crate) fn ended(command: &mut Command) -> (ExitStatus, String) {
     // Unlike pipes, files need no reader while this thread waits.
@@ -64,7 +67,13 @@ impl Process {
 
     /// Writes to its standard input.
     pub(crate) fn write(&mut self, text: &str) {
-        self.rig.child.stdin.as_mut().expect("a pipe").write_all(text.as_bytes()).expect("it reads");
+        self.rig
+            .child
+            .stdin
+            .as_mut()
+            .expect("a pipe")
+            .write_all(text.as_bytes())
+            .expect("it reads");
     }
 
     /// The next line of its output, without the line feed.

@@ -16,16 +16,24 @@ pub(crate) struct Shell {
 
 impl Shell {
     pub(crate) fn new() -> Shell {
-        Shell { server: None, endpoints: String::new(), directory: tempfile::tempdir().expect("a directory") }
+        Shell {
+            server: None,
+            endpoints: String::new(),
+            directory: tempfile::tempdir().expect("a directory"),
+        }
     }
 
     pub(crate) fn command(&self, line: &str) -> Command {
         let programs = Path::new(SYNOD).parent().expect("a directory").display();
         let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(&self.directory).env("XDG_DATA_HOME", self.directory.path());
+        command
+            .args(["-c", line])
+            .current_dir(&self.directory)
+            .env("XDG_DATA_HOME", self.directory.path());
         command.env("XDG_STATE_HOME", self.directory.path());
         command.env("PATH", format!("{programs}:{}", std::env::var("PATH").expect("a PATH")));
-        command.envs((!self.endpoints.is_empty()).then_some(("ETCDCTL_ENDPOINTS", &self.endpoints)));
+        command
+            .envs((!self.endpoints.is_empty()).then_some(("ETCDCTL_ENDPOINTS", &self.endpoints)));
         quiet(&mut command);
         command
     }
@@ -34,7 +42,11 @@ impl Shell {
     pub(crate) fn run(&self, line: &str) -> String {
         let output = self.command(line).output().expect("a shell");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success(), "{line}: {text}{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{line}: {text}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         assert!(
             line.split_once("# prints ").is_none_or(|(_, expected)| text.contains(expected)),
             "{line}: {text}"
@@ -52,7 +64,8 @@ impl Shell {
 
     pub(crate) fn run_until_it_prints(&self, line: &str, expected: &str) {
         until(line, || {
-            String::from_utf8_lossy(&self.command(line).output().expect("a shell").stdout).contains(expected)
+            String::from_utf8_lossy(&self.command(line).output().expect("a shell").stdout)
+                .contains(expected)
         });
     }
 
@@ -70,7 +83,8 @@ impl Shell {
 
     /// Replaces the cluster by one member.
     pub(crate) fn serve(&mut self, line: &str) {
-        let urls: Vec<String> = free_ports(2).iter().map(|port| format!("http://127.0.0.1:{port}")).collect();
+        let urls: Vec<String> =
+            free_ports(2).iter().map(|port| format!("http://127.0.0.1:{port}")).collect();
         let line = format!(
             "exec {line} --listen-client-urls {0} --advertise-client-urls {0} --listen-peer-urls {1}",
             urls[0], urls[1]

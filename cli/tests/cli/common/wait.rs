@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The timeout of a client. It is shorter than the longest election timeout, 50 s: with that one, a request that waits
-/// for an election fails.
+/// The timeout of a client. It is shorter than the longest election timeout, 50 s: with that one, a
+/// request that waits for an election fails.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(45);
 
 /// Polls until `attempt` returns a value; panics with `what` at the rig's deadline.

@@ -10,7 +10,8 @@ use crate::common::browser::Browser;
 use crate::common::installed_or_skip;
 use crate::common::shell::after;
 
-/// The buttons break the real cluster, the picture follows, and the page survives the member through which it was opened.
+/// The buttons break the real cluster, the picture follows, and the page survives the member
+/// through which it was opened.
 #[test]
 fn the_buttons_cause_faults() {
     if !installed_or_skip("chromium", "--version") {
@@ -24,7 +25,9 @@ fn the_buttons_cause_faults() {
     browser.until("document.body.innerText.includes('Protocol raft, Synod ')");
     let press = |browser: &mut Browser, selector: &str, reply: &str| {
         browser.eval(&format!("document.querySelector({selector:?}).click()"));
-        browser.until(&format!("document.getElementById('demo-reply').textContent.includes({reply:?})"));
+        browser.until(&format!(
+            "document.getElementById('demo-reply').textContent.includes({reply:?})"
+        ));
     };
 
     press(&mut browser, "[aria-label='Cut m3']", "m3 is cut off");
@@ -39,12 +42,17 @@ fn the_buttons_cause_faults() {
     assert_has(&shell.run("synod demo status | grep m1"), "stopped");
 }
 
-/// What a browser sends for a page of another site is refused, and no member's client port takes a fault.
+/// What a browser sends for a page of another site is refused, and no member's client port takes a
+/// fault.
 #[test]
 fn other_pages_cannot_cause_faults() {
     let (shell, greeting) = demo("");
     let address = |name: &str| {
-        after(&greeting, name).trim().trim_start_matches("http://").trim_end_matches("/dashboard").to_owned()
+        after(&greeting, name)
+            .trim()
+            .trim_start_matches("http://")
+            .trim_end_matches("/dashboard")
+            .to_owned()
     };
     let dashboard = address("  dashboard ");
     let send = |address: &str, method: &str, fields: &str| {
@@ -56,7 +64,8 @@ fn other_pages_cannot_cause_faults() {
         );
         socket.write_all(request.as_bytes()).unwrap();
         let mut response = String::new();
-        // A server that refuses before it has read the body may reset the connection after its response.
+        // A server that refuses before it has read the body may reset the connection after its
+        // response.
         let _ = socket.read_to_string(&mut response);
         response
     };

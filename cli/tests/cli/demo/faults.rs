@@ -26,7 +26,8 @@ fn every_protocol_can_be_cut_and_stopped() {
     }
 }
 
-/// `leader` names the current leader, commands avoid that member, and the demo is still found when no member runs.
+/// `leader` names the current leader, commands avoid that member, and the demo is still found when
+/// no member runs.
 #[test]
 fn the_leader_and_all_members_can_be_stopped() {
     let (shell, _) = demo("");
@@ -35,7 +36,10 @@ fn the_leader_and_all_members_can_be_stopped() {
     assert_has(&cut, "is the new leader");
     let former = cut.split(' ').next().unwrap();
     shell.run("synod put seat sold");
-    assert_has(&shell.fail(&format!("synod put seat lost --member {former}")), "Nothing was written");
+    assert_has(
+        &shell.fail(&format!("synod put seat lost --member {former}")),
+        "Nothing was written",
+    );
     assert_has(&shell.run("synod demo stop leader"), "there is no quorum");
     assert_has(&shell.fail("synod demo stop leader"), "no member is the leader now");
     assert_has(&shell.run("synod demo stop m1,m2 m3"), "No member is running.");
@@ -73,7 +77,8 @@ fn a_session_holds_between_the_proxy_and_a_member() {
     let (shell, _) = demo("--protocol pbft");
     shell.run("synod put seat free && synod demo cut m4");
     shell.run("synod put seat sold --member proxy --session alice");
-    let read = "synod get seat --member m4 --session alice --consistency sequential --print-value-only";
+    let read =
+        "synod get seat --member m4 --session alice --consistency sequential --print-value-only";
     shell.run("synod get seat --member m4 --session alice --consistency eventual");
     assert_has(&shell.fail(read), "must not go back in time");
     shell.run("synod demo heal");
@@ -91,13 +96,16 @@ fn with_authentication_the_demo_says_what_it_cannot_see() {
     assert_has(&shell.fail("synod demo stop leader"), "cannot ask who leads");
 }
 
-/// Values from before the recording accuse nobody, and still count as older than every recorded write.
+/// Values from before the recording accuse nobody, and still count as older than every recorded
+/// write.
 #[test]
 fn the_check_knows_earlier_values_and_its_own_limits() {
     let (shell, _) = demo("");
     assert_has(&shell.run("synod demo check"), "nothing to check yet");
     // The check knows no writes of transactions, so this value has no recorded writer.
-    shell.run("printf '\\nput seat free\\n\\n\\n' | synod txn && synod demo forget && synod get seat");
+    shell.run(
+        "printf '\\nput seat free\\n\\n\\n' | synod txn && synod demo forget && synod get seat",
+    );
     assert!(shell.run("synod demo check").starts_with("linearizable\n"));
 
     shell.run("synod demo cut m3 && synod put seat sold --session alice");
@@ -107,7 +115,8 @@ fn the_check_knows_earlier_values_and_its_own_limits() {
     assert_has(&while_cut, "eventually consistent    unknown");
     let healed = shell.run("synod demo heal >/dev/null && synod demo check");
     assert!(healed.starts_with("eventually consistent, but not causally consistent\n"), "{healed}");
-    let (_, exported) = crate::common::ended(&mut shell.command("synod demo history | synod check -"));
+    let (_, exported) =
+        crate::common::ended(&mut shell.command("synod demo history | synod check -"));
     assert_has(&exported, "not causally consistent");
 
     shell.run("synod del s --prefix && synod get s --prefix");

@@ -44,7 +44,10 @@ fn ctrl_c_is_quiet() {
     let mut process = shell.server.take().unwrap();
     process.signal(Signal::INT);
     let (status, output) = process.finish();
-    assert!(status.success() && output.ends_with("Its data is kept for the next start.\n"), "{output}");
+    assert!(
+        status.success() && output.ends_with("Its data is kept for the next start.\n"),
+        "{output}"
+    );
     assert_eq!(shell.run("cat errors"), "");
     assert_has(&shell.fail("synod demo heal"), "no demo of this user answers");
 }
@@ -80,7 +83,8 @@ fn plain_commands_reach_the_first_demo_and_the_second_says_so() {
         synod status
         synod get seat --endpoints 127.0.0.1:2379 || true
         cat second";
-    let (status, output) = ended(shell.command("exec unshare -rn sh -ec \"$SCRIPT\"").env("SCRIPT", script));
+    let (status, output) =
+        ended(shell.command("exec unshare -rn sh -ec \"$SCRIPT\"").env("SCRIPT", script));
     assert!(status.success(), "{output}");
     assert_has(&output, "(m1 is stopped, so this command asks m2.)\nOK");
     assert_has(&output, ", raft, ");
@@ -96,7 +100,10 @@ fn the_protocol_and_the_release_are_named() {
     assert_has(&greeting.join("\n"), &format!("Synod {release} runs 3 members with multipaxos"));
     assert_eq!(shell.run("synod status").matches(&format!(", multipaxos, {release}\n")).count(), 3);
     assert_has(&shell.run("synod status -w json"), r#""Protocol":"multipaxos""#);
-    shell.run_until_it_prints("synod top --once --every 0.1", &format!("multipaxos, Synod {release}"));
+    shell.run_until_it_prints(
+        "synod top --once --every 0.1",
+        &format!("multipaxos, Synod {release}"),
+    );
     for format in ["simple", "json", "table", "fields"] {
         let status = shell.run(&format!("synod etcdctl endpoint status -w {format}"));
         assert!(!status.contains("multipaxos"), "{status}");

@@ -14,7 +14,8 @@ fn sessions_and_members_work_outside_the_demo() {
         let last = format!("m{}", cluster.members.len() - 1);
         for round in 0..3 {
             shell.run(&format!("synod put seat {round} --member m0 --session alice"));
-            let read = format!("synod get seat --member {last} --session alice --consistency sequential");
+            let read =
+                format!("synod get seat --member {last} --session alice --consistency sequential");
             assert_eq!(shell.run(&read), format!("seat\n{round}\n"));
         }
     }

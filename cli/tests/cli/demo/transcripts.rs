@@ -1,4 +1,5 @@
-//! The `console` blocks of the README and the manual are replayed on real demos, and must print what the page shows.
+//! The `console` blocks of the README and the manual are replayed on real demos, and must print
+//! what the page shows.
 //!
 //! `SYNOD_UPDATE=1` writes the real output into the pages.
 
@@ -9,7 +10,8 @@ use crate::common::{assert_recorded, ended};
 
 const START: &str = "```console\n";
 
-/// Replays each block on a demo of its own. A first line `$ synod demo --FLAG ...` gives that demo's flags.
+/// Replays each block on a demo of its own. A first line `$ synod demo --FLAG ...` gives that
+/// demo's flags.
 fn replay_page(name: &str) -> usize {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name);
     let page = std::fs::read_to_string(&path).expect("the page");
@@ -51,7 +53,8 @@ fn the_readme_shows_what_the_demo_prints() {
     assert_eq!(replay_page("README.md"), 1);
 }
 
-/// The page has a session under Raft, both sides writing under causal broadcast, and a liar under PBFT.
+/// The page has a session under Raft, both sides writing under causal broadcast, and a liar under
+/// PBFT.
 #[test]
 fn the_manual_shows_what_the_demo_prints() {
     assert_eq!(replay_page("docs/demo.md"), 3);

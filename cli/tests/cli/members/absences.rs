@@ -17,7 +17,8 @@ fn remove(cluster: &Cluster, asked: usize, member: usize) {
 
 const UNGUARDED: &str = "--strict-reconfig-check=false";
 
-/// A member that was down during a replacement forms a majority with the new member, whom its log does not name.
+/// A member that was down during a replacement forms a majority with the new member, whom its log
+/// does not name.
 #[test]
 fn a_returning_member_admits_one_that_it_does_not_know() {
     let mut cluster = Cluster::start(3, &[UNGUARDED]);
@@ -33,7 +34,9 @@ fn a_returning_member_admits_one_that_it_does_not_know() {
     holds(&cluster, new, "before");
     let promote = json!({ "ID": id_of(&cluster, 0, new) });
     until("it is promoted", || {
-        call(&cluster, 0, "promote", &promote).err().is_none_or(|why| why.ends_with("a learner member"))
+        call(&cluster, 0, "promote", &promote)
+            .err()
+            .is_none_or(|why| why.ends_with("a learner member"))
     });
     remove(&cluster, new, 0);
     put(&cluster, new, "meanwhile");
@@ -75,5 +78,8 @@ fn concurrent_additions_do_not_share_a_url() {
             });
         }
     });
-    assert_eq!(list(&cluster, 0).iter().filter(|member| member["peerURLs"][0] == peer_url).count(), 1);
+    assert_eq!(
+        list(&cluster, 0).iter().filter(|member| member["peerURLs"][0] == peer_url).count(),
+        1
+    );
 }

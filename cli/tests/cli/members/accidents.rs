@@ -1,4 +1,5 @@
-//! Operators' accidents with data directories: wiped, not mounted, put back from a copy, cloned, missed by a restore.
+//! Operators' accidents with data directories: wiped, not mounted, put back from a copy, cloned,
+//! missed by a restore.
 
 use std::fs;
 use std::path::Path;
@@ -60,12 +61,17 @@ fn restore(member: &Member, backup: &str, founders: &[Member]) {
     let flag = |member: &Member, name: &str| {
         member.flags().iter().rev().find_map(|it| Some(it.strip_prefix(name)?.to_owned()))
     };
-    let entry =
-        |it| ["--name=", "--initial-advertise-peer-urls="].map(|name| flag(it, name).expect("set")).join("=");
-    let list = format!("--initial-cluster={}", founders.iter().map(entry).collect::<Vec<_>>().join(","));
+    let entry = |it| {
+        ["--name=", "--initial-advertise-peer-urls="]
+            .map(|name| flag(it, name).expect("set"))
+            .join("=")
+    };
+    let list =
+        format!("--initial-cluster={}", founders.iter().map(entry).collect::<Vec<_>>().join(","));
     let kept = ["--name", "--data-dir", "--initial-cluster-token", "--initial-advertise"];
     let flags = member.flags();
-    let flags = flags.iter().map(String::as_str).filter(|flag| kept.iter().any(|it| flag.starts_with(it)));
+    let flags =
+        flags.iter().map(String::as_str).filter(|flag| kept.iter().any(|it| flag.starts_with(it)));
     let (is_done, said) =
         synod(&["snapshot", "restore", &list, backup].into_iter().chain(flags).collect::<Vec<_>>());
     assert!(is_done, "{said}");
@@ -92,7 +98,8 @@ fn boot_without_volume(cluster: &Cluster, volume: &Path) {
     cluster.members[1..].iter().for_each(Member::start);
 }
 
-/// A founder that has begun a second history stops when the others return, stays stopped, and continues with its volume.
+/// A founder that has begun a second history stops when the others return, stays stopped, and
+/// continues with its volume.
 #[test]
 fn a_founder_without_its_volume_stops() {
     for_each_protocol(&["raft", "multipaxos"], |protocol| {
@@ -120,7 +127,8 @@ fn a_founder_without_its_volume_is_replaced() {
     assert!(cluster.members[0].data.join("member.lost/identity").exists());
 }
 
-/// A second replacement keeps the files of the first, and `recover` offers only the command that works on them.
+/// A second replacement keeps the files of the first, and `recover` offers only the command that
+/// works on them.
 #[test]
 fn replacements_delete_no_files() {
     let cluster = start(3, &["--auto-replace"]);
@@ -138,7 +146,10 @@ fn replacements_delete_no_files() {
     member.start();
     until("its files are set aside", || lost.join("identity").exists());
     agree(&cluster);
-    assert_eq!(fs::read(member.data.join("member.lost.1/earlier")).expect("kept"), b"the last copy");
+    assert_eq!(
+        fs::read(member.data.join("member.lost.1/earlier")).expect("kept"),
+        b"the last copy"
+    );
     let (is_done, said) = synod(&["recover", &lost.display().to_string()]);
     assert!(is_done && said.contains("--save") && !said.contains("--force-new-cluster"), "{said}");
 }
@@ -195,8 +206,8 @@ fn an_older_copy_stops_where_there_is_no_repair() {
     });
 }
 
-/// A rollback without a witness begins a branch. The witness stops when it returns, although the others have only
-/// snapshots by then, and its writes can be recovered.
+/// A rollback without a witness begins a branch. The witness stops when it returns, although the
+/// others have only snapshots by then, and its writes can be recovered.
 #[test]
 fn the_witness_of_a_lost_branch_keeps_it() {
     let cluster = start(3, &["--snapshot-count=1", "--snapshot-bytes=1"]);
@@ -236,8 +247,8 @@ fn a_clone_stops() {
     assert_eq!(cluster.members[2].metric("synod_rollbacks_total"), Some(0));
 }
 
-/// A member that a restore has missed stops: under another cluster ID, and under the same one when a backup is restored
-/// for the second time.
+/// A member that a restore has missed stops: under another cluster ID, and under the same one when
+/// a backup is restored for the second time.
 #[test]
 fn a_member_that_a_restore_has_missed_stops() {
     // The members that joined later get other IDs in a restore.
@@ -259,7 +270,8 @@ fn a_member_that_a_restore_has_missed_stops() {
 #[test]
 fn a_blocked_repair_becomes_a_replacement() {
     let cluster = start(5, &["--auto-replace"]);
-    let (member, older, id) = (&cluster.members[3], cluster.directory().join("older"), id_of(&cluster, 0, 3));
+    let (member, older, id) =
+        (&cluster.members[3], cluster.directory().join("older"), id_of(&cluster, 0, 3));
     copy(&cluster, 3, &older);
     put(&cluster, 3, "after");
     cluster.members[3..].iter().for_each(Member::kill);
@@ -270,8 +282,9 @@ fn a_blocked_repair_becomes_a_replacement() {
     assert_ne!(id_of(&cluster, 0, 3), id);
 }
 
-/// The old majority stops when it meets a member that was restored or forced to continue alone. It stays stopped while that
-/// member is down, and continues when that member has its old directory back.
+/// The old majority stops when it meets a member that was restored or forced to continue alone. It
+/// stays stopped while that member is down, and continues when that member has its old directory
+/// back.
 #[test]
 fn a_superseded_majority_stays_stopped() {
     for reason in ["was restored from a backup", "was removed from the cluster"] {
@@ -279,7 +292,14 @@ fn a_superseded_majority_stays_stopped() {
         let ((first, old), backup) = (cluster.members.split_at(1), save(&cluster));
         let own = cluster.directory().join("own");
         cluster.kill_all();
-        assert!(Command::new("cp").arg("-a").args([&first[0].data, &own]).status().expect("cp").success());
+        assert!(
+            Command::new("cp")
+                .arg("-a")
+                .args([&first[0].data, &own])
+                .status()
+                .expect("cp")
+                .success()
+        );
         if reason.contains("restored") {
             restore(&first[0], &backup, first)
         } else {
@@ -333,7 +353,8 @@ fn a_founder_is_known_by_its_name() {
 fn an_empty_majority_stops_nobody_permanently() {
     let cluster = start(3, &[]);
     let (empty, intact) = (&cluster.members[..2], &cluster.members[2]);
-    let (history, volume) = (identity(intact), |member: &Member| member.data.with_extension("volume"));
+    let (history, volume) =
+        (identity(intact), |member: &Member| member.data.with_extension("volume"));
     cluster.kill_all();
     empty.iter().for_each(|member| fs::rename(&member.data, volume(member)).expect("moved"));
     empty.iter().for_each(Member::start);

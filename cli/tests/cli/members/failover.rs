@@ -11,10 +11,12 @@ use super::{LEADER_BASED, for_each_protocol, holds, put};
 use crate::common::load::StopOnDrop;
 use crate::common::{CallError, Cluster, Member, SYNOD, base64, ended, number, until};
 
-/// Waits until a follower of an idle leader has had a heartbeat: nothing else makes this count grow again and again.
+/// Waits until a follower of an idle leader has had a heartbeat: nothing else makes this count grow
+/// again and again.
 fn await_heartbeat(follower: &Member, leader: &Member) {
     let id = leader.status().expect("a status").leader;
-    let received = || follower.metric(&format!("etcd_network_peer_received_bytes_total{{From=\"{id:x}\"}}"));
+    let received =
+        || follower.metric(&format!("etcd_network_peer_received_bytes_total{{From=\"{id:x}\"}}"));
     for _ in 0..10 {
         let before = received();
         until("the leader sends something", || received() > before);
@@ -31,22 +33,25 @@ fn unavailable<T: std::fmt::Debug>(outcome: Result<T, CallError>) -> String {
     }
 }
 
-/// The writers give up before the election timeout, so only the closed connections can have started the election. The
-/// leader is paused before it is killed, so that the writers have requests in flight.
+/// The writers give up before the election timeout, so only the closed connections can have started
+/// the election. The leader is paused before it is killed, so that the writers have requests in
+/// flight.
 #[test]
 fn a_killed_leader_is_replaced_without_the_timeout() {
     const WRITERS: usize = 6;
     for_each_protocol(&LEADER_BASED, |protocol| {
         let cluster = Cluster::prepare(3, &[protocol, "--election-timeout=50000"]);
         if protocol.ends_with("multipaxos") {
-            // Its first election waits for a timeout. This member wins it, and is the one that is killed.
+            // Its first election waits for a timeout. This member wins it, and is the one that is
+            // killed.
             cluster.members[0].add_flags(["--election-timeout=2000"]);
         }
         cluster.start_all();
         cluster.await_ready();
         let leader = cluster.await_leader();
         let followers = [1, 2].map(|offset| &cluster.members[(leader + offset) % 3]);
-        // Followers act on a closed connection only after a heartbeat has told them that the leader holds no lease.
+        // Followers act on a closed connection only after a heartbeat has told them that the leader
+        // holds no lease.
         followers.iter().for_each(|follower| await_heartbeat(follower, &cluster.members[leader]));
 
         let (acknowledged, stop) = ([const { AtomicI64::new(0) }; WRITERS], AtomicBool::new(false));
@@ -83,19 +88,26 @@ fn a_killed_leader_is_replaced_without_the_timeout() {
             for (writer, count) in acknowledged.iter().enumerate() {
                 let key = json!({ "key": base64(format!("w{writer}")) });
                 let reply = client.call("/v3/kv/range", &key).expect("a read");
-                assert_eq!(number(&reply["kvs"][0]["version"]), count.load(Relaxed), "writer {writer}");
+                assert_eq!(
+                    number(&reply["kvs"][0]["version"]),
+                    count.load(Relaxed),
+                    "writer {writer}"
+                );
             }
         }
     });
 }
 
-/// A closed connection does not prove that the leader has stopped serving reads, so its lease must run out first.
+/// A closed connection does not prove that the leader has stopped serving reads, so its lease must
+/// run out first.
 #[test]
 fn lease_reads_wait_out_the_election_timeout() {
     for_each_protocol(&["raft", "multipaxos"], |protocol| {
-        let cluster = Cluster::start(3, &[protocol, "--lease-reads=true", "--election-timeout=3000"]);
+        let cluster =
+            Cluster::start(3, &[protocol, "--lease-reads=true", "--election-timeout=3000"]);
         let leader = cluster.await_leader();
-        // A follower acknowledges the next write, and so promises not to vote until a timeout after this moment.
+        // A follower acknowledges the next write, and so promises not to vote until a timeout after
+        // this moment.
         let promised = Instant::now();
         put(&cluster, leader, "before");
         cluster.members[leader].kill();
@@ -103,11 +115,16 @@ fn lease_reads_wait_out_the_election_timeout() {
             .client()
             .put("after", "x")
             .expect("the write waits for the election");
-        assert!(promised.elapsed() >= Duration::from_secs(3), "a new leader after {:?}", promised.elapsed());
+        assert!(
+            promised.elapsed() >= Duration::from_secs(3),
+            "a new leader after {:?}",
+            promised.elapsed()
+        );
     });
 }
 
-/// An isolated member, leader or follower, refuses what needs a quorum, serves its local data, and recovers.
+/// An isolated member, leader or follower, refuses what needs a quorum, serves its local data, and
+/// recovers.
 #[test]
 fn an_isolated_member_refuses_what_needs_a_quorum() {
     for offset in [0, 1] {
@@ -117,30 +134,37 @@ fn an_isolated_member_refuses_what_needs_a_quorum() {
         assert!(cluster.members[survivor].metric("synod_isolated") == Some(0));
         let others = [(survivor + 1) % 3, (survivor + 2) % 3];
         others.iter().for_each(|other| cluster.members[*other].kill());
-        until("the member is isolated", || cluster.members[survivor].metric("synod_isolated") == Some(1));
+        until("the member is isolated", || {
+            cluster.members[survivor].metric("synod_isolated") == Some(1)
+        });
 
         let mut client = cluster.members[survivor].client();
         assert_eq!(unavailable(client.put("refused", "x")), "there is no connection available");
         assert_eq!(unavailable(client.read("key")), "etcdserver: no leader");
-        let local = client.call("/v3/kv/range", &json!({ "key": base64("key"), "serializable": true }));
+        let local =
+            client.call("/v3/kv/range", &json!({ "key": base64("key"), "serializable": true }));
         assert_eq!(local.expect("a serializable read")["kvs"][0]["value"], base64("x"));
         let file = cluster.directory().join("snapshot");
         let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[survivor].client);
-        let (status, output) = ended(Command::new(SYNOD).args(["snapshot", "save", &endpoint]).arg(&file));
+        let (status, output) =
+            ended(Command::new(SYNOD).args(["snapshot", "save", &endpoint]).arg(&file));
         assert!(status.success(), "{output}");
-        let (_, output) = ended(Command::new(SYNOD).args(["snapshot", "status", "-w", "json"]).arg(&file));
+        let (_, output) =
+            ended(Command::new(SYNOD).args(["snapshot", "status", "-w", "json"]).arg(&file));
         assert!(output.contains("\"totalKey\":1,"), "{output}");
 
         cluster.revive(others[0]);
         put(&cluster, survivor, "after");
-        until("the metric follows", || cluster.members[survivor].metric("synod_isolated") == Some(0));
+        until("the metric follows", || {
+            cluster.members[survivor].metric("synod_isolated") == Some(0)
+        });
         // Clients repeat a refused write elsewhere, so it must never be applied.
         assert_eq!(client.read("refused").expect("a read"), None);
     }
 }
 
-/// A write in flight may still be applied, so its error is not the one that clients retry. A watch that requires a
-/// leader ends.
+/// A write in flight may still be applied, so its error is not the one that clients retry. A watch
+/// that requires a leader ends.
 #[test]
 fn isolation_ends_requests_in_flight() {
     // The timeout leaves time to send the write before the silence is noticed.
@@ -156,7 +180,8 @@ fn isolation_ends_requests_in_flight() {
     watch.next_with("etcdserver: no leader");
 }
 
-/// The next leader knows how long each lease has left: a failover neither renews a lease nor forgets a renewal.
+/// The next leader knows how long each lease has left: a failover neither renews a lease nor
+/// forgets a renewal.
 #[test]
 fn leases_keep_their_time_across_a_failover() {
     // After a split vote every lease gets its full TTL.
@@ -173,7 +198,8 @@ fn leases_across_a_failover() -> bool {
     let cluster = Cluster::start(3, &["--heartbeat-interval=400", "--election-timeout=2000"]);
     let leader = cluster.await_leader();
     let mut client = cluster.members[(leader + 1) % 3].client();
-    let mut call = |path: &str, request: Value| client.call(&format!("/v3/{path}"), &request).expect(path);
+    let mut call =
+        |path: &str, request: Value| client.call(&format!("/v3/{path}"), &request).expect(path);
     let granted = Instant::now();
     for lease in [IDLE, RENEWED] {
         call("lease/grant", json!({ "ID": lease, "TTL": TTL }));
@@ -182,7 +208,10 @@ fn leases_across_a_failover() -> bool {
     let (mut before, mut renewed) = (TTL, granted);
     until("half of the TTL has passed", || {
         renewed = Instant::now();
-        assert_eq!(number(&call("lease/keepalive", json!({ "ID": RENEWED }))["result"]["TTL"]), TTL);
+        assert_eq!(
+            number(&call("lease/keepalive", json!({ "ID": RENEWED }))["result"]["TTL"]),
+            TTL
+        );
         before = number(&call("lease/timetolive", json!({ "ID": IDLE }))["TTL"]);
         before < TTL / 2
     });
@@ -200,14 +229,23 @@ fn leases_across_a_failover() -> bool {
         "{before} s were left before the failover, {left} s after"
     );
     let left = number(&call("lease/timetolive", json!({ "ID": RENEWED }))["TTL"]);
-    assert!(left >= TTL - renewed.elapsed().as_secs() as i64 - 1, "{left} s are left after a renewal");
+    assert!(
+        left >= TTL - renewed.elapsed().as_secs() as i64 - 1,
+        "{left} s are left after a renewal"
+    );
 
     until("the idle lease expires", || {
-        assert_eq!(number(&call("lease/keepalive", json!({ "ID": RENEWED }))["result"]["TTL"]), TTL);
+        assert_eq!(
+            number(&call("lease/keepalive", json!({ "ID": RENEWED }))["result"]["TTL"]),
+            TTL
+        );
         number(&call("kv/range", json!({ "key": base64(IDLE.to_string()) }))["count"]) == 0
     });
     assert!(granted.elapsed().as_secs() as i64 >= TTL, "it expired after {:?}", granted.elapsed());
-    assert_eq!(number(&call("kv/range", json!({ "key": base64(RENEWED.to_string()) }))["count"]), 1);
+    assert_eq!(
+        number(&call("kv/range", json!({ "key": base64(RENEWED.to_string()) }))["count"]),
+        1
+    );
     true
 }
 

@@ -13,7 +13,8 @@ fn term(cluster: &Cluster, member: usize) -> Value {
     status.expect("a status")["raftTerm"].clone()
 }
 
-/// A cluster that one member founded uses the election timeout once it has grown: a short pause causes no election.
+/// A cluster that one member founded uses the election timeout once it has grown: a short pause
+/// causes no election.
 #[test]
 fn a_grown_cluster_keeps_its_election_timeout() {
     let flags = ["--log-level=warn", "--heartbeat-interval=20", "--election-timeout=40000"];
@@ -32,14 +33,16 @@ fn a_grown_cluster_keeps_its_election_timeout() {
     assert_eq!(term(&cluster, new), before);
 }
 
-/// A single member leads when it first answers, so calls and watches that require a leader do not fail.
+/// A single member leads when it first answers, so calls and watches that require a leader do not
+/// fail.
 #[test]
 fn a_single_member_leads_when_it_opens() {
     let cluster = Cluster::prepare(1, &["--log-level=warn", "--election-timeout=40000"]);
     for _ in 0..2 {
         cluster.members[0].start();
         until("it answers", || {
-            let mut client = cluster.members[0].client().with_header("grpc-metadata-hasleader", "true");
+            let mut client =
+                cluster.members[0].client().with_header("grpc-metadata-hasleader", "true");
             match client.read("key") {
                 Err(CallError::Refused(why)) => panic!("{why}"),
                 outcome => outcome.is_ok(),

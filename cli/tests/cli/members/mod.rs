@@ -1,5 +1,5 @@
-//! Membership changes of a running cluster: adding, promoting, moving, removing and replacing members, and invalid
-//! requests.
+//! Membership changes of a running cluster: adding, promoting, moving, removing and replacing
+//! members, and invalid requests.
 
 mod absences;
 mod accidents;
@@ -23,31 +23,42 @@ use crate::common::{CallError, Cluster, TIMING, base64, eventually, free_ports, 
 
 const LEADER_BASED: [&str; 3] = ["raft", "multipaxos", "primary-backup"];
 
-/// Runs a test with the flag of each protocol, side by side; the thread's name says which one failed.
+/// Runs a test with the flag of each protocol, side by side; the thread's name says which one
+/// failed.
 fn for_each_protocol(protocols: &[&str], test: impl Fn(&str) + Sync) {
     thread::scope(|scope| {
         for protocol in protocols {
             let thread = thread::Builder::new().name((*protocol).to_owned());
-            thread.spawn_scoped(scope, || test(&format!("--protocol={}", *protocol))).expect("a thread");
+            thread
+                .spawn_scoped(scope, || test(&format!("--protocol={}", *protocol)))
+                .expect("a thread");
         }
     });
 }
 
-/// Calls a method of the Cluster service; retries while the cluster has no leader, or its members were connected only
-/// recently.
+/// Calls a method of the Cluster service; retries while the cluster has no leader, or its members
+/// were connected only recently.
 fn call(cluster: &Cluster, member: usize, method: &str, request: &Value) -> Result<Value, String> {
     let path = format!("/v3/cluster/member/{method}");
-    eventually("the cluster takes it", || match cluster.members[member].client().call(&path, request) {
-        Ok(reply) => Some(Ok(reply)),
-        Err(CallError::Refused(why)) if why["code"] != 14 => Some(Err(why["message"].as_str()?.to_owned())),
-        Err(_) => None,
+    eventually("the cluster takes it", || {
+        match cluster.members[member].client().call(&path, request) {
+            Ok(reply) => Some(Ok(reply)),
+            Err(CallError::Refused(why)) if why["code"] != 14 => {
+                Some(Err(why["message"].as_str()?.to_owned()))
+            }
+            Err(_) => None,
+        }
     })
 }
 
-/// Requests a change, with retries while there is no leader, until it is refused because it would cost the quorum.
+/// Requests a change, with retries while there is no leader, until it is refused because it would
+/// cost the quorum.
 fn costs_the_quorum(cluster: &Cluster, member: usize, method: &str, request: &Value) {
     until("it is refused", || {
-        match cluster.members[member].client().call(&format!("/v3/cluster/member/{method}"), request) {
+        match cluster.members[member]
+            .client()
+            .call(&format!("/v3/cluster/member/{method}"), request)
+        {
             Ok(reply) => panic!("{method} {request}: {reply}"),
             Err(CallError::Refused(why)) => {
                 assert_eq!(why["code"], 14, "{method} {request}: {why}");
@@ -78,7 +89,8 @@ fn put(cluster: &Cluster, member: usize, key: &str) {
     until("a write goes through", || cluster.members[member].client().put(key, "x").is_ok());
 }
 
-/// Adds two learners to a cluster that runs with `--auto-promote`, and waits until each of them serves.
+/// Adds two learners to a cluster that runs with `--auto-promote`, and waits until each of them
+/// serves.
 fn grow_by_two(cluster: &mut Cluster) {
     for _ in 0..2 {
         let new = cluster.prepare_member();
@@ -91,20 +103,25 @@ fn grow_by_two(cluster: &mut Cluster) {
 
 fn holds(cluster: &Cluster, member: usize, key: &str) {
     until("a member has caught up", || {
-        let mut client = cluster.members[member].client().with_header("synod-consistency", "eventual");
+        let mut client =
+            cluster.members[member].client().with_header("synod-consistency", "eventual");
         client.read(key).is_ok_and(|value| value == Some(base64("x")))
     });
 }
 
-/// A learner joins, is promoted and votes. An initial member is removed, ends with that reason, and is refused when it
-/// returns. The cluster serves throughout, and all members agree afterwards, also after a restart of all.
+/// A learner joins, is promoted and votes. An initial member is removed, ends with that reason, and
+/// is refused when it returns. The cluster serves throughout, and all members agree afterwards,
+/// also after a restart of all.
 #[test]
 fn a_member_is_replaced_while_the_cluster_serves() {
     let mut cluster = Cluster::start(3, &[]);
     put(&cluster, 0, "before");
     let new = cluster.prepare_member();
     let (status, output) = cluster.members[new].run_to_the_end("--log-level=error");
-    assert!(!status.success() && output.contains("add it first (etcdctl member add m3"), "{output}");
+    assert!(
+        !status.success() && output.contains("add it first (etcdctl member add m3"),
+        "{output}"
+    );
 
     let add = json!({ "peerURLs": [url(&cluster, new)], "isLearner": true });
     let added = call(&cluster, 1, "add", &add).expect("added");
@@ -130,7 +147,9 @@ fn a_member_is_replaced_while_the_cluster_serves() {
     let id = id_of(&cluster, others[0], gone);
     // The response may be lost with the leader; a repeated request then does not find the member.
     match call(&cluster, others[0], "remove", &json!({ "ID": id })) {
-        Ok(removed) => assert_eq!(removed["members"].as_array().map(Vec::len), Some(3), "{removed}"),
+        Ok(removed) => {
+            assert_eq!(removed["members"].as_array().map(Vec::len), Some(3), "{removed}")
+        }
         Err(why) => assert!(why.contains("member not found"), "{why}"),
     }
     assert!(!cluster.members[gone].await_exit().success());
@@ -164,19 +183,22 @@ fn in_every_family(story: fn(&str)) {
         let contract = synod_member::contract::of(served, &Chosen::defaults(&served.row));
         contract.check(Call::Reconfigure, Level::Linearizable).is_ok()
     };
-    let names: Vec<&str> = PROTOCOLS.iter().filter(changing).map(|served| served.row.name).collect();
+    let names: Vec<&str> =
+        PROTOCOLS.iter().filter(changing).map(|served| served.row.name).collect();
     assert_eq!(names.len(), 5, "{names:?}");
     for_each_protocol(&names, story);
 }
 
-/// In any protocol, a change that would leave no quorum of connected members is refused without effect. Then the dead
-/// member is removed, and a new one replaces it, has all data and accepts writes (for proof of work see `pow.rs`).
+/// In any protocol, a change that would leave no quorum of connected members is refused without
+/// effect. Then the dead member is removed, and a new one replaces it, has all data and accepts
+/// writes (for proof of work see `pow.rs`).
 #[test]
 fn a_dead_member_is_replaced_in_every_family() {
     in_every_family(replace_the_dead);
 }
 
-/// In any protocol, a cluster of one grows to two: the second voter is first added and then started.
+/// In any protocol, a cluster of one grows to two: the second voter is first added and then
+/// started.
 #[test]
 fn a_single_member_gets_a_second_voter_in_every_family() {
     in_every_family(|protocol| {
@@ -208,8 +230,10 @@ fn replace_the_dead(protocol: &str) {
     let lost = everybody(&cluster).into_iter().find(|member| member["peerURLs"][0] == at);
     let id = lost.expect("it is in the list")["ID"].as_str().expect("an id").to_owned();
     let before = everybody(&cluster);
-    let healthy =
-        before.iter().find(|member| member["peerURLs"][0] == url(&cluster, 1)).expect("it is there");
+    let healthy = before
+        .iter()
+        .find(|member| member["peerURLs"][0] == url(&cluster, 1))
+        .expect("it is there");
     costs_the_quorum(&cluster, 0, "remove", &json!({ "ID": healthy["ID"] }));
     costs_the_quorum(&cluster, 0, "add", &json!({ "peerURLs": ["http://127.0.0.1:9"] }));
     assert_eq!(everybody(&cluster), before, "{protocol}");
@@ -239,7 +263,8 @@ fn replace_the_dead(protocol: &str) {
     assert_eq!(everybody(&cluster).len(), 3, "{protocol}");
 }
 
-/// A member with an empty folder must not vote under its old id; removed and added again, it may join.
+/// A member with an empty folder must not vote under its old id; removed and added again, it may
+/// join.
 #[test]
 fn a_wiped_member_does_not_vote() {
     let mut cluster = Cluster::start(3, &[]);
@@ -248,7 +273,10 @@ fn a_wiped_member_does_not_vote() {
     cluster.members[lost].kill();
     fs::remove_dir_all(&cluster.members[lost].data).expect("wiped");
     let (status, output) = cluster.members[lost].run_to_the_end("--log-level=error");
-    assert!(!status.success() && output.contains("must not vote again under its old ID"), "{output}");
+    assert!(
+        !status.success() && output.contains("must not vote again under its old ID"),
+        "{output}"
+    );
     let id = id_of(&cluster, 0, lost);
     call(&cluster, 0, "remove", &json!({ "ID": id })).expect("removed");
     let (status, output) = cluster.members[lost].run_to_the_end("--log-level=error");
@@ -293,18 +321,26 @@ fn invalid_changes_are_refused() {
         }
     }
     assert_eq!(list(&cluster, 1), before);
-    // At most one learner at a time; and no member may be removed if too few running voters would remain.
-    let learner = call(&cluster, 0, "add", &json!({ "peerURLs": [free], "isLearner": true })).expect("one");
+    // At most one learner at a time; and no member may be removed if too few running voters would
+    // remain.
+    let learner =
+        call(&cluster, 0, "add", &json!({ "peerURLs": [free], "isLearner": true })).expect("one");
     let second = json!({ "peerURLs": ["http://127.0.0.1:9"], "isLearner": true });
-    assert!(call(&cluster, 1, "add", &second).expect_err("two").contains("too many learner members"));
+    assert!(
+        call(&cluster, 1, "add", &second).expect_err("two").contains("too many learner members")
+    );
     let id = learner["member"]["ID"].clone();
-    assert!(call(&cluster, 2, "promote", &json!({ "ID": id })).expect_err("never ran").contains("in sync"));
+    assert!(
+        call(&cluster, 2, "promote", &json!({ "ID": id }))
+            .expect_err("never ran")
+            .contains("in sync")
+    );
     call(&cluster, 1, "remove", &json!({ "ID": id })).expect("a learner goes");
     assert_eq!(list(&cluster, 2), before);
 }
 
-/// A cluster of one grows to two and shrinks to one; the last member cannot be removed; a member that moves is found at
-/// its new address.
+/// A cluster of one grows to two and shrinks to one; the last member cannot be removed; a member
+/// that moves is found at its new address.
 #[test]
 fn from_one_to_two_and_back() {
     let mut cluster = Cluster::start(1, &TIMING);
@@ -334,8 +370,8 @@ fn from_one_to_two_and_back() {
     put(&cluster, 0, "alone again");
 }
 
-/// A learner that has caught up is promoted only while it is connected: the cluster could not commit without it
-/// afterwards.
+/// A learner that has caught up is promoted only while it is connected: the cluster could not
+/// commit without it afterwards.
 #[test]
 fn a_disconnected_learner_is_not_promoted() {
     let mut cluster = Cluster::start(1, &TIMING);
@@ -349,8 +385,10 @@ fn a_disconnected_learner_is_not_promoted() {
     cluster.members[new].kill();
     // By the end of a write the leader has seen the closed connection.
     put(&cluster, 0, "without it");
-    let why =
-        cluster.members[0].client().call("/v3/cluster/member/promote", &promote).expect_err("it is gone");
+    let why = cluster.members[0]
+        .client()
+        .call("/v3/cluster/member/promote", &promote)
+        .expect_err("it is gone");
     let CallError::Refused(why) = why else { panic!("{why:?}") };
     // The message depends on how much the learner had confirmed.
     let whys = [
@@ -364,8 +402,8 @@ fn a_disconnected_learner_is_not_promoted() {
     put(&cluster, new, "together");
 }
 
-/// Wrong `--initial-...` flags have no effect on a member with data: one log line names the differences. The member
-/// list has the current names and client URLs.
+/// Wrong `--initial-...` flags have no effect on a member with data: one log line names the
+/// differences. The member list has the current names and client URLs.
 #[test]
 fn data_beats_flags() {
     let cluster = Cluster::start(3, &[]);
@@ -377,7 +415,8 @@ fn data_beats_flags() {
     ];
     for (member, (flag, differs)) in others.into_iter().enumerate() {
         assert!(cluster.members[member].terminate().success());
-        let (state, port) = (if member == 0 { "existing" } else { "new" }, cluster.members[member].client);
+        let (state, port) =
+            (if member == 0 { "existing" } else { "new" }, cluster.members[member].client);
         cluster.members[member].add_flags([
             format!("--name=new{member}"),
             format!("--initial-cluster-state={state}"),
@@ -387,21 +426,23 @@ fn data_beats_flags() {
         until("it serves", || cluster.members[member].is_healthy());
         let log = cluster.members[member].log();
         assert!(
-            log.contains("using the cluster configuration in the data directory") && log.contains(differs),
+            log.contains("using the cluster configuration in the data directory")
+                && log.contains(differs),
             "{log}"
         );
     }
     until("all are listed under their new names", || {
         list(&cluster, 0).iter().all(|member| {
             let reached = member["clientURLs"][0].as_str().unwrap_or_default();
-            member["name"].as_str().unwrap_or_default().starts_with("new") && reached.contains("localhost")
+            member["name"].as_str().unwrap_or_default().starts_with("new")
+                && reached.contains("localhost")
         })
     });
     holds(&cluster, 2, "before");
 }
 
-/// A member that moves is found by the others although the cluster was not told, also by those that were down or moved
-/// meanwhile.
+/// A member that moves is found by the others although the cluster was not told, also by those that
+/// were down or moved meanwhile.
 #[test]
 fn a_moved_member_announces_its_address() {
     let cluster = Cluster::start(3, &[]);
@@ -411,7 +452,8 @@ fn a_moved_member_announces_its_address() {
     let id = id_of(&cluster, stays, 1);
     let ports = free_ports(2);
     let at = |port: u16| format!("http://127.0.0.1:{port}");
-    call(&cluster, stays, "update", &json!({ "ID": id, "peerURLs": [at(ports[0])] })).expect("updated");
+    call(&cluster, stays, "update", &json!({ "ID": id, "peerURLs": [at(ports[0])] }))
+        .expect("updated");
     for (member, port) in [(1, ports[0]), (stays, ports[1])] {
         cluster.members[member].kill();
         cluster.members[member].add_flags([
@@ -421,7 +463,8 @@ fn a_moved_member_announces_its_address() {
         cluster.members[member].start();
         put(&cluster, member, "two of them");
     }
-    // It knows neither new address, and is needed for a quorum: the member whose address the cluster knows is stopped.
+    // It knows neither new address, and is needed for a quorum: the member whose address the
+    // cluster knows is stopped.
     cluster.members[gone].start();
     holds(&cluster, gone, "two of them");
     cluster.members[1].kill();

@@ -1,4 +1,5 @@
-//! Outages of the network between members: of one network of two, and short ones with a long election timeout.
+//! Outages of the network between members: of one network of two, and short ones with a long
+//! election timeout.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +13,13 @@ use crate::common::{Cluster, SYNOD, TIMING, base64, until};
 fn sum(member: &synod_rig::Member, metric: &str) -> u64 {
     let page = member.http().get("/metrics").expect("metrics").text();
     let samples = page.lines().filter(|line| line.starts_with(metric));
-    samples.map(|line| line.rsplit(' ').next().expect("a value").parse::<u64>().expect("a count")).sum()
+    samples
+        .map(|line| line.rsplit(' ').next().expect("a value").parse::<u64>().expect("a count"))
+        .sum()
 }
 
-/// The network in use stops delivering anything between all members. They move to the other one, and take writes.
+/// The network in use stops delivering anything between all members. They move to the other one,
+/// and take writes.
 #[test]
 fn members_switch_to_their_second_network() {
     let program = Program::synod(SYNOD).with_flags(TIMING);
@@ -31,12 +35,15 @@ fn members_switch_to_their_second_network() {
         until("a write succeeds", || {
             member.http().call("/v3/kv/put", &json!({ "key": base64("key") })).is_ok()
         });
-        until("one address of each peer is lost", || sum(&member, "synod_peer_unreachable_addresses") == 2);
+        until("one address of each peer is lost", || {
+            sum(&member, "synod_peer_unreachable_addresses") == 2
+        });
         assert!(sum(&member, "synod_peer_address_switches_total") >= 2);
     }
 }
 
-/// A member whose connections have all closed is isolated only after the election timeout, if that is set.
+/// A member whose connections have all closed is isolated only after the election timeout, if that
+/// is set.
 #[test]
 fn the_election_timeout_delays_isolation() {
     let cluster = Cluster::start(3, &["--election-timeout=4000"]);
@@ -69,7 +76,8 @@ fn a_short_outage_ends_no_watch() {
 
     cluster.members[0].kill();
     cluster.members[2].kill();
-    // This is the outage: far longer than the three heartbeats after which a member without the flag is isolated.
+    // This is the outage: far longer than the three heartbeats after which a member without the
+    // flag is isolated.
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(cluster.members[1].metric("synod_isolated"), Some(0));
     assert_eq!(cluster.members[1].metric("etcd_server_has_leader"), Some(1));

@@ -1,4 +1,5 @@
-//! What must continue without a disk or without a peer. Slow disks are in the simulator, and in `bench/slow-disks`.
+//! What must continue without a disk or without a peer. Slow disks are in the simulator, and in
+//! `bench/slow-disks`.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,10 @@ fn renewals_need_no_log() {
         };
         let lease = call(0, "/v3/lease/grant", json!({ "TTL": 600 }))["ID"].clone();
         let index = || {
-            call(0, "/v3/maintenance/status", json!({}))["raftIndex"].as_str().expect("an index").to_owned()
+            call(0, "/v3/maintenance/status", json!({}))["raftIndex"]
+                .as_str()
+                .expect("an index")
+                .to_owned()
         };
         // The members may still be publishing their names.
         until("renewals leave the log as it is", || {
@@ -36,8 +40,10 @@ fn renewals_need_no_log() {
 /// Its backup cannot take over alone, so it needs no lease.
 #[test]
 fn an_asynchronous_primary_outlives_its_only_backup() {
-    let cluster =
-        Cluster::start(2, &[&TIMING[..], &["--protocol=primary-backup", "--replication=async"]].concat());
+    let cluster = Cluster::start(
+        2,
+        &[&TIMING[..], &["--protocol=primary-backup", "--replication=async"]].concat(),
+    );
     put(&cluster, 0, "before");
     let primary = eventually("a primary", || {
         (0..2).find(|it| cluster.members[*it].metric("etcd_server_is_leader") == Some(1))

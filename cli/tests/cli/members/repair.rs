@@ -34,14 +34,18 @@ fn filled(flag: &str) -> Cluster {
 }
 
 pub(super) fn files(member: &Member, prefix: &str) -> Vec<PathBuf> {
-    let all =
-        ["member", "member/wal"].into_iter().flat_map(|dir| fs::read_dir(member.data.join(dir))).flatten();
+    let all = ["member", "member/wal"]
+        .into_iter()
+        .flat_map(|dir| fs::read_dir(member.data.join(dir)))
+        .flatten();
     let named = all.flatten().filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
     named.map(|file| file.path()).collect()
 }
 
 pub(super) fn find(path: &Path, text: &str) -> Option<usize> {
-    String::from_utf8(fs::read(path).ok()?.iter().map(|byte| byte & 0x7f).collect()).ok()?.find(text)
+    String::from_utf8(fs::read(path).ok()?.iter().map(|byte| byte & 0x7f).collect())
+        .ok()?
+        .find(text)
 }
 
 pub(super) fn overwrite(path: &Path, offset: usize) {
@@ -57,9 +61,11 @@ pub(super) fn spoil(member: &Member, prefix: &str, how: &str) {
     for path in files(member, prefix) {
         match how {
             "changed" => overwrite(&path, 150),
-            "truncated" => {
-                File::options().write(true).open(path).and_then(|file| file.set_len(140)).expect("truncated")
-            }
+            "truncated" => File::options()
+                .write(true)
+                .open(path)
+                .and_then(|file| file.set_len(140))
+                .expect("truncated"),
             _ => fs::remove_file(path).expect("deleted"),
         }
     }
@@ -76,7 +82,8 @@ fn is_whole(cluster: &Cluster, member: usize) {
     cluster.hash(write(cluster, "last", "x"));
 }
 
-/// The leader is killed, and returns with each kind of file damaged in one way. Prints how long each repair takes.
+/// The leader is killed, and returns with each kind of file damaged in one way. Prints how long
+/// each repair takes.
 fn restarts(protocol: &str, ways: [&str; 3]) {
     let cluster = filled(&format!("--protocol={protocol}"));
     for (prefix, how) in ["values-", "log-", "snapshot-"].into_iter().zip(ways) {
@@ -87,7 +94,10 @@ fn restarts(protocol: &str, ways: [&str; 3]) {
         cluster.revive(victim);
         is_whole(&cluster, victim);
         println!("{protocol}, {prefix}* {how}: {:.1?}", started.elapsed());
-        assert!(cluster.members[victim].metric("synod_damage_found_total") > Some(0), "{prefix} {how}");
+        assert!(
+            cluster.members[victim].metric("synod_damage_found_total") > Some(0),
+            "{prefix} {how}"
+        );
     }
 }
 
@@ -109,7 +119,8 @@ fn primary_backup_repairs_at_the_start() {
     restarts("primary-backup", ["deleted", "truncated", "changed"]);
 }
 
-/// The scrub finds damage on all three running members, and afterwards they restart without a repair.
+/// The scrub finds damage on all three running members, and afterwards they restart without a
+/// repair.
 #[test]
 fn the_scrub_repairs_running_members() {
     let cluster = filled("--protocol=raft");
@@ -136,13 +147,16 @@ fn the_scrub_repairs_running_members() {
     }
 }
 
-/// Every log is damaged. With one copy of each entry the cluster returns; without, each member names the lost entry.
+/// Every log is damaged. With one copy of each entry the cluster returns; without, each member
+/// names the lost entry.
 #[test]
 fn one_copy_is_enough_and_none_is_reported() {
     let cluster = Cluster::start(3, &[]);
     for damaged in [[&[0, 1][..], &[1, 2], &[0, 2]], [&[1], &[1], &[1]]] {
         let text = |entry: usize| format!("entry {entry} of {damaged:?}");
-        (0..3).for_each(|entry| _ = cluster.hash(write(&cluster, &format!("k{entry}"), &text(entry))));
+        (0..3).for_each(|entry| {
+            _ = cluster.hash(write(&cluster, &format!("k{entry}"), &text(entry)))
+        });
         cluster.members.iter().for_each(|member| _ = member.terminate());
         for (member, entries) in cluster.members.iter().zip(damaged) {
             for entry in entries {
@@ -157,7 +171,8 @@ fn one_copy_is_enough_and_none_is_reported() {
             cluster.await_ready();
             for (entry, member) in cluster.members.iter().enumerate() {
                 until("a read", || {
-                    member.client().read(&format!("k{entry}")).ok() == Some(Some(base64(text(entry))))
+                    member.client().read(&format!("k{entry}")).ok()
+                        == Some(Some(base64(text(entry))))
                 });
             }
         }
@@ -167,13 +182,15 @@ fn one_copy_is_enough_and_none_is_reported() {
     }
 }
 
-/// A committed transaction compares a value that one member cannot read: that member takes a peer's state.
+/// A committed transaction compares a value that one member cannot read: that member takes a peer's
+/// state.
 #[test]
 fn a_command_that_needs_a_damaged_value() {
     let cluster = filled("--scrub-bytes-per-second=0");
     spoil(&cluster.members[2], "values-", "changed");
     let compare = json!({ "key": base64("k0"), "target": "VALUE", "value": base64(value(0)) });
-    let txn = json!({ "compare": [compare], "success": [{ "request_put": { "key": base64("equal") } }] });
+    let txn =
+        json!({ "compare": [compare], "success": [{ "request_put": { "key": base64("equal") } }] });
     until("it is committed", || cluster.members[0].client().call("/v3/kv/txn", &txn).is_ok());
     cluster.members[2].await_log("the files are repaired");
     is_whole(&cluster, 2);

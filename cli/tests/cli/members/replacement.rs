@@ -37,7 +37,8 @@ fn is_whole(cluster: &Cluster) {
     cluster.hash(eventually("a write", || cluster.members[0].client().put("last", "x").ok()));
 }
 
-/// A leader that lost its disk returns as a voter under a new ID, and again when its old disk is back.
+/// A leader that lost its disk returns as a voter under a new ID, and again when its old disk is
+/// back.
 #[test]
 fn a_wiped_leader_replaces_itself() {
     for_each_protocol(&LEADER_BASED, |protocol| {
@@ -58,7 +59,8 @@ fn a_wiped_leader_replaces_itself() {
     });
 }
 
-/// Two of five are replaced at once: one with emptied files, and one that is wiped again as a learner.
+/// Two of five are replaced at once: one with emptied files, and one that is wiped again as a
+/// learner.
 #[test]
 fn two_of_five_replace_themselves() {
     let cluster = start(5, "--log-level=info");
@@ -73,11 +75,13 @@ fn two_of_five_replace_themselves() {
     assert!(cluster.members[4].data.join("member.lost/identity").exists());
 }
 
-/// Two wiped members of three wait and say why, whether the third runs or not; they join once it continues alone.
+/// Two wiped members of three wait and say why, whether the third runs or not; they join once it
+/// continues alone.
 #[test]
 fn two_of_three_never_create_an_empty_cluster() {
     let cluster = start(3, "--auto-scale");
-    // A member may answer a write that only the other two have on disk, so it must stop cleanly to keep the last copy.
+    // A member may answer a write that only the other two have on disk, so it must stop cleanly to
+    // keep the last copy.
     assert!(cluster.members[0].terminate().success());
     cluster.members[1..].iter().for_each(wipe);
     cluster.members[1..].iter().for_each(Member::start);
@@ -92,7 +96,8 @@ fn two_of_three_never_create_an_empty_cluster() {
     is_whole(&cluster);
 }
 
-/// Nobody is replaced by a process with another token, at another address, or beside the member itself.
+/// Nobody is replaced by a process with another token, at another address, or beside the member
+/// itself.
 #[test]
 fn strangers_and_doubles_are_refused() {
     let mut cluster = start(3, "--initial-cluster-token=ours");
@@ -114,7 +119,8 @@ fn strangers_and_doubles_are_refused() {
     assert_eq!(list(&cluster, (leader + 1) % 3), before);
 }
 
-/// A learner is promoted without a request. The founder of the grown cluster, whose flags list only itself, finds it.
+/// A learner is promoted without a request. The founder of the grown cluster, whose flags list only
+/// itself, finds it.
 #[test]
 fn learners_are_promoted_and_a_lone_founder_finds_them() {
     let mut cluster = start(1, "--auto-promote");
@@ -140,7 +146,9 @@ fn small_files_are_repaired() {
         for content in [Some("changed"), None] {
             cluster.members[2].kill();
             for path in files.iter().map(|file| cluster.members[2].data.join("member").join(file)) {
-                content.map_or_else(|| fs::remove_file(&path), |it| fs::write(&path, it)).expect("damaged");
+                content
+                    .map_or_else(|| fs::remove_file(&path), |it| fs::write(&path, it))
+                    .expect("damaged");
             }
             cluster.members[2].start();
             is_whole(&cluster);

@@ -1,4 +1,5 @@
-//! A member without peers repairs values from its own log, and `synod recover` saves what is left of worse damage.
+//! A member without peers repairs values from its own log, and `synod recover` saves what is left
+//! of worse damage.
 
 use std::process::Command;
 
@@ -22,7 +23,8 @@ fn filled(flags: &[&str]) -> Cluster {
 /// The keys that a member lacks. All others must be right.
 fn absent(cluster: &Cluster) -> Vec<u64> {
     let is_absent = |number: &u64| {
-        let found = eventually("a read", || cluster.members[0].client().read(&format!("k{number}")).ok());
+        let found =
+            eventually("a read", || cluster.members[0].client().read(&format!("k{number}")).ok());
         found.map(|found| assert!(found == base64(value(*number)), "k{number}")).is_none()
     };
     (0..KEYS).filter(is_absent).collect()
@@ -36,19 +38,25 @@ fn values_come_from_the_own_log() {
         let (member, damaged) = (&cluster.members[0], files(&cluster.members[0], "values-"));
         spoil(member, "values-", "truncated");
         assert_eq!(absent(&cluster), [0; 0]);
-        until("the file is replaced", || !damaged[0].exists() && member.log().contains("saved snapshot"));
+        until("the file is replaced", || {
+            !damaged[0].exists() && member.log().contains("saved snapshot")
+        });
         member.kill();
         cluster.revive(0);
         assert_eq!(absent(&cluster), [0; 0]);
     }
 }
 
-/// Values, snapshot and log are all damaged. The command that the start names saves every other key.
+/// Values, snapshot and log are all damaged. The command that the start names saves every other
+/// key.
 #[test]
 fn recover_saves_the_rest() {
     for (protocol, lost) in [("raft", &[0, 55, 67][..]), ("paxos", &[0, 55, 67, 68, 69])] {
-        let cluster =
-            filled(&[&format!("--protocol={protocol}"), "--snapshot-count=1", "--snapshot-bytes=2400000"]);
+        let cluster = filled(&[
+            &format!("--protocol={protocol}"),
+            "--snapshot-count=1",
+            "--snapshot-bytes=2400000",
+        ]);
         let member = &cluster.members[0];
         let place = |prefix, number| {
             files(member, prefix)
@@ -63,14 +71,21 @@ fn recover_saves_the_rest() {
         }
         let (data, saved) = (member.data.display().to_string(), cluster.directory().join("rest"));
         let (status, said) = member.run_to_the_end("--log-level=info");
-        assert!(!status.success() && said.contains(&format!("synod recover {data} --save FILE")), "{said}");
+        assert!(
+            !status.success() && said.contains(&format!("synod recover {data} --save FILE")),
+            "{said}"
+        );
         let (well, said) = synod(&["recover", &data, "--save", saved.to_str().expect("text")]);
         for loss in ["'k0' at revision 2", "between revision 56 and 58", "records of the log"] {
             assert!(well && said.contains(loss), "{said}");
         }
         let new = Cluster::prepare(1, &[]);
-        let restored =
-            ended(Command::new(SYNOD).args(["snapshot", "restore"]).arg(saved).args(new.members[0].flags()));
+        let restored = ended(
+            Command::new(SYNOD)
+                .args(["snapshot", "restore"])
+                .arg(saved)
+                .args(new.members[0].flags()),
+        );
         assert!(restored.0.success(), "{}", restored.1);
         new.revive(0);
         assert_eq!(absent(&new), lost, "{said}");

@@ -18,7 +18,8 @@ fn wipe(member: &Member) {
 
 fn save(cluster: &Cluster) -> String {
     let file = cluster.directory().join("backup.db").display().to_string();
-    let (is_saved, said) = synod(&["--endpoints", &cluster.members[0].endpoint(), "snapshot", "save", &file]);
+    let (is_saved, said) =
+        synod(&["--endpoints", &cluster.members[0].endpoint(), "snapshot", "save", &file]);
     assert!(is_saved, "{said}");
     file
 }
@@ -52,8 +53,8 @@ fn advised_commands(member: &Member, prefix: &str) -> Vec<Vec<String>> {
     commands.map(|command| command.split(' ').skip(1).map(str::to_owned).collect()).collect()
 }
 
-/// A restored cluster of two, which has removed its founder and added a new member at that address. The founder is
-/// stopped, its directory is empty, and its flags still list only itself.
+/// A restored cluster of two, which has removed its founder and added a new member at that address.
+/// The founder is stopped, its directory is empty, and its flags still list only itself.
 fn restored_cluster_with_replaced_founder() -> Cluster {
     let mut cluster = Cluster::start(1, &[TIMING[0], TIMING[1], "--auto-promote"]);
     put(&cluster, 0, "before");
@@ -67,7 +68,8 @@ fn restored_cluster_with_replaced_founder() -> Cluster {
         // The first response may be lost with the leader.
         assert!(why.contains("member not found"), "{why}");
     }
-    call(&cluster, 1, "add", &json!({ "peerURLs": [url(&cluster, 0)], "isLearner": true })).expect("added");
+    call(&cluster, 1, "add", &json!({ "peerURLs": [url(&cluster, 0)], "isLearner": true }))
+        .expect("added");
     cluster
 }
 
@@ -90,14 +92,18 @@ fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
     });
     founder.await_log("If it has been added again already");
 
-    let entries: Vec<_> =
-        cluster.members.iter().map(|member| format!("{}={}", member.name, member.peer_url)).collect();
+    let entries: Vec<_> = cluster
+        .members
+        .iter()
+        .map(|member| format!("{}={}", member.name, member.peer_url))
+        .collect();
     founder.add_flags([format!("--initial-cluster={}", entries.join(","))]);
     founder.start_with("--initial-cluster-state=existing");
     holds(&cluster, 0, "before");
 }
 
-/// If the others were down at its start, the founder raises the alert when they return. Nobody stops.
+/// If the others were down at its start, the founder raises the alert when they return. Nobody
+/// stops.
 #[test]
 fn a_replaced_founder_that_has_founded_raises_the_alert() {
     let cluster = restored_cluster_with_replaced_founder();
@@ -111,7 +117,8 @@ fn a_replaced_founder_that_has_founded_raises_the_alert() {
     put(&cluster, 0, "after");
 }
 
-/// Empty founders do not outvote the one member that was restored, whether its data lists them or not.
+/// Empty founders do not outvote the one member that was restored, whether its data lists them or
+/// not.
 #[test]
 fn empty_founders_do_not_found_beside_a_restored_member() {
     let cluster = Cluster::start(3, &[]);
@@ -128,12 +135,15 @@ fn empty_founders_do_not_found_beside_a_restored_member() {
 
     restore(restored, &file, &restored.flags());
     restored.start();
-    until("the restored member answers", || Client::at(restored.peer).page("/synod/cluster").is_ok());
+    until("the restored member answers", || {
+        Client::at(restored.peer).page("/synod/cluster").is_ok()
+    });
     let said = refusal(empty);
     assert!(said.contains("start it with --initial-cluster-state=existing"), "{said}");
 }
 
-/// Members that were each restored alone raise the alert. The restore command in their logs makes one cluster of them.
+/// Members that were each restored alone raise the alert. The restore command in their logs makes
+/// one cluster of them.
 #[test]
 fn members_that_were_each_restored_alone_raise_the_alert() {
     let cluster = Cluster::start(3, &[]);
@@ -146,7 +156,9 @@ fn members_that_were_each_restored_alone_raise_the_alert() {
     cluster.members.iter().for_each(wipe);
     for member in &cluster.members {
         let commands = advised_commands(member, "synod snapshot restore");
-        let words = commands[0].iter().map(|word| if word == "FILE" { file.as_str() } else { word.as_str() });
+        let words = commands[0]
+            .iter()
+            .map(|word| if word == "FILE" { file.as_str() } else { word.as_str() });
         let (is_restored, said) = synod(&words.collect::<Vec<_>>());
         assert!(is_restored, "{said}");
     }
@@ -155,7 +167,8 @@ fn members_that_were_each_restored_alone_raise_the_alert() {
     holds(&cluster, 2, "after");
 }
 
-/// One member that is restored alone on purpose serves without an alert, and grows by the commands in its log.
+/// One member that is restored alone on purpose serves without an alert, and grows by the commands
+/// in its log.
 #[test]
 fn a_member_that_is_restored_alone_on_purpose_serves_and_grows() {
     let cluster = Cluster::start(2, &[]);
@@ -220,14 +233,18 @@ impl Bucket {
     fn put_and_await(&self, cluster: &Cluster, key: &str) {
         let revision = eventually("a put", || cluster.members[0].client().put(key, "x").ok());
         until("the backup has the write", || {
-            let uploaded =
-                cluster.members.iter().filter_map(|member| member.metric("synod_backup_revision")).max();
+            let uploaded = cluster
+                .members
+                .iter()
+                .filter_map(|member| member.metric("synod_backup_revision"))
+                .max();
             uploaded >= Some(revision.unsigned_abs())
         });
     }
 }
 
-/// A founder refuses beside its encrypted backup, also beside that of a restore. Both ways out in its error work.
+/// A founder refuses beside its encrypted backup, also beside that of a restore. Both ways out in
+/// its error work.
 #[test]
 fn a_founder_refuses_beside_its_backup() {
     let bucket = Bucket::new();
@@ -258,7 +275,8 @@ fn a_founder_refuses_beside_its_backup() {
     assert_eq!(member.client().read("before").expect("a read"), None);
 }
 
-/// A founder joins the two that already upload. After the loss of all disks, the founders refuse, also with --auto-replace.
+/// A founder joins the two that already upload. After the loss of all disks, the founders refuse,
+/// also with --auto-replace.
 #[test]
 fn a_late_founder_joins_but_empty_founders_refuse() {
     let bucket = Bucket::new();
@@ -274,11 +292,14 @@ fn a_late_founder_joins_but_empty_founders_refuse() {
 
     cluster.members.iter().for_each(|member| member.start_with("--auto-replace"));
     // The first member that refuses leaves the others waiting for it.
-    until("a member refuses", || cluster.members.iter().any(|member| member.log().contains(HOLDS_A_BACKUP)));
+    until("a member refuses", || {
+        cluster.members.iter().any(|member| member.log().contains(HOLDS_A_BACKUP))
+    });
     assert!(cluster.members.iter().all(|member| !member.data.join("member/identity").exists()));
 }
 
-/// A founder starts while its bucket cannot be listed, and raises the alert when the earlier backup shows.
+/// A founder starts while its bucket cannot be listed, and raises the alert when the earlier backup
+/// shows.
 #[test]
 fn a_backup_that_shows_late_raises_the_alert() {
     let bucket = Bucket::new();

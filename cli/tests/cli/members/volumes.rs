@@ -14,11 +14,13 @@ fn copy_directory(from: &Path, to: &Path) {
     assert!(status.success(), "cannot copy {}", from.display());
 }
 
-/// Writes a key of each member's own, and then copies that member's directory. The last member has the newest copy.
+/// Writes a key of each member's own, and then copies that member's directory. The last member has
+/// the newest copy.
 fn take_snapshots(cluster: &Cluster) -> Vec<PathBuf> {
     let mut snapshots = Vec::new();
     for (number, member) in cluster.members.iter().enumerate() {
-        // After these writes, this member has heard the new runs of the members that were copied before it.
+        // After these writes, this member has heard the new runs of the members that were copied
+        // before it.
         for writer in 0..cluster.members.len() {
             put(cluster, writer, &format!("before copy {number}"));
         }
@@ -51,7 +53,8 @@ fn assert_continues_from_newest(cluster: &Cluster) {
     cluster.hash(eventually("a write", || cluster.members[0].client().put("last", "x").ok()));
 }
 
-/// The cluster serves again without a manual step, with the writes of the newest copy, and reports the loss.
+/// The cluster serves again without a manual step, with the writes of the newest copy, and reports
+/// the loss.
 #[test]
 fn all_volumes_are_put_back() {
     for_each_protocol(&LEADER_BASED, |protocol| {

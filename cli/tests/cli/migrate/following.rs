@@ -1,4 +1,5 @@
-//! What can happen to a source while it is migrated. A relay between `migrate` and the source chooses the moment.
+//! What can happen to a source while it is migrated. A relay between `migrate` and the source
+//! chooses the moment.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -17,7 +18,8 @@ use crate::common::{Client, Cluster, SYNOD, base64, ended, number, until};
 /// The request that stops the source's writes: the last moment for changes.
 const ALARM: &str = "Maintenance/Alarm";
 
-/// Sees the headers of each request from `migrate`, and may change them. All new requests wait while it runs.
+/// Sees the headers of each request from `migrate`, and may change them. All new requests wait
+/// while it runs.
 type Hook = Box<dyn FnMut(&mut [u8]) + Send>;
 
 fn find(bytes: &[u8], text: &str) -> Option<usize> {
@@ -34,8 +36,13 @@ fn before(method: &'static str, action: impl FnOnce() + Send + 'static) -> Hook 
     })
 }
 
-/// Forwards frames. Headers go on without compression, so that the hook can read and change the method.
-fn forward_requests(mut from: &TcpStream, mut to: &TcpStream, hook: &Mutex<Hook>) -> io::Result<()> {
+/// Forwards frames. Headers go on without compression, so that the hook can read and change the
+/// method.
+fn forward_requests(
+    mut from: &TcpStream,
+    mut to: &TcpStream,
+    hook: &Mutex<Hook>,
+) -> io::Result<()> {
     let mut preface = *frame::PREFACE;
     from.read_exact(&mut preface)?;
     to.write_all(&preface)?;
@@ -48,7 +55,9 @@ fn forward_requests(mut from: &TcpStream, mut to: &TcpStream, hook: &Mutex<Hook>
         from.read_exact(&mut payload)?;
         if head.kind == frame::kind::HEADERS {
             let mut fields = Vec::new();
-            decoder.decode(&payload.split(), usize::MAX, &mut fields).expect("a whole header block");
+            decoder
+                .decode(&payload.split(), usize::MAX, &mut fields)
+                .expect("a whole header block");
             for field in fields {
                 hpack::put_literal(&mut payload, &field.name, &field.value);
             }
@@ -73,7 +82,9 @@ fn call(port: u16, path: &str, request: Value) -> Value {
 }
 
 fn put(port: u16, key: &str, lease: i64) -> i64 {
-    number(&call(port, "kv/put", json!({ "key": base64(key), "lease": lease }))["header"]["revision"])
+    number(
+        &call(port, "kv/put", json!({ "key": base64(key), "lease": lease }))["header"]["revision"],
+    )
 }
 
 /// Overwrites a key, and compacts at the current revision.
@@ -82,15 +93,22 @@ fn compact(port: u16) {
     call(port, "kv/compaction", json!({ "revision": put(port, "k", 0), "physical": true }));
 }
 
-/// Runs `migrate --now` through a relay; returns the new cluster, not started, whether it succeeded, and its output.
+/// Runs `migrate --now` through a relay; returns the new cluster, not started, whether it
+/// succeeded, and its output.
 fn try_migrate(port: u16, flags: &[&str], hook: Hook) -> (Cluster, bool, String) {
     let new = Cluster::prepare(1, &["--log-level=warn"]);
     let hook = Mutex::new(hook);
-    let requests = Arc::new(move |from: &TcpStream, to: &TcpStream| forward_requests(from, to, &hook));
+    let requests =
+        Arc::new(move |from: &TcpStream, to: &TcpStream| forward_requests(from, to, &hook));
     let from = format!("--from=127.0.0.1:{}", relay::start(port, requests, relay::unchanged()));
     let mut command = Command::new(SYNOD);
-    let (status, said) =
-        ended(command.args(["migrate", "--now", &from]).args(flags).arg("--").args(new.members[0].flags()));
+    let (status, said) = ended(
+        command
+            .args(["migrate", "--now", &from])
+            .args(flags)
+            .arg("--")
+            .args(new.members[0].flags()),
+    );
     (new, status.success(), said)
 }
 
@@ -107,7 +125,8 @@ fn version(port: u16, key: &str) -> i64 {
     number(&call(port, "kv/range", json!({ "key": base64(key) }))["kvs"][0]["version"])
 }
 
-/// A source that is compacted at its current revision is migrated, also if that happens at the last moment.
+/// A source that is compacted at its current revision is migrated, also if that happens at the last
+/// moment.
 #[test]
 fn compaction_at_the_current_revision() {
     for moment in ["Maintenance/Snapshot", ALARM] {
@@ -134,7 +153,8 @@ fn compaction_overtakes_the_watch() {
     assert_eq!(version(port, "k"), 3);
 }
 
-/// A deleted user and a changed password arrive, also from a source without AuthStatus, as etcd 3.4 is.
+/// A deleted user and a changed password arrive, also from a source without AuthStatus, as etcd 3.4
+/// is.
 #[test]
 fn users_change_at_the_last_moment() {
     for has_auth_status in [true, false] {
@@ -179,13 +199,15 @@ fn leases_are_granted_again() {
     assert_eq!(lease(1)["keys"], json!([base64("again")]));
 }
 
-/// A transaction can put and delete one key in one revision, in either order, with a range that is open at its end.
+/// A transaction can put and delete one key in one revision, in either order, with a range that is
+/// open at its end.
 #[test]
 fn put_and_delete_in_one_revision() {
     let (_old, port) = source(&[]);
     let write = move || {
         let put = |key| json!({ "requestPut": { "key": base64(key) } });
-        let delete = json!({ "requestDeleteRange": { "key": base64("j"), "range_end": base64("\0") } });
+        let delete =
+            json!({ "requestDeleteRange": { "key": base64("j"), "range_end": base64("\0") } });
         call(port, "kv/txn", json!({ "success": [put("x"), delete, put("k")] }));
     };
     let (_new, port) = migrate(port, &[], 1, before(ALARM, write));
@@ -217,8 +239,8 @@ fn a_token_expires() {
     call(port, "auth/enable", json!({}));
     let expire = move || {
         let login = call(port, "auth/authenticate", json!({ "name": "root", "password": "p" }));
-        let mut client =
-            Client::at(port).with_header("Authorization", login["token"].as_str().expect("a token"));
+        let mut client = Client::at(port)
+            .with_header("Authorization", login["token"].as_str().expect("a token"));
         until("a newer token has expired", || client.read("k").is_err());
     };
     let (_new, is_success, said) = try_migrate(port, &["--user=root:p"], before(ALARM, expire));
@@ -230,7 +252,11 @@ fn a_token_expires() {
 fn the_alarm_is_disarmed_meanwhile() {
     let (_old, port) = source(&[]);
     let disarm = move || {
-        ended(Command::new(SYNOD).args(["alarm", "disarm", &format!("--endpoints=127.0.0.1:{port}")]));
+        ended(Command::new(SYNOD).args([
+            "alarm",
+            "disarm",
+            &format!("--endpoints=127.0.0.1:{port}"),
+        ]));
     };
     let (new, is_success, said) = try_migrate(port, &[], before("HashKV", disarm));
     assert!(!is_success && said.contains("its alarm was disarmed"), "{said}");

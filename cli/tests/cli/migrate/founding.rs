@@ -7,7 +7,8 @@ use serde_json::json;
 
 use crate::common::{Client, Cluster, until};
 
-/// Serves the peer port of an etcd member, which keeps connections open after its response; returns the port.
+/// Serves the peer port of an etcd member, which keeps connections open after its response; returns
+/// the port.
 fn etcd_peer() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("an address").port();
@@ -20,23 +21,28 @@ fn etcd_peer() -> u16 {
                 true => ("200 OK", r#"{"etcdserver":"3.5.21","etcdcluster":"3.5.0"}"#),
                 false => ("404 Not Found", "404 page not found\n"),
             };
-            let _ = write!(stream, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            let _ =
+                write!(stream, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
             open.push(stream);
         }
     });
     port
 }
 
-/// A member that joins a cluster of etcd exits, one that founds a cluster with etcd warns, and so does one that etcd
-/// connects to. All point to `migrate`.
+/// A member that joins a cluster of etcd exits, one that founds a cluster with etcd warns, and so
+/// does one that etcd connects to. All point to `migrate`.
 #[test]
 fn etcd_and_synod_cannot_be_mixed() {
     let cluster = Cluster::prepare(1, &["--log-level=warn"]);
     let member = &cluster.members[0];
-    let list =
-        format!("--initial-cluster=m0=http://127.0.0.1:{},old=http://127.0.0.1:{}", member.peer, etcd_peer());
+    let list = format!(
+        "--initial-cluster=m0=http://127.0.0.1:{},old=http://127.0.0.1:{}",
+        member.peer,
+        etcd_peer()
+    );
     member.add_flags([list]);
-    let is_explained = |text: &str| text.contains("runs etcd 3.5.21") && text.contains("`synod migrate`");
+    let is_explained =
+        |text: &str| text.contains("runs etcd 3.5.21") && text.contains("`synod migrate`");
     let (status, said) = member.run_to_the_end("--initial-cluster-state=existing");
     assert!(!status.success() && is_explained(&said) && said.contains("cannot be mixed"), "{said}");
 
@@ -46,16 +52,22 @@ fn etcd_and_synod_cannot_be_mixed() {
     member.await_log("a member of etcd is connecting");
 }
 
-/// Members wait for a discovery service that starts after them, and that restarts while they wait for one another.
+/// Members wait for a discovery service that starts after them, and that restarts while they wait
+/// for one another.
 #[test]
 fn discovery_outlasts_its_service() {
     let service = Cluster::start(1, &["--log-level=warn"]);
     service.members[0].client().put("/_etcd/registry/t/_config/size", "2").expect("a token");
-    service.members[0].client().put("/_etcd/registry/t/members/other", "not a member").expect("a key");
+    service.members[0]
+        .client()
+        .put("/_etcd/registry/t/members/other", "not a member")
+        .expect("a key");
     service.members[0].kill();
     let endpoints = format!("--discovery-endpoints={}", service.endpoints());
-    let cluster =
-        Cluster::prepare(2, &["--log-level=warn", "--initial-cluster=", "--discovery-token=t", &endpoints]);
+    let cluster = Cluster::prepare(
+        2,
+        &["--log-level=warn", "--initial-cluster=", "--discovery-token=t", &endpoints],
+    );
 
     let retries = |cluster: &Cluster| cluster.members[0].log().matches("retrying").count();
     cluster.members[0].start();
@@ -67,12 +79,16 @@ fn discovery_outlasts_its_service() {
     until("the member retries again", || retries(&cluster) > before);
     service.revive(0);
     cluster.revive(1);
-    let list = cluster.members[0].client().call("/v3/cluster/member/list", &json!({})).expect("the members");
+    let list = cluster.members[0]
+        .client()
+        .call("/v3/cluster/member/list", &json!({}))
+        .expect("the members");
     assert_eq!(list["members"].as_array().map(Vec::len), Some(2));
 
     // Retrying would not help these.
     let late = Cluster::prepare(1, &["--initial-cluster=", &endpoints]);
-    for (token, why) in [("t", "already has its 2 members"), ("unknown", "the token is not known")] {
+    for (token, why) in [("t", "already has its 2 members"), ("unknown", "the token is not known")]
+    {
         let (status, said) = late.members[0].run_to_the_end(&format!("--discovery-token={token}"));
         assert!(!status.success() && said.contains(why), "{said}");
     }

@@ -1,7 +1,8 @@
 //! `synod migrate`, and the program under the names of etcd's tools.
 //!
-//! `following` has what can happen to a source meanwhile, `operator` the flags, files and commands around a migration,
-//! and `founding` the other ways in which a new member meets etcd: joining it, and its discovery service.
+//! `following` has what can happen to a source meanwhile, `operator` the flags, files and commands
+//! around a migration, and `founding` the other ways in which a new member meets etcd: joining it,
+//! and its discovery service.
 
 mod following;
 mod founding;
@@ -24,14 +25,16 @@ const WRITERS: usize = 8;
 
 /// A data folder that a real etcd left, and what etcd said of it.
 fn fixture() -> (PathBuf, BTreeMap<String, String>) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../store/etcd-files/tests/fixtures/3.7");
+    let folder =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../store/etcd-files/tests/fixtures/3.7");
     let facts = std::fs::read_to_string(folder.join("told.txt")).expect("the facts");
     let facts = facts.lines().filter_map(|line| line.split_once(' '));
     let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     (folder, facts)
 }
 
-/// A data folder of etcd is recognised, and becomes a snapshot with the same HashKV. A member does not start in it.
+/// A data folder of etcd is recognised, and becomes a snapshot with the same HashKV. A member does
+/// not start in it.
 #[test]
 fn a_data_folder_of_etcd_is_read() {
     let (folder, facts) = fixture();
@@ -46,21 +49,27 @@ fn a_data_folder_of_etcd_is_read() {
     let (status, said) = ended(Command::new(&tool).args(["defrag", "--data-dir"]).arg(&empty));
     assert!(!status.success() && said.contains("Error: "), "{said}");
 
-    let (status, said) =
-        ended(Command::new(SYNOD).arg("migrate").arg("--from-dir").arg(&folder).arg("--into").arg(&file));
+    let (status, said) = ended(
+        Command::new(SYNOD).arg("migrate").arg("--from-dir").arg(&folder).arg("--into").arg(&file),
+    );
     assert!(status.success() && said.contains("2 users"), "{said}");
     let (status, said) = ended(Command::new(&tool).arg("hashkv").arg(&file).args(["-w", "json"]));
-    assert!(status.success() && said.contains(&format!("\"hash\":{}", facts["hashkv"])), "{said} {facts:?}");
+    assert!(
+        status.success() && said.contains(&format!("\"hash\":{}", facts["hashkv"])),
+        "{said} {facts:?}"
+    );
     let (status, said) =
         ended(Command::new(&tool).args(["snapshot", "status"]).arg(&file).args(["-w", "json"]));
     let expected = format!("\"revision\":{},\"totalKey\":{}", facts["revision"], facts["totalKey"]);
     assert!(status.success() && said.contains(&expected), "{said}");
 
     let cluster = Cluster::prepare(1, &[]);
-    let (status, said) = cluster.members[0].run_to_the_end(&format!("--data-dir={}", folder.display()));
-    assert!(!status.success() && said.contains("is a data directory of etcd"), "{said}");
     let (status, said) =
-        ended(Command::new(SYNOD).args(["migrate", "--into", "x", "--from-dir"]).arg(temporary.path()));
+        cluster.members[0].run_to_the_end(&format!("--data-dir={}", folder.display()));
+    assert!(!status.success() && said.contains("is a data directory of etcd"), "{said}");
+    let (status, said) = ended(
+        Command::new(SYNOD).args(["migrate", "--into", "x", "--from-dir"]).arg(temporary.path()),
+    );
     assert!(!status.success() && said.contains("not an etcd data directory"), "{said}");
     let (status, said) = ended(Command::new(SYNOD).arg("migrate").arg("--from-dir").arg(&folder));
     assert!(status.code() == Some(2) && said.contains("no destination"), "{said}");
@@ -74,8 +83,8 @@ struct Written {
     pause: Duration,
 }
 
-/// Writes to the old cluster, and to the new one once the old one refuses, until `stop`. Counts itself in
-/// `arrived` with its first write to the new one.
+/// Writes to the old cluster, and to the new one once the old one refuses, until `stop`. Counts
+/// itself in `arrived` with its first write to the new one.
 fn write(writer: usize, old: u16, new: u16, arrived: &AtomicUsize, stop: &AtomicBool) -> Written {
     let mut written = Written { values: BTreeMap::new(), pause: Duration::ZERO };
     let (mut client, mut port) = (Client::at(old), old);
@@ -105,7 +114,8 @@ fn write(writer: usize, old: u16, new: u16, arrived: &AtomicUsize, stop: &Atomic
     written
 }
 
-/// Migrates from the cluster at this port while clients write; checks that nothing is lost, and returns the longest pause.
+/// Migrates from the cluster at this port while clients write; checks that nothing is lost, and
+/// returns the longest pause.
 fn migrate(old: u16) -> Duration {
     let new = Cluster::prepare(1, &["--log-level=warn"]);
     let port = new.members[0].client;
@@ -143,8 +153,12 @@ fn migrate(old: u16) -> Duration {
     // The way back.
     let mut old_client = Client::at(old);
     assert!(old_client.put("back", "again").is_err(), "the source refuses writes");
-    let (status, said) =
-        ended(Command::new(SYNOD).args(["--endpoints", &format!("127.0.0.1:{old}"), "alarm", "disarm"]));
+    let (status, said) = ended(Command::new(SYNOD).args([
+        "--endpoints",
+        &format!("127.0.0.1:{old}"),
+        "alarm",
+        "disarm",
+    ]));
     assert!(status.success(), "{said}");
     old_client.put("back", "again").expect("the source continues");
     written.iter().map(|written| written.pause).max().unwrap_or_default()
@@ -154,11 +168,15 @@ fn migrate(old: u16) -> Duration {
 #[test]
 fn a_running_cluster_is_migrated() {
     let old = Cluster::start(1, &["--log-level=warn"]);
-    old.members[0].client().call("/v3/lease/grant", &json!({ "TTL": 3600, "ID": 77 })).expect("a lease");
+    old.members[0]
+        .client()
+        .call("/v3/lease/grant", &json!({ "TTL": 3600, "ID": 77 }))
+        .expect("a lease");
     migrate(old.members[0].client);
 }
 
-/// A real etcd with `SYNOD_KEYS` keys (a million) is migrated under load, and nothing is lost. Prints the longest pause.
+/// A real etcd with `SYNOD_KEYS` keys (a million) is migrated under load, and nothing is lost.
+/// Prints the longest pause.
 #[test]
 #[ignore = "long run: just prove"]
 fn a_real_etcd_is_migrated_under_load() {
@@ -167,7 +185,8 @@ fn a_real_etcd_is_migrated_under_load() {
     let port = etcd.members[0].client;
     Client::at(port).call("/v3/lease/grant", &json!({ "TTL": 3600, "ID": 77 })).expect("a lease");
 
-    let keys: usize = std::env::var("SYNOD_KEYS").map_or(1_000_000, |keys| keys.parse().expect("a number"));
+    let keys: usize =
+        std::env::var("SYNOD_KEYS").map_or(1_000_000, |keys| keys.parse().expect("a number"));
     std::thread::scope(|scope| {
         for filler in 0..WRITERS {
             scope.spawn(move || {

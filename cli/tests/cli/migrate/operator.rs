@@ -20,11 +20,13 @@ fn succeeds(command: &mut Command) -> String {
     said
 }
 
-/// Flags that would leave members in separate clusters are refused while the source takes writes. With the same list
-/// everywhere, the members form one cluster, also one that is migrated only after the change-over.
+/// Flags that would leave members in separate clusters are refused while the source takes writes.
+/// With the same list everywhere, the members form one cluster, also one that is migrated only
+/// after the change-over.
 #[test]
 fn a_cluster_is_not_split() {
-    let (old, new) = (Cluster::start(3, &["--log-level=warn"]), Cluster::prepare(3, &["--log-level=warn"]));
+    let (old, new) =
+        (Cluster::start(3, &["--log-level=warn"]), Cluster::prepare(3, &["--log-level=warn"]));
     let alone = format!("--initial-cluster=m0=http://127.0.0.1:{}", new.members[0].peer);
     for (flags, why) in [
         (&[alone.as_str()][..], "the source has 3 members"),
@@ -53,13 +55,15 @@ fn a_cluster_is_not_split() {
     let smaller = Cluster::prepare(1, &[]);
     succeeds(migrate(&old).args(["--fewer-members", "--"]).args(smaller.members[0].flags()));
     let said = succeeds(
-        migrate(&old).args(["--", "--name=other", "--data-dir"]).arg(smaller.directory().join("other")),
+        migrate(&old)
+            .args(["--", "--name=other", "--data-dir"])
+            .arg(smaller.directory().join("other")),
     );
     assert!(said.contains("warning: the source has 3 members"), "{said}");
 }
 
-/// Nothing is written next to the data directory, whose parent a service's user does not own, and a missing parent
-/// is created.
+/// Nothing is written next to the data directory, whose parent a service's user does not own, and a
+/// missing parent is created.
 #[test]
 fn only_the_data_directory_is_written() {
     let (old, new) = (Cluster::start(1, &["--log-level=warn"]), Cluster::prepare(1, &[]));
@@ -75,7 +79,8 @@ fn only_the_data_directory_is_written() {
     succeeds(migrate(&old).args(["--", "--data-dir"]).arg(parent.join("not/yet/there")));
 }
 
-/// The file of `--into` is private, whatever the umask and the mode of an earlier partial file. It has no alarm.
+/// The file of `--into` is private, whatever the umask and the mode of an earlier partial file. It
+/// has no alarm.
 #[test]
 fn the_snapshot_is_private() {
     let old = Cluster::start(1, &["--log-level=warn"]);
@@ -97,8 +102,8 @@ fn the_snapshot_is_private() {
         ]);
         succeeds(command.arg("--into").arg(&file));
         assert_eq!(fs::metadata(&file).expect("the file").permissions().mode() & 0o777, 0o600);
-        let db =
-            synod_etcd_files::image::open(&file, synod_etcd_files::image::Hash::Checked).expect("a snapshot");
+        let db = synod_etcd_files::image::open(&file, synod_etcd_files::image::Hash::Checked)
+            .expect("a snapshot");
         assert!(synod_etcd_files::image::read(&db).expect("its contents").1.alarms.is_empty());
     }
 }
@@ -120,14 +125,24 @@ fn the_way_back_works_over_tls() {
     ]);
     old.revive(0);
     let mut command = Command::new(SYNOD);
-    command.args(["migrate", "--now", &format!("--from=127.0.0.1:{secure}"), &format!("--cacert={ca}")]);
+    command.args([
+        "migrate",
+        "--now",
+        &format!("--from=127.0.0.1:{secure}"),
+        &format!("--cacert={ca}"),
+    ]);
     let said = succeeds(
-        command.args(["--cert", &certificate, "--key", &key, "--into"]).arg(directory.join("saved.db")),
+        command
+            .args(["--cert", &certificate, "--key", &key, "--into"])
+            .arg(directory.join("saved.db")),
     );
     assert!(old.members[0].client().put("k", "v").is_err());
 
-    let way_back = said.lines().find_map(|line| line.strip_prefix("to roll back: `")?.split('`').next());
+    let way_back =
+        said.lines().find_map(|line| line.strip_prefix("to roll back: `")?.split('`').next());
     let programs = Path::new(SYNOD).parent().expect("a directory");
-    succeeds(Command::new("/bin/sh").args(["-c", way_back.expect("a command")]).env("PATH", programs));
+    succeeds(
+        Command::new("/bin/sh").args(["-c", way_back.expect("a command")]).env("PATH", programs),
+    );
     old.members[0].client().put("k", "v").expect("the source takes writes again");
 }

@@ -29,14 +29,16 @@ fn a_lesson_is_opened_by_its_name() {
     let playground = Playground::start_with("Raft-Log");
     assert!(playground.address.ends_with("/#lesson=raft-log"), "{}", playground.address);
 
-    let output = Command::new(SYNOD).args(["play", "zab", "--port", "0"]).output().expect("synod runs");
+    let output =
+        Command::new(SYNOD).args(["play", "zab", "--port", "0"]).output().expect("synod runs");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{errors}");
     assert!(errors.contains("there is no lesson `zab`"), "{errors}");
     assert!(errors.contains("  pbft-quorum ") && errors.contains("Start here"), "{errors}");
 }
 
-/// The page begins with the first lesson. The student guesses, sees the run, reads why, and continues.
+/// The page begins with the first lesson. The student guesses, sees the run, reads why, and
+/// continues.
 #[test]
 fn a_student_takes_the_first_lesson() {
     let Some((playground, mut browser)) = visit(1280, 800) else { return };
@@ -68,7 +70,10 @@ fn a_student_takes_the_first_lesson() {
     browser.click("#menu button", "Crash");
     assert_eq!(text_of(&mut browser, "#course-title"), "");
     assert_eq!(
-        text_of(&mut browser, "#steps [aria-current] .command").split_once(' ').expect("a number").1,
+        text_of(&mut browser, "#steps [aria-current] .command")
+            .split_once(' ')
+            .expect("a number")
+            .1,
         "n2 crashes"
     );
     browser.click("#return", "");
@@ -88,7 +93,8 @@ fn a_student_finds_the_way_back() {
     browser.click("#chapters button", "Proof of work");
     browser.until("location.hash.startsWith('#lesson=pow')");
     browser.eval("(history.back(), true)");
-    browser.until("queue.then(() => game.lesson.name === 'raft-stale-candidate' && game.at === 12)");
+    browser
+        .until("queue.then(() => game.lesson.name === 'raft-stale-candidate' && game.at === 12)");
 
     browser.click(".node[data-id=n2] button", "");
     browser.click("#menu button", "Crash");
@@ -105,8 +111,14 @@ fn a_student_finds_the_way_back() {
 fn a_message_says_what_it_means() {
     let Some((playground, mut browser)) = visit(1280, 800) else { return };
     for (fragment, sentence) in [
-        ("raft-stale-candidate&at=12", "Vote for me in term 2. My last entry has term 1 and position 1."),
-        ("paxos-prepare&at=14", "I will accept nothing below ballot 2. I have accepted x in ballot 1."),
+        (
+            "raft-stale-candidate&at=12",
+            "Vote for me in term 2. My last entry has term 1 and position 1.",
+        ),
+        (
+            "paxos-prepare&at=14",
+            "I will accept nothing below ballot 2. I have accepted x in ballot 1.",
+        ),
     ] {
         browser.open(&format!("{}/#lesson={fragment}", playground.address));
         browser.until("stage.drawn.length === 1 && !stage.moving");
@@ -122,8 +134,9 @@ fn a_message_says_what_it_means() {
     }
 }
 
-/// Takes the whole course, and returns the number of explanations that it reached and the problems on the way. The loop
-/// runs in the page, because a round trip to the browser for each check would take minutes on a busy machine.
+/// Takes the whole course, and returns the number of explanations that it reached and the problems
+/// on the way. The loop runs in the page, because a round trip to the browser for each check would
+/// take minutes on a busy machine.
 const TAKE_THE_COURSE: &str = r##"(async () => {
     const problems = [];
     let explanations = 0;
@@ -156,7 +169,8 @@ fn the_course_fits_a_laptop_and_a_phone() {
     for width in [1280, 390] {
         let size = json!({"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false});
         browser.call("Emulation.setDeviceMetricsOverride", size);
-        browser.until(&format!("innerWidth === {width} && $('contents').open === {}", width > 1000));
+        browser
+            .until(&format!("innerWidth === {width} && $('contents').open === {}", width > 1000));
         assert_eq!(
             browser.eval(TAKE_THE_COURSE),
             json!({"explanations": lessons, "problems": []}),
@@ -165,7 +179,8 @@ fn the_course_fits_a_laptop_and_a_phone() {
     }
 }
 
-/// With five replicas nothing needs scrolling, in free play, in a lesson, and in a trace with a long text.
+/// With five replicas nothing needs scrolling, in free play, in a lesson, and in a trace with a
+/// long text.
 #[test]
 fn five_replicas_leave_room_for_the_controls() {
     let Some((playground, mut browser)) = visit(1280, 800) else { return };
@@ -178,8 +193,7 @@ fn five_replicas_leave_room_for_the_controls() {
         browser.until("stage.frame?.nodes.length === 5");
         let selector = format!("{controls} button, {controls} input, #legend, .node, #logs tr");
         assert_eq!(outside_the_window(&mut browser, &selector), json!([]), "{fragment}");
-        let scrolls =
-            "[document.documentElement, $('game')].some((box) => box.scrollHeight > box.clientHeight)";
+        let scrolls = "[document.documentElement, $('game')].some((box) => box.scrollHeight > box.clientHeight)";
         assert_eq!(browser.eval(scrolls), json!(false), "{fragment}");
     }
 }
@@ -203,7 +217,11 @@ fn logs_are_aligned_and_timers_are_shown() {
     browser.open(&format!("{}/#lesson=raft", playground.address));
     browser.until("Boolean(stage.frame)");
     assert_eq!(browser.eval("document.querySelectorAll('.leads .time-left').length"), json!(0));
-    let left = browser.eval("stage.frame.nodes[1].timer.left").as_u64().expect("a follower has a timer");
-    assert_eq!(text_of(&mut browser, ".node[data-id=n2] .time-left"), format!("{} ms", left.div_ceil(1000)));
+    let left =
+        browser.eval("stage.frame.nodes[1].timer.left").as_u64().expect("a follower has a timer");
+    assert_eq!(
+        text_of(&mut browser, ".node[data-id=n2] .time-left"),
+        format!("{} ms", left.div_ceil(1000))
+    );
     assert_eq!(text_of(&mut browser, "#legend-timer"), "election timer");
 }

@@ -13,11 +13,16 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     let mut paths: Vec<_> =
         fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path()).collect();
     paths.sort();
-    paths.into_iter().flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+    paths
+        .into_iter()
+        .flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] })
+        .collect()
 }
 
 fn copy_into(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().expect("cp").success());
+    assert!(
+        Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().expect("cp").success()
+    );
 }
 
 fn await_status(cluster: &Cluster, part: &str) {
@@ -30,7 +35,8 @@ fn restart(cluster: &Cluster, flag: &str) {
     cluster.await_ready();
 }
 
-/// Whichever object is deleted, cut or changed, `verify` names it, and a restore is complete or refused.
+/// Whichever object is deleted, cut or changed, `verify` names it, and a restore is complete or
+/// refused.
 #[test]
 fn every_lost_object_is_named() {
     let (directory, url, output) = places();
@@ -50,7 +56,9 @@ fn every_lost_object_is_named() {
         // No object links to a marker, or to the last one.
         let is_unlinked = name.matches('_').count() == 2 || file == last;
         for content in [None, Some(&flipped[..]), Some(&[])].into_iter().skip(is_unlinked.into()) {
-            content.map_or_else(|| fs::remove_file(file), |it| fs::write(file, it)).expect("spoiled");
+            content
+                .map_or_else(|| fs::remove_file(file), |it| fs::write(file, it))
+                .expect("spoiled");
             fails(&["backup", "verify", &url], name);
             let (is_restored, said) = synod(&["backup", "restore", &url, "-o", &output]);
             assert!(
@@ -66,17 +74,22 @@ fn every_lost_object_is_named() {
     }
 }
 
-/// An idle leader finds that a part of its base is cut short, counts the loss, and uploads a base of several parts.
+/// An idle leader finds that a part of its base is cut short, counts the loss, and uploads a base
+/// of several parts.
 #[test]
 fn a_damaged_base_is_replaced() {
     let (directory, url, output) = places();
     let cluster = Cluster::start(1, &["--backup-url", &url, "--backup-retention=2s"]);
     let member = &cluster.members[0];
-    (0..10)
-        .for_each(|number| _ = member.client().put(&number.to_string(), &"x".repeat(1 << 20)).expect("put"));
+    (0..10).for_each(|number| {
+        _ = member.client().put(&number.to_string(), &"x".repeat(1 << 20)).expect("put")
+    });
     let revision = put_and_await(&cluster, 0);
     until("only the last base is left", || list(&url)[0]["ranges"][0]["fromRevision"] == revision);
-    let part = files(directory.path()).into_iter().rfind(|it| it.ends_with("000001")).expect("a second part");
+    let part = files(directory.path())
+        .into_iter()
+        .rfind(|it| it.ends_with("000001"))
+        .expect("a second part");
     fs::write(part, [0; 30]).expect("cut");
     until("the loss is counted", || member.metric("synod_backup_losses_total") == Some(1));
     await_status(&cluster, &format!("backup: ok, at revision {revision}"));
@@ -100,12 +113,16 @@ fn a_member_with_data_survives_wrong_settings() {
     for flag in wrong {
         restart(&cluster, flag);
         cluster.members[0].client().put("key", "value").expect("put");
-        await_status(&cluster, &format!("cannot upload: {}", flag.split('=').next().expect("a name")));
+        await_status(
+            &cluster,
+            &format!("cannot upload: {}", flag.split('=').next().expect("a name")),
+        );
         assert_eq!(cluster.members[0].metric("synod_backup_failing"), Some(1));
     }
 }
 
-/// Another key begins a new base. Without a key nothing is uploaded, even to an emptied bucket, until the URL changes.
+/// Another key begins a new base. Without a key nothing is uploaded, even to an emptied bucket,
+/// until the URL changes.
 #[test]
 fn an_encrypted_backup_stays_encrypted() {
     let (directory, url, output) = places();
@@ -131,7 +148,8 @@ fn an_encrypted_backup_stays_encrypted() {
     assert!(!bucket.exists());
 }
 
-/// A cluster on an older copy of its disk leaves the newer backup alone, even after it has overtaken it.
+/// A cluster on an older copy of its disk leaves the newer backup alone, even after it has
+/// overtaken it.
 #[test]
 fn an_older_copy_gets_its_own_directory() {
     let (directory, url, _) = places();
@@ -149,15 +167,20 @@ fn an_older_copy_gets_its_own_directory() {
     (0..20).for_each(|_| _ = member.client().put("other", "history").expect("put"));
     restart(&cluster, &format!("--backup-url={url}"));
     let other = put_and_await(&cluster, 0);
-    assert_eq!([&list(&url)[0]["newestRevision"], &list(&url)[1]["newestRevision"]], [revision, other]);
+    assert_eq!(
+        [&list(&url)[0]["newestRevision"], &list(&url)[1]["newestRevision"]],
+        [revision, other]
+    );
     assert_eq!(member.metric("synod_backup_conflicts_total"), Some(1));
 }
 
-/// Of two copies that have written to one directory unaware of each other, a restore chooses neither, but can give both.
+/// Of two copies that have written to one directory unaware of each other, a restore chooses
+/// neither, but can give both.
 #[test]
 fn branches_are_told_apart() {
     let (directory, url, output) = places();
-    let [bucket, other, disk] = ["my bucket", "other", "disk"].map(|name| directory.path().join(name));
+    let [bucket, other, disk] =
+        ["my bucket", "other", "disk"].map(|name| directory.path().join(name));
     let cluster = Cluster::start(1, &["--backup-url", &url]);
     let member = &cluster.members[0];
     put_and_await(&cluster, 0);

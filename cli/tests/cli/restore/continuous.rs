@@ -1,4 +1,5 @@
-//! `synod serve --backup-url` and `synod backup`, with real members and a directory. `bench/backup-s3` covers S3.
+//! `synod serve --backup-url` and `synod backup`, with real members and a directory.
+//! `bench/backup-s3` covers S3.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -43,21 +44,25 @@ pub(super) fn put_and_await(cluster: &Cluster, member: usize) -> i64 {
     revision
 }
 
-/// An encrypted backup has no gap after a crash, a handover and a full restart; a revision comes back with its hash, leases
-/// and users.
+/// An encrypted backup has no gap after a crash, a handover and a full restart; a revision comes
+/// back with its hash, leases and users.
 #[test]
 fn a_revision_is_restored_after_leader_changes() {
     let (directory, url, file) = places();
     let (key, wrong) = (directory.path().join("key"), directory.path().join("wrong"));
     fs::write(&key, "ab".repeat(32)).and(fs::write(&wrong, "cd".repeat(32))).expect("keys");
-    let old = Cluster::start(3, &["--backup-url", &url, "--backup-key-file", text(&key), "--bcrypt-cost=4"]);
+    let old = Cluster::start(
+        3,
+        &["--backup-url", &url, "--backup-key-file", text(&key), "--bcrypt-cost=4"],
+    );
     let leader = old.await_leader();
     put_and_await(&old, leader);
     let mut client = old.members[leader].client();
     client.call("/v3/lease/grant", &json!({ "TTL": 3600, "ID": 77 })).expect("a lease");
     client.call("/v3/auth/user/add", &json!({ "name": "alice", "password": "x" })).expect("a user");
     client.call("/v3/kv/compaction", &json!({ "revision": 2 })).expect("compacted");
-    let put = client.call("/v3/kv/put", &json!({ "key": base64("leased"), "lease": 77 })).expect("put");
+    let put =
+        client.call("/v3/kv/put", &json!({ "key": base64("leased"), "lease": 77 })).expect("put");
     let revision = number(&put["header"]["revision"]);
     let hash = old.hash(revision);
     client.call("/v3/lease/revoke", &json!({ "ID": 77 })).expect("revoked");
@@ -95,12 +100,17 @@ fn a_revision_is_restored_after_leader_changes() {
     new.revive(0);
     assert_eq!(new.hash(0), hash);
     let mut client = new.members[0].client();
-    let lease = client.call("/v3/lease/timetolive", &json!({ "ID": 77, "keys": true })).expect("the lease");
+    let lease =
+        client.call("/v3/lease/timetolive", &json!({ "ID": 77, "keys": true })).expect("the lease");
     assert_eq!(lease["keys"], json!([base64("leased")]));
-    assert_eq!(client.call("/v3/auth/user/list", &json!({})).expect("users")["users"], json!(["alice"]));
+    assert_eq!(
+        client.call("/v3/auth/user/list", &json!({})).expect("users")["users"],
+        json!(["alice"])
+    );
 }
 
-/// A cluster that is forced to start empty under the same ID neither overwrites nor expires its predecessor's backup.
+/// A cluster that is forced to start empty under the same ID neither overwrites nor expires its
+/// predecessor's backup.
 #[test]
 fn clusters_with_the_same_id_stay_apart() {
     let (_directory, url, file) = places();
@@ -119,11 +129,13 @@ fn clusters_with_the_same_id_stay_apart() {
     fails(&["backup", "restore", &url, "-o", &file], "--cluster");
     let name = first["cluster"].as_str().expect("a name");
     assert!(
-        succeeds(&["backup", "restore", &url, "-o", &file, "--cluster", name]).starts_with("revision 3 ")
+        succeeds(&["backup", "restore", &url, "-o", &file, "--cluster", name])
+            .starts_with("revision 3 ")
     );
 }
 
-/// A bucket that cannot be written shows in status and metrics, and stops no write. An emptied one is filled again.
+/// A bucket that cannot be written shows in status and metrics, and stops no write. An emptied one
+/// is filled again.
 #[test]
 fn a_failing_bucket_is_reported() {
     let (directory, url, _) = places();
@@ -136,7 +148,10 @@ fn a_failing_bucket_is_reported() {
     let mut client = cluster.members[0].client();
     assert!(client.page("/metrics").expect("metrics").contains("\nsynod_backup_failing 1\n"));
     client.put("key", "value").expect("put");
-    assert_eq!(client.call("/v3/maintenance/status", &json!({})).expect("status")["errors"], Value::Null);
+    assert_eq!(
+        client.call("/v3/maintenance/status", &json!({})).expect("status")["errors"],
+        Value::Null
+    );
     fs::remove_file(&bucket).expect("removed");
     let revision = put_and_await(&cluster, 0);
     assert_eq!(fs::metadata(&bucket).expect("a directory").permissions().mode() & 0o077, 0);
@@ -151,22 +166,34 @@ fn every_protocol_works_or_refuses() {
         let (_directory, url, _) = places();
         let cluster = Cluster::start(3, &["--backup-url", &url, "--protocol", protocol]);
         let hash = cluster.hash(put_and_await(&cluster, 1));
-        assert!(succeeds(&["backup", "verify", &url]).contains(&format!("HashKV {hash}")), "{protocol}");
+        assert!(
+            succeeds(&["backup", "verify", &url]).contains(&format!("HashKV {hash}")),
+            "{protocol}"
+        );
     }
     let (_directory, url, _) = places();
-    for flags in ["--protocol=causal", "--protocol=pow", "--protocol=primary-backup --replication=async"] {
+    for flags in
+        ["--protocol=causal", "--protocol=pow", "--protocol=primary-backup --replication=async"]
+    {
         let cluster = Cluster::prepare(1, &flags.split(' ').collect::<Vec<_>>());
         let (status, said) = cluster.members[0].run_to_the_end(&format!("--backup-url={url}"));
         assert!(!status.success() && said.contains("--backup-url does not work with"), "{said}");
     }
 }
 
-/// Backups in each format stay readable: this pins names, encryption, commands and the store's digest.
+/// Backups in each format stay readable: this pins names, encryption, commands and the store's
+/// digest.
 #[test]
 fn every_format_is_read() {
     for name in ["backup-1", "backup-2"] {
         let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
-        let said = succeeds(&["backup", "verify", text(&fixture), "--key-file", text(&fixture.join("key"))]);
+        let said = succeeds(&[
+            "backup",
+            "verify",
+            text(&fixture),
+            "--key-file",
+            text(&fixture.join("key")),
+        ]);
         assert!(said.contains("the newest restorable revision is 5: verified"), "{said}");
     }
 }

@@ -1,4 +1,5 @@
-//! `DATA/member/` is the member: it can be swapped, moved aside and restored by etcd's tools, and older layouts open.
+//! `DATA/member/` is the member: it can be swapped, moved aside and restored by etcd's tools, and
+//! older layouts open.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +14,8 @@ use crate::common::{Cluster, SYNOD, base64, ended, free_ports, until};
 /// Copies a directory over another one, as `cp -r FROM/* TO` does.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("readable").map(|entry| entry.expect("an entry").path()) {
+    for entry in fs::read_dir(from).expect("readable").map(|entry| entry.expect("an entry").path())
+    {
         let target = to.join(entry.file_name().expect("a name"));
         if entry.is_dir() {
             copy(&entry, &target);
@@ -35,14 +37,16 @@ fn names(dir: &Path) -> Vec<String> {
 /// Restores the file for the cluster's first member, into another directory; returns its `member/`.
 fn restored_aside(cluster: &Cluster, file: &Path, name: &str) -> PathBuf {
     let dir = cluster.directory().join(name);
-    let flags = cluster.members[0].flags().into_iter().filter(|flag| !flag.starts_with("--wal-dir"));
+    let flags =
+        cluster.members[0].flags().into_iter().filter(|flag| !flag.starts_with("--wal-dir"));
     let flags: Vec<_> = flags.chain([format!("--data-dir={}", dir.display())]).collect();
     let (well, said) = snapshot(&["restore", text(file)], &flags);
     assert!(well, "{said}");
     dir.join("member")
 }
 
-/// A member that was restored from a snapshot, has overwritten `k9` since, and is stopped; and that snapshot.
+/// A member that was restored from a snapshot, has overwritten `k9` since, and is stopped; and that
+/// snapshot.
 fn spoiled(wal_dir: Option<&Path>) -> (Cluster, PathBuf) {
     let cluster = Cluster::prepare(1, &[]);
     let file = cluster.directory().join("backup");
@@ -63,7 +67,8 @@ fn refusal(cluster: &Cluster) -> String {
     said
 }
 
-/// Swapping `member/` serves the backup, and deleting it leaves an empty member. Nothing lies outside it.
+/// Swapping `member/` serves the backup, and deleting it leaves an empty member. Nothing lies
+/// outside it.
 #[test]
 fn member_is_swapped_and_deleted() {
     let (cluster, file) = spoiled(None);
@@ -83,7 +88,8 @@ fn member_is_swapped_and_deleted() {
     assert_eq!(cluster.members[0].client().read("k9").expect("read"), None);
 }
 
-/// A restore that leaves parts of the earlier member in place is refused, and never serves that member's data.
+/// A restore that leaves parts of the earlier member in place is refused, and never serves that
+/// member's data.
 #[test]
 fn mixtures_are_refused() {
     let (cluster, file) = spoiled(None);
@@ -109,7 +115,8 @@ fn mixtures_are_refused() {
     assert!(names(wal_dir.path()).iter().any(|name| name.starts_with("log-")));
 }
 
-/// What a crash leaves of a restore does not start as an empty member, and does not keep the next restore from working.
+/// What a crash leaves of a restore does not start as an empty member, and does not keep the next
+/// restore from working.
 #[test]
 fn an_interrupted_restore_is_repeated() {
     let (cluster, file) = spoiled(None);
@@ -135,14 +142,18 @@ fn the_default_place_of_the_log_can_be_named() {
     assert_eq!(cluster.members[0].client().read("k").expect("read"), Some(base64("v")));
 }
 
-/// A directory in the flat layout of c7cbf02 can be examined as it is, and is served whole after its upgrade.
+/// A directory in the flat layout of c7cbf02 can be examined as it is, and is served whole after
+/// its upgrade.
 #[test]
 fn the_flat_layout_is_upgraded() {
     let cluster = Cluster::prepare(1, &[]);
     let data = cluster.members[0].data.clone();
     copy(&fixture("tests/fixtures/flat"), &data);
     let (status, said) = ended(Command::new(SYNOD).arg("recover").arg(&data));
-    assert!(status.success() && said.contains("40 keys") && data.join("member").is_file(), "{said}");
+    assert!(
+        status.success() && said.contains("40 keys") && data.join("member").is_file(),
+        "{said}"
+    );
     for _ in 0..2 {
         cluster.revive(0);
         assert_eq!(cluster.hash(41), json!(1_906_780_580_u32), "the hash that c7cbf02 reported");
@@ -151,7 +162,8 @@ fn the_flat_layout_is_upgraded() {
     }
 }
 
-/// A directory that etcd's tools have restored for other names and addresses starts under any flags, and again.
+/// A directory that etcd's tools have restored for other names and addresses starts under any
+/// flags, and again.
 #[test]
 fn directories_of_etcds_tools_start_under_any_flags() {
     let other = format!("--initial-cluster=other=http://127.0.0.1:{}", free_ports(1)[0]);
@@ -172,7 +184,12 @@ fn directories_of_etcds_tools_start_under_any_flags() {
         }
         let endpoint = cluster.endpoints();
         let ask = |words: &[&str]| {
-            ended(Command::new(SYNOD).args(["--user=root:secret", "--endpoints", &endpoint]).args(words)).1
+            ended(
+                Command::new(SYNOD)
+                    .args(["--user=root:secret", "--endpoints", &endpoint])
+                    .args(words),
+            )
+            .1
         };
         for _ in 0..2 {
             cluster.members[0].start();
@@ -194,28 +211,48 @@ fn a_used_directory_of_etcd_is_refused() {
     assert_eq!(names(&data.join("member")).len(), 2);
 }
 
-/// Files with users' data are private. A restore ignores the member's variables, and `status` reads a file without a hash.
+/// Files with users' data are private. A restore ignores the member's variables, and `status` reads
+/// a file without a hash.
 #[test]
 fn files_are_private_and_scripts_work() {
     let (cluster, file) = spoiled(None);
     let data = &cluster.members[0].data;
     let recovered = cluster.directory().join("recovered");
-    assert!(ended(Command::new(SYNOD).arg("recover").arg(data).arg("--save").arg(&recovered)).0.success());
+    assert!(
+        ended(Command::new(SYNOD).arg("recover").arg(data).arg("--save").arg(&recovered))
+            .0
+            .success()
+    );
     let stored = ["member", "member/wal"]
         .map(|dir| names(&data.join(dir)).into_iter().map(move |name| data.join(dir).join(name)));
     for path in stored.into_iter().flatten().chain([file.clone(), recovered]) {
-        assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o077, 0, "{}", path.display());
+        assert_eq!(
+            fs::metadata(&path).expect("there").permissions().mode() & 0o077,
+            0,
+            "{}",
+            path.display()
+        );
     }
 
     let mut restore = Command::new(SYNOD);
-    restore.args(["snapshot", "restore", text(&file), "--name=a", "--initial-memory-map-size", "1"]);
+    restore.args([
+        "snapshot",
+        "restore",
+        text(&file),
+        "--name=a",
+        "--initial-memory-map-size",
+        "1",
+    ]);
     restore.envs([
         ("ETCD_NAME", "a"),
         ("ETCD_INITIAL_CLUSTER_STATE", "existing"),
         ("ETCD_DATA_DIR", "other"),
     ]);
     let output = restore.current_dir(cluster.directory()).output().expect("it ends");
-    assert!(output.status.success() && cluster.directory().join("a.synod/member").exists(), "{output:?}");
+    assert!(
+        output.status.success() && cluster.directory().join("a.synod/member").exists(),
+        "{output:?}"
+    );
 
     let whole = fs::read(&file).expect("readable");
     fs::write(&file, &whole[..whole.len() - 32]).expect("written");

@@ -1,4 +1,5 @@
-//! `synod serve --restore-url`: a new cluster from a continuous backup, by hand, by the manual's drill, and by the chart.
+//! `synod serve --restore-url`: a new cluster from a continuous backup, by hand, by the manual's
+//! drill, and by the chart.
 
 use std::fs;
 use std::path::Path;
@@ -13,8 +14,8 @@ fn next_revision(cluster: &Cluster) -> i64 {
     eventually("a put", || cluster.members[0].client().put("after", "the restore").ok())
 }
 
-/// Members that start at different times get one state from a growing backup. Later the flag neither rolls a member back
-/// nor lets an emptied one vote again.
+/// Members that start at different times get one state from a growing backup. Later the flag
+/// neither rolls a member back nor lets an emptied one vote again.
 #[test]
 fn all_members_get_one_state() {
     let (_directory, url, _) = places();
@@ -43,7 +44,8 @@ fn all_members_get_one_state() {
     until("it is replaced", || new.members[0].client().read("after").is_ok_and(|it| it.is_some()));
 }
 
-/// A member whose download fails gets the same state later, from the choice of those that have started.
+/// A member whose download fails gets the same state later, from the choice of those that have
+/// started.
 #[test]
 fn a_late_member_gets_the_earlier_choice() {
     let (directory, url, _) = places();
@@ -70,32 +72,42 @@ fn a_missing_state_is_refused() {
     assert_eq!(next_revision(&new), 3);
 }
 
-/// The drill of the manual prints production's hash twice, and fails on a damaged backup. Only its ports differ here.
+/// The drill of the manual prints production's hash twice, and fails on a damaged backup. Only its
+/// ports differ here.
 #[test]
 fn the_drill_works_as_written() {
     let (directory, url, _) = places();
     let key = directory.path().join("key");
     fs::write(&key, "3c".repeat(32)).expect("a key");
-    let production = Cluster::start(1, &["--backup-url", &url, "--backup-key-file", super::text(&key)]);
+    let production =
+        Cluster::start(1, &["--backup-url", &url, "--backup-key-file", super::text(&key)]);
     let hash = production.hash(put_and_await(&production, 0));
     let section = include_str!("../../../../docs/reference/backup.md").split("## The drill").nth(1);
-    let script = section.and_then(|it| it.split("```").nth(1)?.strip_prefix("sh")).expect("a script");
+    let script =
+        section.and_then(|it| it.split("```").nth(1)?.strip_prefix("sh")).expect("a script");
     let ports = free_ports(2);
-    let script = script.replace("32379", &ports[0].to_string()).replace("32380", &ports[1].to_string());
-    let path = format!("{}:/usr/bin:/bin", Path::new(SYNOD).parent().expect("a directory").display());
+    let script =
+        script.replace("32379", &ports[0].to_string()).replace("32380", &ports[1].to_string());
+    let path =
+        format!("{}:/usr/bin:/bin", Path::new(SYNOD).parent().expect("a directory").display());
     let mut shell = Command::new("sh");
-    shell.args(["-c", &script]).current_dir(&directory).env("PATH", path).env("ETCD_BACKUP_KEY_FILE", &key);
+    shell
+        .args(["-c", &script])
+        .current_dir(&directory)
+        .env("PATH", path)
+        .env("ETCD_BACKUP_KEY_FILE", &key);
     let (status, said) = ended(shell.env("URL", &url).env("PRODUCTION", production.endpoints()));
     assert!(status.success() && said.matches(&hash.to_string()).count() == 2, "{said}");
     production.kill_all();
-    let cluster =
-        fs::read_dir(directory.path().join("my bucket")).and_then(|mut it| it.next().expect("a cluster"));
+    let cluster = fs::read_dir(directory.path().join("my bucket"))
+        .and_then(|mut it| it.next().expect("a cluster"));
     fs::remove_dir_all(cluster.expect("a directory").path().join("parts")).expect("removed");
     let (status, said) = ended(&mut shell);
     assert!(!status.success() && said.contains("is missing"), "{said}");
 }
 
-/// Pods with the chart's flags start from a revision. Numbers of a values file arrive unchanged, also 0.
+/// Pods with the chart's flags start from a revision. Numbers of a values file arrive unchanged,
+/// also 0.
 #[test]
 fn the_chart_restores() {
     if !installed_or_skip("helm", "version") {
@@ -106,18 +118,23 @@ fn the_chart_restores() {
     let revision = put_and_await(&old, 0);
     put_and_await(&old, 0);
     let values = directory.path().join("values.json");
-    let restore = serde_json::json!({ "url": url, "revision": revision, "bumpRevision": 1_000_000_000 });
-    let json =
-        serde_json::json!({ "restore": restore, "backup": { "url": url, "retention": 0, "interval": "1s" } });
+    let restore =
+        serde_json::json!({ "url": url, "revision": revision, "bumpRevision": 1_000_000_000 });
+    let json = serde_json::json!({ "restore": restore, "backup": { "url": url, "retention": 0, "interval": "1s" } });
     fs::write(&values, json.to_string()).expect("values");
     let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packages/helm/synod");
-    let render = |name| ended(Command::new("helm").args(["template", name, "-f"]).args([&values, &chart])).1;
+    let render =
+        |name| ended(Command::new("helm").args(["template", name, "-f"]).args([&values, &chart])).1;
     assert!(render("db.eu").contains("the release name must"));
     let manifest = render("db");
     let arguments =
         manifest.lines().filter_map(|line| Some(line.trim().strip_prefix("- ")?.trim_matches('"')));
     let prefixes = ["--restore", "--backup", "--auto", "--initial-cluster-"];
-    let flags: Vec<_> = arguments.filter(|it| prefixes.iter().any(|prefix| it.starts_with(prefix))).collect();
-    assert!(flags.contains(&"--backup-retention=0") && flags.contains(&"--backup-interval=1s"), "{manifest}");
+    let flags: Vec<_> =
+        arguments.filter(|it| prefixes.iter().any(|prefix| it.starts_with(prefix))).collect();
+    assert!(
+        flags.contains(&"--backup-retention=0") && flags.contains(&"--backup-interval=1s"),
+        "{manifest}"
+    );
     assert_eq!(put_and_await(&Cluster::start(3, &flags), 0), 1_000_000_000 + revision + 1);
 }

@@ -32,7 +32,9 @@ fn saved(cluster: &Cluster) -> std::path::PathBuf {
     for round in 0..50 {
         client.put(&format!("k{}", round % 10), &format!("v{round}")).expect("put");
     }
-    client.call("/v3/kv/put", &json!({ "key": base64("leased"), "value": "", "lease": 77 })).expect("put");
+    client
+        .call("/v3/kv/put", &json!({ "key": base64("leased"), "value": "", "lease": 77 }))
+        .expect("put");
     client.call("/v3/kv/compaction", &json!({ "revision": 20 })).expect("compacted");
     let file = cluster.directory().join("saved");
     let endpoint = cluster.endpoints();
@@ -41,8 +43,8 @@ fn saved(cluster: &Cluster) -> std::path::PathBuf {
     file
 }
 
-/// A new cluster has the keys, revisions, history and leases of the old one, continues from there, and keeps them
-/// across a restart. A member created from another snapshot does not belong to it.
+/// A new cluster has the keys, revisions, history and leases of the old one, continues from there,
+/// and keeps them across a restart. A member created from another snapshot does not belong to it.
 #[test]
 fn a_cluster_begins_with_a_snapshot() {
     let old = Cluster::start(1, &[]);
@@ -86,13 +88,16 @@ fn a_cluster_begins_with_a_snapshot() {
         new.await_ready();
         let mut client = new.members[2].client();
         assert_eq!(client.read("k9").expect("read"), Some(base64("v49")));
-        let lease = client.call("/v3/lease/timetolive", &json!({ "ID": 77, "keys": true })).expect("a lease");
+        let lease = client
+            .call("/v3/lease/timetolive", &json!({ "ID": 77, "keys": true }))
+            .expect("a lease");
         assert_eq!(lease["keys"], json!([base64("leased")]));
         let expected = if restart { revision + 2 } else { revision + 1 };
         assert_eq!(client.put("new", "write").expect("put"), expected);
         assert_eq!(new.hash(revision), hash);
     }
-    let members = new.members[0].client().call("/v3/cluster/member/list", &json!({})).expect("members");
+    let members =
+        new.members[0].client().call("/v3/cluster/member/list", &json!({})).expect("members");
     assert_eq!(
         members["members"].as_array().expect("members").len(),
         3,
@@ -100,8 +105,8 @@ fn a_cluster_begins_with_a_snapshot() {
     );
 }
 
-/// Files that are not complete snapshots are refused with the reason, as are folders in use and protocols that do not
-/// support it; nothing is served from a refused folder.
+/// Files that are not complete snapshots are refused with the reason, as are folders in use and
+/// protocols that do not support it; nothing is served from a refused folder.
 #[test]
 fn invalid_snapshots_are_refused() {
     let old = Cluster::start(1, &[]);
@@ -155,8 +160,8 @@ fn invalid_snapshots_are_refused() {
     assert!(!well && said.contains("not empty or could not be read"), "{said}");
 }
 
-/// Clients have continued since the snapshot was saved: a cluster with a raised revision reports their revisions as
-/// compacted, and has all keys. Each of the two flags needs the other.
+/// Clients have continued since the snapshot was saved: a cluster with a raised revision reports
+/// their revisions as compacted, and has all keys. Each of the two flags needs the other.
 #[test]
 fn a_cluster_begins_above_what_clients_have_seen() {
     let old = Cluster::start(1, &[]);

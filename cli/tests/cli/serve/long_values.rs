@@ -11,7 +11,8 @@ use synod_core::Rng;
 use crate::common::load::StopOnDrop;
 use crate::common::{CallError, Client, Cluster, Member, base64, until};
 
-const FLAGS: [&str; 3] = ["--snapshot-count=1", "--snapshot-bytes=2000000", "--value-cache-bytes=0"];
+const FLAGS: [&str; 3] =
+    ["--snapshot-count=1", "--snapshot-bytes=2000000", "--value-cache-bytes=0"];
 
 /// 40 KB that compress to half.
 fn value(number: u64) -> String {
@@ -38,7 +39,9 @@ fn filled() -> Cluster {
     let cluster = Cluster::start(1, &FLAGS);
     let mut client = cluster.members[0].client();
     (0..200).for_each(|number| _ = client.put(&format!("k{number}"), &value(number)).expect("put"));
-    until("snapshots name the files", || cluster.members[0].log().matches("saved snapshot").count() >= 3);
+    until("snapshots name the files", || {
+        cluster.members[0].log().matches("saved snapshot").count() >= 3
+    });
     cluster.members[0].kill();
     cluster.revive(0);
     cluster
@@ -58,7 +61,8 @@ fn cold_values_are_read() {
     for number in 0..200 {
         let is_it = |pair: &&serde_json::Value| pair["key"] == base64(format!("k{number}"));
         assert!(
-            list["kvs"].as_array().unwrap().iter().find(is_it).unwrap()["value"] == base64(value(number))
+            list["kvs"].as_array().unwrap().iter().find(is_it).unwrap()["value"]
+                == base64(value(number))
         );
     }
     let mut create = everything();
@@ -73,7 +77,8 @@ fn cold_values_are_read() {
     assert!(client.call("/v3/kv/range", &delete).expect("the past")["kvs"] == deleted["prev_kvs"]);
 }
 
-/// A damaged block fails the reads that need it, and the log names it; a missing file keeps the member from starting.
+/// A damaged block fails the reads that need it, and the log names it; a missing file keeps the
+/// member from starting.
 #[test]
 fn damaged_values_are_errors() {
     let cluster = filled();
@@ -83,9 +88,15 @@ fn damaged_values_are_errors() {
     fs::write(&file, bytes).expect("written");
     let member = &cluster.members[0];
     let mut client = member.client();
-    let Err(CallError::Refused(error)) = client.read("k0") else { panic!("a value from a damaged block") };
+    let Err(CallError::Refused(error)) = client.read("k0") else {
+        panic!("a value from a damaged block")
+    };
     assert!(error["code"] == 14 && error.to_string().contains("cannot be read"), "{error}");
-    assert!(member.log().contains("values-0000000000000001: the block at offset 12"), "{}", member.log());
+    assert!(
+        member.log().contains("values-0000000000000001: the block at offset 12"),
+        "{}",
+        member.log()
+    );
     assert_eq!(client.read("k1").expect("another block"), Some(base64(value(1))));
     assert!(client.call("/v3/kv/range", &everything()).is_err(), "a list without a value");
     member.kill();
@@ -94,8 +105,8 @@ fn damaged_values_are_errors() {
     assert!(!status.success() && said.contains("values-0000000000000001"), "{said}");
 }
 
-/// A member is killed again and again while it seals values and reclaims their space. No acknowledged value is lost, and in
-/// the end its files hold little more than what is kept.
+/// A member is killed again and again while it seals values and reclaims their space. No
+/// acknowledged value is lost, and in the end its files hold little more than what is kept.
 #[test]
 fn kills_lose_nothing_and_space_comes_back() {
     let cluster = Cluster::start(1, &FLAGS);
@@ -104,7 +115,8 @@ fn kills_lose_nothing_and_space_comes_back() {
         let (mut client, mut kept) = (Client::at(port), Vec::new());
         for number in (0..).take_while(|_| !stop.load(Relaxed)) {
             // One value in ten outlives its neighbours, so that files are rewritten.
-            let key = if number % 10 == 0 { format!("k{number}") } else { "overwritten".to_owned() };
+            let key =
+                if number % 10 == 0 { format!("k{number}") } else { "overwritten".to_owned() };
             match client.put(&key, &value(number)) {
                 Ok(_) if number % 10 == 0 => kept.push(number),
                 Ok(revision) if number % 50 == 1 => {
@@ -120,7 +132,8 @@ fn kills_lose_nothing_and_space_comes_back() {
         let writer = scope.spawn(write);
         let ending = StopOnDrop(&stop);
         for kill in 0..6 {
-            // Space is reclaimed half a second after the start; the kills are spread around that moment.
+            // Space is reclaimed half a second after the start; the kills are spread around that
+            // moment.
             std::thread::sleep(Duration::from_millis(470 + 20 * kill));
             cluster.members[0].kill();
             cluster.revive(0);

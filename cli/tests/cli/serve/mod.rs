@@ -6,10 +6,12 @@ use std::fs;
 use std::process::Command;
 
 use crate::common::{
-    Client, Cluster, PATIENCE, Process, SYNOD, Signal, base64, ended, eventually, free_ports, quiet, until,
+    Client, Cluster, PATIENCE, Process, SYNOD, Signal, base64, ended, eventually, free_ports,
+    quiet, until,
 };
 
-/// A member keeps acknowledged writes across a graceful stop and a kill, and exits with status 0 when asked to.
+/// A member keeps acknowledged writes across a graceful stop and a kill, and exits with status 0
+/// when asked to.
 #[test]
 fn one_member_remembers() {
     let cluster = Cluster::start(1, &[]);
@@ -25,19 +27,22 @@ fn one_member_remembers() {
     assert_eq!(cluster.members[0].client().read("b").expect("read"), Some(base64("2")));
 }
 
-/// The kernel's table of descriptors has its size from the start: growing it would stop a member with several threads.
+/// The kernel's table of descriptors has its size from the start: growing it would stop a member
+/// with several threads.
 #[cfg(target_os = "linux")]
 #[test]
 fn descriptors_are_reserved() {
     let cluster = Cluster::start(1, &[]);
-    let status = fs::read_to_string(format!("/proc/{}/status", cluster.members[0].id())).expect("it runs");
-    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")?.trim().parse::<u64>().ok());
+    let status =
+        fs::read_to_string(format!("/proc/{}/status", cluster.members[0].id())).expect("it runs");
+    let size =
+        status.lines().find_map(|line| line.strip_prefix("FDSize:")?.trim().parse::<u64>().ok());
     let allowed = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
     assert!(size >= Some(allowed.unwrap_or(u64::MAX).min(10_000)), "{size:?} of {allowed:?}");
 }
 
-/// Port 0 leaves the choice to the system; the log and the list of members have its choice. Every line of the log says
-/// where it comes from, and the shortest limit makes every request a slow one.
+/// Port 0 leaves the choice to the system; the log and the list of members have its choice. Every
+/// line of the log says where it comes from, and the shortest limit makes every request a slow one.
 #[test]
 fn the_system_chooses_the_port() {
     let cluster = Cluster::prepare(
@@ -57,7 +62,8 @@ fn the_system_chooses_the_port() {
         complete.map(|line| serde_json::from_str(line).expect("JSON")).collect()
     };
     let address = eventually("it serves", || {
-        let ready = lines().into_iter().find(|line| line["msg"] == "ready to serve client requests")?;
+        let ready =
+            lines().into_iter().find(|line| line["msg"] == "ready to serve client requests")?;
         Some(ready["address"].as_str().expect("an address").to_owned())
     });
     let mut client =
@@ -67,7 +73,10 @@ fn the_system_chooses_the_port() {
     assert_eq!(members["members"][0]["clientURLs"][0], address);
     let log = lines();
     assert!(log.iter().any(|line| line["method"] == "/etcdserverpb.KV/Put"), "{log:?}");
-    assert!(log.iter().all(|line| line["caller"].as_str().is_some_and(|at| at.contains(".rs:"))), "{log:?}");
+    assert!(
+        log.iter().all(|line| line["caller"].as_str().is_some_and(|at| at.contains(".rs:"))),
+        "{log:?}"
+    );
 }
 
 /// systemd is told when a member serves, and when it stops.
@@ -89,7 +98,8 @@ fn systemd_is_notified() {
     assert!(member.wait().success());
 }
 
-/// Three members have the same data, tolerate the loss of any one without a client error, and agree.
+/// Three members have the same data, tolerate the loss of any one without a client error, and
+/// agree.
 #[test]
 fn three_members_serve_and_lose_one() {
     let cluster = Cluster::start(3, &[]);
@@ -108,7 +118,8 @@ fn three_members_serve_and_lose_one() {
     cluster.hash(revision);
 }
 
-/// A member that was down for longer than its peers keep their logs gets a snapshot, and agrees with them afterwards.
+/// A member that was down for longer than its peers keep their logs gets a snapshot, and agrees
+/// with them afterwards.
 #[test]
 fn a_member_that_was_away_gets_a_snapshot() {
     let flags = ["--snapshot-count=10", "--snapshot-bytes=1000000"];
@@ -121,7 +132,9 @@ fn a_member_that_was_away_gets_a_snapshot() {
     let mut revision = 0;
     for i in 0..36 {
         // If the stopped member was the leader, a forwarded put has no outcome and is repeated.
-        revision = eventually("two of three go on", || client.put(&format!("large-{}", i % 4), &value).ok());
+        revision = eventually("two of three go on", || {
+            client.put(&format!("large-{}", i % 4), &value).ok()
+        });
     }
     cluster.revive(2);
     cluster.hash(revision);
@@ -169,16 +182,20 @@ fn other_ports() -> Vec<String> {
     ]
 }
 
-/// Members of different clusters refuse each other, both log it, and neither accepts the other's messages.
+/// Members of different clusters refuse each other, both log it, and neither accepts the other's
+/// messages.
 #[test]
 fn strangers_are_refused_on_both_sides() {
     let cluster = Cluster::prepare(2, &[]);
     cluster.members[0].start();
     cluster.members[1].start_with("--initial-cluster-token=other");
     for member in &cluster.members {
-        // The ids depend on the token, so the expected member is not at this address; both checks lead to a refusal.
+        // The ids depend on the token, so the expected member is not at this address; both checks
+        // lead to a refusal.
         until("it logs a refusal", || {
-            ["refused a peer's connection", "the peer refused"].iter().any(|text| member.log().contains(text))
+            ["refused a peer's connection", "the peer refused"]
+                .iter()
+                .any(|text| member.log().contains(text))
         });
     }
     assert!(!cluster.members[0].is_healthy(), "a majority of strangers is none");
@@ -223,7 +240,10 @@ fn wrong_flags_get_one_clear_sentence() {
     command.args(["serve", "--name=a"]);
     quiet(&mut command).env("ETCD_NAME", "b");
     let child = command.output().expect("it ends");
-    assert!(String::from_utf8_lossy(&child.stderr).contains("conflicting environment variable ETCD_NAME"));
+    assert!(
+        String::from_utf8_lossy(&child.stderr)
+            .contains("conflicting environment variable ETCD_NAME")
+    );
 }
 
 /// Scripts take the second word as the release; the commit follows it.
@@ -231,9 +251,10 @@ fn wrong_flags_get_one_clear_sentence() {
 fn the_version_names_the_release_and_the_commit() {
     let version = env!("SYNOD_VERSION");
     assert_eq!(version.split(' ').next(), Some(env!("CARGO_PKG_VERSION")));
-    for (argument, line) in
-        [("--version", format!("synod {version}")), ("version", format!("synod version: {version}"))]
-    {
+    for (argument, line) in [
+        ("--version", format!("synod {version}")),
+        ("version", format!("synod version: {version}")),
+    ] {
         let (status, output) = ended(Command::new(SYNOD).arg(argument));
         assert!(status.success() && output.lines().next() == Some(&line), "{output}");
     }
@@ -257,10 +278,13 @@ fn under_the_name_etcd_it_is_etcd() {
 #[test]
 fn a_taken_port_is_named() {
     let cluster = Cluster::prepare(1, &[]);
-    let taken = std::net::TcpListener::bind(("127.0.0.1", cluster.members[0].client)).expect("bound");
+    let taken =
+        std::net::TcpListener::bind(("127.0.0.1", cluster.members[0].client)).expect("bound");
     let (status, said) = cluster.members[0].run_to_the_end("--log-level=info");
     assert!(
-        !status.success() && said.contains("cannot listen on") && said.contains("--listen-client-urls"),
+        !status.success()
+            && said.contains("cannot listen on")
+            && said.contains("--listen-client-urls"),
         "{said}"
     );
     assert!(!cluster.members[0].data.exists());

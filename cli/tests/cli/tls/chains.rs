@@ -1,4 +1,5 @@
-//! The certificate chains of `testdata/etcd/certificates/`, and what a running member does with one of them.
+//! The certificate chains of `testdata/etcd/certificates/`, and what a running member does with one
+//! of them.
 
 use std::fs;
 use std::io::{self, ErrorKind, Read};
@@ -23,7 +24,8 @@ pub(crate) fn directory() -> PathBuf {
 }
 
 static CHAINS: LazyLock<Value> = LazyLock::new(|| {
-    serde_json::from_slice(&fs::read(directory().join("chains.json")).expect("chains.json")).expect("JSON")
+    serde_json::from_slice(&fs::read(directory().join("chains.json")).expect("chains.json"))
+        .expect("JSON")
 });
 
 /// A file in PEM.
@@ -57,14 +59,18 @@ impl Case {
 
     /// The files of a field, one after the other.
     pub(crate) fn pem(self, field: &str) -> String {
-        let names = self.0[field].as_array().map_or(std::slice::from_ref(&self.0[field]), Vec::as_slice);
+        let names =
+            self.0[field].as_array().map_or(std::slice::from_ref(&self.0[field]), Vec::as_slice);
         names.iter().filter_map(Value::as_str).map(file).collect()
     }
 
     fn identity(self) -> Arc<SingleCertAndKey> {
-        let chain = CertificateDer::pem_slice_iter(self.pem("chain").as_bytes()).flatten().collect();
+        let chain =
+            CertificateDer::pem_slice_iter(self.pem("chain").as_bytes()).flatten().collect();
         let key = PrivateKeyDer::from_pem_slice(self.pem("key").as_bytes()).expect("a key");
-        Arc::new(CertifiedKey::new(chain, any_supported_type(&key).expect("a supported key")).into())
+        Arc::new(
+            CertifiedKey::new(chain, any_supported_type(&key).expect("a supported key")).into(),
+        )
     }
 
     fn versions(self) -> [&'static rustls::SupportedProtocolVersion; 1] {
@@ -79,7 +85,9 @@ impl Case {
 
     fn ask(self, port: u16) -> Option<bool> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::from_pem_slice(file("members.pem").as_bytes()));
+        roots.add_parsable_certificates(CertificateDer::from_pem_slice(
+            file("members.pem").as_bytes(),
+        ));
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&self.versions())
             .expect("a version")
@@ -100,11 +108,19 @@ impl Case {
         let trusted = write("trusted.pem", (self.pem("trusted") + file("members.pem")).as_bytes());
         let mut flags = Vec::new();
         for port in ["", "peer-"] {
-            flags.extend([format!("--{port}cert-file={certificate}"), format!("--{port}key-file={key}")]);
-            flags.extend([format!("--{port}trusted-ca-file={trusted}"), format!("--{port}client-cert-auth")]);
+            flags.extend([
+                format!("--{port}cert-file={certificate}"),
+                format!("--{port}key-file={key}"),
+            ]);
+            flags.extend([
+                format!("--{port}trusted-ca-file={trusted}"),
+                format!("--{port}client-cert-auth"),
+            ]);
         }
         for port in ["client", "peer"] {
-            if let Ok(list) = CertificateRevocationListDer::from_pem_slice(self.pem("crl").as_bytes()) {
+            if let Ok(list) =
+                CertificateRevocationListDer::from_pem_slice(self.pem("crl").as_bytes())
+            {
                 flags.push(format!("--{port}-crl-file={}", write("list.crl", &list)));
             }
             if let Some(host) = self.0["allowed_hostname"].as_str() {
@@ -112,12 +128,15 @@ impl Case {
             }
         }
         flags.extend(
-            self.0["allowed_cn"].as_str().map(|name| format!("--peer-cert-allowed-cn={name},member")),
+            self.0["allowed_cn"]
+                .as_str()
+                .map(|name| format!("--peer-cert-allowed-cn={name},member")),
         );
         flags
     }
 
-    /// Prepares a member of `program`, Synod or etcd. Its certificates are in the cluster's directory.
+    /// Prepares a member of `program`, Synod or etcd. Its certificates are in the cluster's
+    /// directory.
     fn prepare(self, program: &Program) -> Cluster {
         let cluster = Cluster::of(program.clone(), 1);
         use_https(&cluster.members[0]);
@@ -125,14 +144,17 @@ impl Case {
         cluster
     }
 
-    /// Starts a member alone, and waits until both of its ports admit somebody; `None` if it refuses to start.
+    /// Starts a member alone, and waits until both of its ports admit somebody; `None` if it
+    /// refuses to start.
     pub(crate) fn serve(self, program: &Program) -> Option<Cluster> {
         let cluster = self.prepare(program);
         let member = &cluster.members[0];
         member.start();
         until(self.name(), || {
             member.take_exit().is_some()
-                || [member.client, member.peer].iter().all(|port| Case::control().is_admitted(*port))
+                || [member.client, member.peer]
+                    .iter()
+                    .all(|port| Case::control().is_admitted(*port))
         });
         member.is_running().then_some(cluster)
     }
@@ -160,7 +182,8 @@ impl Case {
             let has_exited = member.take_exit().is_some();
             if let Ok((socket, _)) = listener.accept() {
                 let session = ServerConnection::new(config.clone()).expect("a session");
-                outcome = verdict(receives(StreamOwned::new(session, with_timeout(socket)), b"GET /"));
+                outcome =
+                    verdict(receives(StreamOwned::new(session, with_timeout(socket)), b"GET /"));
             }
             outcome.is_some() || has_exited
         });
@@ -184,6 +207,10 @@ fn receives(mut stream: impl Read, expected: &[u8]) -> io::Result<()> {
 /// Whether an exchange was admitted, or refused by an alert; `None` if the connection just ended.
 fn verdict(exchange: io::Result<()>) -> Option<bool> {
     let Err(error) = exchange else { return Some(true) };
-    assert!(![ErrorKind::WouldBlock, ErrorKind::TimedOut].contains(&error.kind()), "no answer in time");
-    matches!(error.get_ref()?.downcast_ref(), Some(rustls::Error::AlertReceived(_))).then_some(false)
+    assert!(
+        ![ErrorKind::WouldBlock, ErrorKind::TimedOut].contains(&error.kind()),
+        "no answer in time"
+    );
+    matches!(error.get_ref()?.downcast_ref(), Some(rustls::Error::AlertReceived(_)))
+        .then_some(false)
 }

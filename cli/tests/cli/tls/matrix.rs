@@ -1,5 +1,6 @@
-//! Synod against etcd's recorded answers, for every chain of `bench/certificate-chains`: presented at the client port,
-//! presented at the peer port, and presented by a peer that the member dials. `just record-certificates` records them.
+//! Synod against etcd's recorded answers, for every chain of `bench/certificate-chains`: presented
+//! at the client port, presented at the peer port, and presented by a peer that the member dials.
+//! `just record-certificates` records them.
 
 use std::fs;
 
@@ -8,7 +9,8 @@ use synod_rig::Program;
 use super::chains::{Case, directory};
 use crate::common::{SYNOD, etcd_directory};
 
-/// The chains that etcd admits and Synod refuses. docs/reference/etcd-differences.md has the reasons.
+/// The chains that etcd admits and Synod refuses. docs/reference/etcd-differences.md has the
+/// reasons.
 const STRICTER: &[&str] = &[
     "leaf: CA:FALSE with pathlen",
     "leaf: critical CRL distribution point",
@@ -34,10 +36,13 @@ fn verdicts(program: &Program, case: Case) -> [bool; 3] {
 fn all_verdicts(program: &Program) -> Vec<(Case, [bool; 3])> {
     let cases = Case::all();
     std::thread::scope(|scope| {
-        let work =
-            |part: &[Case]| part.iter().map(|case| (*case, verdicts(program, *case))).collect::<Vec<_>>();
-        let parts: Vec<_> =
-            cases.chunks(cases.len().div_ceil(4)).map(|part| scope.spawn(move || work(part))).collect();
+        let work = |part: &[Case]| {
+            part.iter().map(|case| (*case, verdicts(program, *case))).collect::<Vec<_>>()
+        };
+        let parts: Vec<_> = cases
+            .chunks(cases.len().div_ceil(4))
+            .map(|part| scope.spawn(move || work(part)))
+            .collect();
         parts.into_iter().flat_map(|part| part.join().expect("no panic")).collect()
     })
 }
@@ -82,11 +87,14 @@ fn chains_are_judged_as_by_etcd() {
 fn the_record_is_etcds() {
     let path = etcd_directory().join("etcd");
     let etcd = Program::etcd(&path).expect("etcd");
-    let version = std::process::Command::new(&path).arg("--version").output().expect("etcd runs").stdout;
+    let version =
+        std::process::Command::new(&path).arg("--version").output().expect("etcd runs").stdout;
     let version = String::from_utf8_lossy(&version);
     let version: Vec<&str> = version.lines().filter(|line| line.contains("Version")).collect();
-    let rows: String =
-        all_verdicts(&etcd).into_iter().map(|(case, verdicts)| row(case, verdicts) + "\n").collect();
+    let rows: String = all_verdicts(&etcd)
+        .into_iter()
+        .map(|(case, verdicts)| row(case, verdicts) + "\n")
+        .collect();
     let file = directory().join("answers.tsv");
     if std::env::var_os("SYNOD_UPDATE").is_some() {
         let text = format!("# {}\n# chain\tclient\tpeer\tdialled\n{rows}", version.join(", "));

@@ -1,5 +1,5 @@
-//! TLS as operators use it: members that encrypt their connections, clients with certificates, and certificates that
-//! are replaced while clients write.
+//! TLS as operators use it: members that encrypt their connections, clients with certificates, and
+//! certificates that are replaced while clients write.
 
 mod chains;
 mod matrix;
@@ -44,7 +44,12 @@ fn start(count: usize, authority: &Authority, [certificate, key]: &[String; 2]) 
 }
 
 /// Runs a `synod` command; whether it went well, and what it printed.
-fn synod(endpoint: &str, authority: &Path, identity: Option<&[String; 2]>, words: &[&str]) -> (bool, String) {
+fn synod(
+    endpoint: &str,
+    authority: &Path,
+    identity: Option<&[String; 2]>,
+    words: &[&str],
+) -> (bool, String) {
     let mut command = Command::new(SYNOD);
     command
         .args(words)
@@ -58,17 +63,22 @@ fn synod(endpoint: &str, authority: &Path, identity: Option<&[String; 2]>, words
     (status.success(), text)
 }
 
-/// Members agree over TLS. A client with a certificate is served, and every other one learns why it is not.
+/// Members agree over TLS. A client with a certificate is served, and every other one learns why it
+/// is not.
 #[test]
 fn who_has_a_certificate_is_served() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (ours, others) = (Authority::new(folder.path(), "ours"), Authority::new(folder.path(), "others"));
+    let (ours, others) =
+        (Authority::new(folder.path(), "ours"), Authority::new(folder.path(), "others"));
     let server = ours.sign(folder.path(), "server");
-    let (alice, stranger) = (ours.sign(folder.path(), "alice"), others.sign(folder.path(), "stranger"));
+    let (alice, stranger) =
+        (ours.sign(folder.path(), "alice"), others.sign(folder.path(), "stranger"));
     let cluster = start(3, &ours, &server);
     let members = &cluster.members;
     for member in members {
-        until("a put over TLS", || synod(&url(member), &ours.file, Some(&alice), &["put", "a", "b"]).0);
+        until("a put over TLS", || {
+            synod(&url(member), &ours.file, Some(&alice), &["put", "a", "b"]).0
+        });
     }
     let (read, text) = synod(&url(&members[2]), &ours.file, Some(&alice), &["get", "a"]);
     assert!(read && text == "a\nb\n", "{text}");
@@ -90,10 +100,12 @@ fn who_has_a_certificate_is_served() {
         assert!(!served && text.to_lowercase().contains(&why.to_lowercase()), "{why}: {text}");
     }
 
-    // Silent connections, and handshakes that stop after their first bytes, do not delay other connections.
+    // Silent connections, and handshakes that stop after their first bytes, do not delay other
+    // connections.
     let silent: Vec<_> = (0..300)
         .map(|number| {
-            let mut stream = TcpStream::connect(("127.0.0.1", members[1].client)).expect("accepted");
+            let mut stream =
+                TcpStream::connect(("127.0.0.1", members[1].client)).expect("accepted");
             if number % 2 == 0 {
                 stream.write_all(&[0x16, 3, 1, 2, 0, 1]).expect("written");
             }
@@ -104,23 +116,32 @@ fn who_has_a_certificate_is_served() {
     for stream in &silent[..2] {
         stream.set_nonblocking(true).expect("an option");
         let state = stream.peek(&mut [0]).map_err(|error| error.kind());
-        assert_eq!(state, Err(ErrorKind::WouldBlock), "the read has waited for this connection's timeout");
+        assert_eq!(
+            state,
+            Err(ErrorKind::WouldBlock),
+            "the read has waited for this connection's timeout"
+        );
     }
 }
 
-/// A certificate is replaced while 16 connections write: new connections see it, and no request fails.
+/// A certificate is replaced while 16 connections write: new connections see it, and no request
+/// fails.
 #[cfg(feature = "lab")]
 #[test]
 fn certificates_are_replaced_while_clients_write() {
     use crate::common::{Process, Signal};
 
     let folder = tempfile::tempdir().expect("a folder");
-    let (former, next) = (Authority::new(folder.path(), "former"), Authority::new(folder.path(), "next"));
-    let (server, alice) = (former.sign(folder.path(), "server"), former.sign(folder.path(), "alice"));
+    let (former, next) =
+        (Authority::new(folder.path(), "former"), Authority::new(folder.path(), "next"));
+    let (server, alice) =
+        (former.sign(folder.path(), "server"), former.sign(folder.path(), "alice"));
     let cluster = start(1, &former, &server);
     let members = &cluster.members;
     let member = &members[0];
-    until("a put over TLS", || synod(&url(member), &former.file, Some(&alice), &["put", "a", "b"]).0);
+    until("a put over TLS", || {
+        synod(&url(member), &former.file, Some(&alice), &["put", "a", "b"]).0
+    });
     let mut load = Process::piped(
         Command::new(SYNOD)
             .args([
@@ -132,12 +153,21 @@ fn certificates_are_replaced_while_clients_write() {
                 "--seconds=3600",
                 "--json",
             ])
-            .args(["--endpoints", &url(member), "--cert", &alice[0], "--key", &alice[1], "--cacert"])
+            .args([
+                "--endpoints",
+                &url(member),
+                "--cert",
+                &alice[0],
+                "--key",
+                &alice[1],
+                "--cacert",
+            ])
             .arg(&former.file),
     );
     let await_writes = |trusted: &Authority| {
         let revision = || {
-            let (_, text) = synod(&url(member), &trusted.file, Some(&alice), &["get", "a", "-w", "json"]);
+            let (_, text) =
+                synod(&url(member), &trusted.file, Some(&alice), &["get", "a", "-w", "json"]);
             let answer: serde_json::Value = serde_json::from_str(&text).expect(&text);
             answer["header"]["revision"].as_i64().expect("a revision")
         };
@@ -160,7 +190,11 @@ fn certificates_are_replaced_while_clients_write() {
     assert!(status.success(), "{report} {}", member.log());
     let report: serde_json::Value = serde_json::from_str(&report).expect("a report");
     let first = if report.is_array() { &report[0] } else { &report };
-    assert_eq!((&first["failed"], first["succeeded"] == 0), (&serde_json::json!(0), false), "{report}");
+    assert_eq!(
+        (&first["failed"], first["succeeded"] == 0),
+        (&serde_json::json!(0), false),
+        "{report}"
+    );
 }
 
 /// Long responses are encrypted on other threads, between short ones that are not.
@@ -188,7 +222,8 @@ fn both_schemes_share_a_port() {
     let authority = Authority::new(folder.path(), "ours");
     let [certificate, key] = authority.sign(folder.path(), "server");
     let cluster = Cluster::prepare(1, &["--cert-file", &certificate, "--key-file", &key]);
-    let [plain, secure] = ["http", "https"].map(|scheme| format!("{scheme}://{}", cluster.endpoints()));
+    let [plain, secure] =
+        ["http", "https"].map(|scheme| format!("{scheme}://{}", cluster.endpoints()));
     cluster.members[0].start_with(&format!("--listen-client-urls={plain},{secure}"));
     until("a put over TLS", || synod(&secure, &authority.file, None, &["put", "a", "b"]).0);
     let (read, text) = synod(&plain, &authority.file, None, &["get", "a"]);

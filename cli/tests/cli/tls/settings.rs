@@ -1,5 +1,5 @@
-//! What the flags for TLS do to a running member: users from certificates, reloaded revocation lists, generated
-//! certificates, and the host whitelist.
+//! What the flags for TLS do to a running member: users from certificates, reloaded revocation
+//! lists, generated certificates, and the host whitelist.
 
 use std::fs;
 use std::path::Path;
@@ -37,8 +37,10 @@ fn common_names_need_client_cert_auth() {
     for is_user in [false, true] {
         let directory = tempfile::tempdir().expect("a directory");
         let ca = Authority::new(directory.path(), "ours");
-        let flags =
-            [format!("--trusted-ca-file={}", ca.file.display()), format!("--client-cert-auth={is_user}")];
+        let flags = [
+            format!("--trusted-ca-file={}", ca.file.display()),
+            format!("--client-cert-auth={is_user}"),
+        ];
         let (_cluster, endpoint) =
             with_tls_port(directory.path(), &ca, &[&flags[0], &flags[1], "--bcrypt-cost=4"]);
         let root = ca.sign(directory.path(), "root");
@@ -55,7 +57,8 @@ fn common_names_need_client_cert_auth() {
 fn the_host_whitelist_is_for_plain_text() {
     let directory = tempfile::tempdir().expect("a directory");
     let ca = Authority::new(directory.path(), "ours");
-    let (cluster, endpoint) = with_tls_port(directory.path(), &ca, &["--host-whitelist=listed.example"]);
+    let (cluster, endpoint) =
+        with_tls_port(directory.path(), &ca, &["--host-whitelist=listed.example"]);
     let status = |client: Client| {
         client.with_header("Host", "other.example").get("/version").expect("an answer").status
     };
@@ -69,7 +72,8 @@ fn the_host_whitelist_is_for_plain_text() {
     assert_eq!(status(Client::at(port).with_tls(config)), 200);
 }
 
-/// While the revocation list cannot be read, nobody is admitted. A new one counts although the key file is broken.
+/// While the revocation list cannot be read, nobody is admitted. A new one counts although the key
+/// file is broken.
 #[test]
 fn an_unreadable_revocation_list_admits_nobody() {
     let (empty, revoked) = (Case::named("CRL: empty"), Case::named("CRL: lists the leaf"));
@@ -82,7 +86,8 @@ fn an_unreadable_revocation_list_admits_nobody() {
     // A second list in DER, or under a label that PEM readers skip.
     let mixed = [empty.pem("crl").as_bytes(), b"\x30\x03\x02\x01\x01"].concat();
     let mislabeled = empty.pem("crl") + &revoked.pem("crl").replace("X509 CRL", "CRL");
-    for damaged in [&b""[..], b"no list", &whole[..whole.len() - 1], &mixed, mislabeled.as_bytes()] {
+    for damaged in [&b""[..], b"no list", &whole[..whole.len() - 1], &mixed, mislabeled.as_bytes()]
+    {
         fs::write(&list, damaged).expect("written");
         assert_eq!(admitted(empty), [false; 2]);
     }
@@ -94,7 +99,8 @@ fn an_unreadable_revocation_list_admits_nobody() {
     assert_eq!((admitted(empty), admitted(revoked)), ([true; 2], [false; 2]));
 }
 
-/// Commands present a certificate of version 1, and say why one is refused, without a library's names for it.
+/// Commands present a certificate of version 1, and say why one is refused, without a library's
+/// names for it.
 #[test]
 fn commands_present_and_explain_certificates() {
     let case = Case::named("leaf: version 1");
@@ -105,12 +111,25 @@ fn commands_present_and_explain_certificates() {
             fs::write(cluster.directory().join(name), text).expect("written");
             cluster.directory().join(name).display().to_string()
         });
-        synod(&url(member), &cluster.directory().join("trusted.pem"), Some(&identity), &["get", "a"])
+        synod(
+            &url(member),
+            &cluster.directory().join("trusted.pem"),
+            Some(&identity),
+            &["get", "a"],
+        )
     };
     until("a read with version 1", || get(&case.pem("chain"), &case.pem("key")).0);
     for (chain, key, why) in [
-        (file("weak.pem"), file("weak.key"), "has an RSA key of 1024 bits: issue it again with a new key"),
-        (file("member.pem"), file("weak.key"), "the key is damaged or not supported: use RSA with 2048"),
+        (
+            file("weak.pem"),
+            file("weak.key"),
+            "has an RSA key of 1024 bits: issue it again with a new key",
+        ),
+        (
+            file("member.pem"),
+            file("weak.key"),
+            "the key is damaged or not supported: use RSA with 2048",
+        ),
         (file("member.pem"), &case.pem("key"), "do not match"),
         (
             &Case::named("leaf: expired").pem("chain"),
@@ -123,14 +142,19 @@ fn commands_present_and_explain_certificates() {
     }
 }
 
-/// Members with generated certificates form a cluster although --peer-client-cert-auth is set, and warn of it.
+/// Members with generated certificates form a cluster although --peer-client-cert-auth is set, and
+/// warn of it.
 #[test]
 fn generated_certificates_drop_the_demand_for_certificates() {
     let cluster = Cluster::prepare(2, &["--peer-auto-tls", "--peer-client-cert-auth"]);
     for member in &cluster.members {
-        let is_peer = |flag: &String| flag.contains("peer-urls") || flag.starts_with("--initial-cluster=");
-        let flags =
-            member.flags().into_iter().filter(is_peer).map(|flag| flag.replace("http://", "https://"));
+        let is_peer =
+            |flag: &String| flag.contains("peer-urls") || flag.starts_with("--initial-cluster=");
+        let flags = member
+            .flags()
+            .into_iter()
+            .filter(is_peer)
+            .map(|flag| flag.replace("http://", "https://"));
         member.add_flags(flags);
         member.start();
     }
@@ -138,7 +162,8 @@ fn generated_certificates_drop_the_demand_for_certificates() {
     assert!(cluster.members[0].log().contains("--peer-client-cert-auth has no effect"));
 }
 
-/// Members get their certificates before they listen with TLS: they serve, warn, and report when those expire.
+/// Members get their certificates before they listen with TLS: they serve, warn, and report when
+/// those expire.
 #[test]
 fn plain_peers_may_have_their_certificates() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -160,7 +185,9 @@ fn plain_peers_may_have_their_certificates() {
     let member = &cluster.members[0];
     member.await_log("whoever reaches it needs no certificate");
     let expiry = |file: &str| {
-        member.metric(&format!("synod_certificate_expiry_timestamp_seconds{{file=\"{file}\"}}")).expect(file)
+        member
+            .metric(&format!("synod_certificate_expiry_timestamp_seconds{{file=\"{file}\"}}"))
+            .expect(file)
     };
     let now = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs();
     assert!(expiry(&trusted) > now);

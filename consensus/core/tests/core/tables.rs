@@ -1,4 +1,5 @@
-//! Quorum and joint-consensus arithmetic: against its definition, our own tables, and the tables of etcd-io/raft.
+//! Quorum and joint-consensus arithmetic: against its definition, our own tables, and the tables of
+//! etcd-io/raft.
 #![allow(clippy::disallowed_methods)] // a test may read files
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,15 +28,20 @@ fn is_quorum(members: &Members, agrees: impl Fn(NodeId) -> bool) -> bool {
     })
 }
 
-/// Every joint configuration of five nodes, with every assignment of three indexes or votes to them.
+/// Every joint configuration of five nodes, with every assignment of three indexes or votes to
+/// them.
 #[test]
 fn commit_index_and_votes_agree_with_the_definition() {
     for masks in 0..32 * 32 {
-        let members =
-            Members { voters: subset(masks % 32), outgoing: subset(masks / 32), ..Members::default() };
+        let members = Members {
+            voters: subset(masks % 32),
+            outgoing: subset(masks / 32),
+            ..Members::default()
+        };
         for assignment in 0..3u64.pow(5) {
             let digit = |node: NodeId| assignment / 3u64.pow(node.0 as u32 - 1) % 3;
-            let highest = (0..3).rev().find(|index| is_quorum(&members, |node| digit(node) >= *index));
+            let highest =
+                (0..3).rev().find(|index| is_quorum(&members, |node| digit(node) >= *index));
             let expected = highest.filter(|_| masks != 0).map(Index);
             let found = quorum::joint_reached(&members, |node| Index(digit(node)));
             assert_eq!(found, expected, "{members:?}, assignment {assignment}");
@@ -48,13 +54,18 @@ fn commit_index_and_votes_agree_with_the_definition() {
             } else {
                 Outcome::Lost
             };
-            assert_eq!(quorum::joint_vote(&members, vote), expected, "{members:?}, assignment {assignment}");
+            assert_eq!(
+                quorum::joint_vote(&members, vote),
+                expected,
+                "{members:?}, assignment {assignment}"
+            );
         }
     }
 }
 
-/// Random changes give each node the role that it was last assigned, are refused exactly when the rules say so, and
-/// never lead to a configuration with a quorum that is disjoint from one of its predecessor.
+/// Random changes give each node the role that it was last assigned, are refused exactly when the
+/// rules say so, and never lead to a configuration with a quorum that is disjoint from one of its
+/// predecessor.
 #[test]
 fn configuration_changes_agree_with_a_model() {
     let mut rng = Rng::new(1);
@@ -69,7 +80,8 @@ fn configuration_changes_agree_with_a_model() {
             let node = NodeId(rng.between(1, 5));
             next_voters.remove(&node);
             next_learners.remove(&node);
-            let change = [Change::AddVoter, Change::AddLearner, Change::Remove][rng.below(3) as usize](node);
+            let change =
+                [Change::AddVoter, Change::AddLearner, Change::Remove][rng.below(3) as usize](node);
             match change {
                 Change::AddVoter(_) => next_voters.insert(node),
                 Change::AddLearner(_) => next_learners.insert(node),
@@ -87,7 +99,8 @@ fn configuration_changes_agree_with_a_model() {
         let Ok(after) = outcome else { continue };
         let outgoing = if kind == 1 { voters } else { BTreeSet::new() };
         assert_eq!((&after.voters, &after.outgoing), (&next_voters, &outgoing));
-        // A voter of the outgoing configuration becomes a learner only when that configuration is left.
+        // A voter of the outgoing configuration becomes a learner only when that configuration is
+        // left.
         assert_eq!(after.learners, &next_learners - &outgoing);
         assert_eq!(after.learners_next, &next_learners & &outgoing);
         for side in (0..32).map(subset) {
@@ -131,7 +144,9 @@ fn oracle_confchange_tables_of_etcd() {
 
 /// The directory of public test files, laid out as `testdata/README.md` describes.
 fn oracles() -> PathBuf {
-    std::env::var_os("SYNOD_ORACLES").expect("SYNOD_ORACLES names the directory of public test files").into()
+    std::env::var_os("SYNOD_ORACLES")
+        .expect("SYNOD_ORACLES names the directory of public test files")
+        .into()
 }
 
 fn published(name: &str) -> PathBuf {
@@ -155,8 +170,12 @@ fn cases(path: &Path) -> Vec<Case> {
         if line.trim().is_empty() || line.starts_with('#') {
             continue;
         }
-        let mut case =
-            Case { line: number + 1, command: line.to_owned(), input: Vec::new(), answer: Vec::new() };
+        let mut case = Case {
+            line: number + 1,
+            command: line.to_owned(),
+            input: Vec::new(),
+            answer: Vec::new(),
+        };
         for (_, line) in lines.by_ref().take_while(|(_, line)| *line != "----") {
             case.input.push(line.to_owned());
         }
@@ -198,8 +217,10 @@ fn run_quorum(path: &Path) -> usize {
         }
         let answer = if case.command.starts_with("committed") {
             let values = list(&case.command, "idx");
-            let reached: BTreeMap<NodeId, Index> =
-                named.into_iter().zip(values.iter().map(|v| Index(v.parse().unwrap_or(0)))).collect();
+            let reached: BTreeMap<NodeId, Index> = named
+                .into_iter()
+                .zip(values.iter().map(|v| Index(v.parse().unwrap_or(0))))
+                .collect();
             let value = |node| reached.get(&node).copied().unwrap_or_default();
             let joint = quorum::joint_reached(&members, value);
             if members.outgoing.is_empty() {
@@ -233,7 +254,8 @@ fn run_quorum(path: &Path) -> usize {
 
 fn run_confchange(path: &Path) -> usize {
     let mut members = Members::default();
-    // Where replication to each node starts: the step at which it was first known, kept through role changes.
+    // Where replication to each node starts: the step at which it was first known, kept through
+    // role changes.
     let mut next: BTreeMap<NodeId, usize> = BTreeMap::new();
     let cases = cases(path);
     for (step, case) in cases.iter().enumerate() {
@@ -257,7 +279,10 @@ fn run_confchange(path: &Path) -> usize {
                 answer.push(shown(&members) + auto);
                 for node in members.all() {
                     let learner = if members.learners.contains(&node) { " learner" } else { "" };
-                    answer.push(format!("{}: StateProbe match=0 next={}{learner}", node.0, next[&node]));
+                    answer.push(format!(
+                        "{}: StateProbe match=0 next={}{learner}",
+                        node.0, next[&node]
+                    ));
                 }
             }
             Err(error) => answer.push(wording(name, &members, &error).to_owned()),
@@ -292,7 +317,9 @@ fn wording(command: &str, members: &Members, error: &ChangeError) -> &'static st
             "can't make a zero-voter config joint"
         }
         (ChangeError::NoVoters, _) => "removed all voters",
-        (ChangeError::TooManyAtOnce, _) => "more than one voter changed without entering joint config",
+        (ChangeError::TooManyAtOnce, _) => {
+            "more than one voter changed without entering joint config"
+        }
     }
 }
 
@@ -305,7 +332,9 @@ fn shown(members: &Members) -> String {
     if members.is_joint() {
         text += &format!("&&{}", set(&members.outgoing));
     }
-    for (name, nodes) in [("learners", &members.learners), ("learners_next", &members.learners_next)] {
+    for (name, nodes) in
+        [("learners", &members.learners), ("learners_next", &members.learners_next)]
+    {
         if !nodes.is_empty() {
             text += &format!(" {name}={}", set(nodes));
         }

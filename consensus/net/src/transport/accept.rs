@@ -1,4 +1,5 @@
-//! The peer port: accepts connections, checks their handshake, receives messages, and serves HTTP pages.
+//! The peer port: accepts connections, checks their handshake, receives messages, and serves HTTP
+//! pages.
 
 use std::io;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use super::{CONNECT_MAX, PeerListener, SILENCE_MAX, STALL_MAX, Shared, pages};
 use crate::descriptors::PortKind;
 use crate::{Accepted, Address};
 
-/// Connections on the peer port; further ones are closed. A peer needs three, and one more for each route that it probes.
+/// Connections on the peer port; further ones are closed. A peer needs three, and one more for each
+/// route that it probes.
 const CONNECTIONS_MAX: usize = 256;
 /// Bytes reserved for a read.
 const READ_BYTES: usize = 128 << 10;
@@ -41,7 +43,9 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
             }
         };
         while connections.try_join_next().is_some() {}
-        let Some(slot) = PortKind::Peer.admit(&address, connections.len(), CONNECTIONS_MAX) else { continue };
+        let Some(slot) = PortKind::Peer.admit(&address, connections.len(), CONNECTIONS_MAX) else {
+            continue;
+        };
         let shared = shared.clone();
         connections.spawn(async move {
             if let Err(error) = secure(stream, is_tls, &address, &shared).await {
@@ -70,7 +74,9 @@ async fn secure(stream: Accepted, is_tls: bool, address: &str, shared: &Shared) 
 #[cfg(feature = "any-tls")]
 async fn serve_tls(stream: Accepted, address: &str, shared: &Shared) -> io::Result<()> {
     let (ip, socket) = match stream {
-        Accepted::Tcp(stream) => (Some(stream.peer_addr()?.ip().to_canonical()), Socket::from(stream)),
+        Accepted::Tcp(stream) => {
+            (Some(stream.peer_addr()?.ip().to_canonical()), Socket::from(stream))
+        }
         Accepted::Unix(stream) => (None, Socket::from(stream)),
     };
     let members = {
@@ -106,7 +112,8 @@ async fn serve(
     let identity = &shared.identity;
     let mut refusal =
         hello.objection(identity.me, identity.cluster, identity.protocol).map(Refusal::Mismatch);
-    // A removed member must learn of it, also if all members that it knew have been replaced at their addresses.
+    // A removed member must learn of it, also if all members that it knew have been replaced at
+    // their addresses.
     let is_of_cluster = hello.objection(hello.to, identity.cluster, identity.protocol).is_none();
     if is_of_cluster && hello.from.member != identity.me {
         let (answer, admitted) = oneshot::channel();
@@ -127,7 +134,9 @@ async fn serve(
         let addresses = hello.greeting().addresses;
         tracing::warn!(%address, peer = %hello.from.member, ?addresses, reason = %refusal, "refused a peer's connection");
         let mut out = BytesMut::new();
-        frame::encode(&mut out, Kind::Refused, |out| out.extend_from_slice(refusal.wire_text().as_bytes()));
+        frame::encode(&mut out, Kind::Refused, |out| {
+            out.extend_from_slice(refusal.wire_text().as_bytes())
+        });
         return timeout(STALL_MAX, write(&mut stream, &out)).await?;
     }
     let mut out = BytesMut::new();
@@ -139,7 +148,8 @@ async fn serve(
 /// Why a connection is refused. The `Display` text is for this member's log.
 #[derive(Debug, thiserror::Error)]
 enum Refusal {
-    /// The handshake names another version, cluster, protocol or member. The peer only logs this text.
+    /// The handshake names another version, cluster, protocol or member. The peer only logs this
+    /// text.
     #[error("{0}")]
     Mismatch(String),
     /// The node does not admit the peer, which may act on the reason.
@@ -170,7 +180,10 @@ enum Greeting {
     Nothing,
 }
 
-async fn greet(stream: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> io::Result<Greeting> {
+async fn greet(
+    stream: &mut (impl AsyncRead + Unpin),
+    buffer: &mut BytesMut,
+) -> io::Result<Greeting> {
     while buffer.len() < PREAMBLE.len() {
         if stream.read_buf(buffer).await? == 0 {
             return Ok(Greeting::Nothing);
@@ -191,7 +204,9 @@ async fn greet(stream: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> 
             Some((Kind::Hello, payload)) => {
                 return Hello::decode_all(payload).map(Greeting::Hello).map_err(io::Error::other);
             }
-            Some((kind, _)) => return Err(io::Error::other(format!("expected a handshake, got {kind:?}"))),
+            Some((kind, _)) => {
+                return Err(io::Error::other(format!("expected a handshake, got {kind:?}")));
+            }
             None => {}
         }
         if stream.read_buf(buffer).await? == 0 {
@@ -213,7 +228,8 @@ async fn listen(
         let Some(peer) = peers.get(&from) else { return Ok(()) };
         if hello.channel == Channel::Messages {
             let said = hello.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
-            let said: Vec<Address> = said.filter_map(|url| Address::parse("peer", url).ok()).collect();
+            let said: Vec<Address> =
+                said.filter_map(|url| Address::parse("peer", url).ok()).collect();
             peer.links().into_iter().for_each(|link| link.peer_says(said.clone()));
             peer.routes.on_peer_reached();
         }
@@ -233,7 +249,9 @@ async fn listen(
                         frame::encode(&mut pongs, Kind::Pong, |out| out.extend_from_slice(&clock));
                     }
                     Ok(Some((kind, _))) => {
-                        return Err(io::Error::other(format!("unexpected {kind:?} after the handshake")));
+                        return Err(io::Error::other(format!(
+                            "unexpected {kind:?} after the handshake"
+                        )));
                     }
                     Ok(None) => break,
                     Err(error) => return Err(io::Error::other(error)),
@@ -254,7 +272,8 @@ async fn listen(
                 Ok(Ok(count)) => {
                     numbers.received_bytes.fetch_add(count as u64, Ordering::Relaxed);
                 }
-                // TLS tells a connection that was cut from one that was closed; here both are the end.
+                // TLS tells a connection that was cut from one that was closed; here both are the
+                // end.
                 Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => break Ok(()),
                 Ok(Err(error)) => break Err(error),
                 Err(_) => break Err(io::Error::other(format!("silent for {SILENCE_MAX:?}"))),

@@ -65,7 +65,9 @@ pub(super) enum DialError {
 impl DialError {
     /// Whether nothing listens at the peer's port, as while the peer restarts.
     pub(super) fn is_closed_port(&self) -> bool {
-        use io::ErrorKind::{ConnectionRefused, ConnectionReset, HostUnreachable, NotFound, UnexpectedEof};
+        use io::ErrorKind::{
+            ConnectionRefused, ConnectionReset, HostUnreachable, NotFound, UnexpectedEof,
+        };
         let DialError::Io(error) = self else { return false };
         matches!(
             error.kind(),
@@ -84,10 +86,15 @@ pub(super) struct Dialler {
 
 impl Dialler {
     /// Connects over this route, and introduces this member.
-    pub(super) async fn dial(&self, route: &Route, channel: Channel) -> Result<Connection, DialError> {
+    pub(super) async fn dial(
+        &self,
+        route: &Route,
+        channel: Channel,
+    ) -> Result<Connection, DialError> {
         let attempt = async {
             let security = &self.identity.security;
-            let plain = stream::connect(&route.address, route.socket, security.local_address()).await?;
+            let plain =
+                stream::connect(&route.address, route.socket, security.local_address()).await?;
             let remote = stream::remote_address(&plain);
             let mut stream = security.secure(plain, &route.address).await?;
             self.send_hello(&mut stream, channel).await?;
@@ -101,7 +108,8 @@ impl Dialler {
         let identity = &self.identity;
         let (answer, credentials) = oneshot::channel();
         self.inbound.credentials(self.to, answer);
-        let credentials = credentials.await.map_err(|_| io::Error::other("this member is stopping"))?;
+        let credentials =
+            credentials.await.map_err(|_| io::Error::other("this member is stopping"))?;
         let hello = Hello {
             version: WIRE_VERSION,
             protocol: Bytes::from_static(identity.protocol.as_bytes()),
@@ -140,7 +148,10 @@ impl Dialler {
                     return Err(DialError::Refused { wire_text, reason });
                 }
                 Some((kind, _)) => {
-                    return Err(io::Error::other(format!("expected a handshake reply, got {kind:?}")).into());
+                    return Err(io::Error::other(format!(
+                        "expected a handshake reply, got {kind:?}"
+                    ))
+                    .into());
                 }
                 None => {}
             }

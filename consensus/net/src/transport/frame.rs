@@ -4,8 +4,8 @@
 //! length u32 · crc u32 · kind u8 · payload          little endian
 //! ```
 //!
-//! The length counts kind and payload; the CRC-32C covers both. A frame that is too long, of an unknown kind, or with a
-//! wrong checksum closes the connection: nothing after it can be trusted.
+//! The length counts kind and payload; the CRC-32C covers both. A frame that is too long, of an
+//! unknown kind, or with a wrong checksum closes the connection: nothing after it can be trusted.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -61,11 +61,16 @@ pub(super) fn encode(out: &mut BytesMut, kind: Kind, write: impl FnOnce(&mut Byt
 }
 
 /// Takes the first complete frame out of `buffer`, or reserves space for the rest of it.
-pub(super) fn decode(buffer: &mut BytesMut, max: usize) -> Result<Option<(Kind, Bytes)>, FrameError> {
+pub(super) fn decode(
+    buffer: &mut BytesMut,
+    max: usize,
+) -> Result<Option<(Kind, Bytes)>, FrameError> {
     if buffer.len() < HEADER_BYTES {
         return Ok(None);
     }
-    let field = |at: usize| u32::from_le_bytes([buffer[at], buffer[at + 1], buffer[at + 2], buffer[at + 3]]);
+    let field = |at: usize| {
+        u32::from_le_bytes([buffer[at], buffer[at + 1], buffer[at + 2], buffer[at + 3]])
+    };
     let (length, crc) = (field(0) as usize, field(4));
     if length > max {
         return Err(FrameError::TooLong { length, max });

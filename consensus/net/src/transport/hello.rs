@@ -1,11 +1,13 @@
 //! The handshake of peer connections: members, cluster, protocol and version.
 //!
-//! The connecting member sends the preamble and a `Hello`; the other one answers `Welcome`, or `Refused` with a reason,
-//! which both log. The refused member acts on some reasons, so their bytes are fixed: see [`synod_node::Rejection`].
-//! The preamble begins with a byte that no HTTP request begins with, to tell the two apart on one port.
+//! The connecting member sends the preamble and a `Hello`; the other one answers `Welcome`, or
+//! `Refused` with a reason, which both log. The refused member acts on some reasons, so their bytes
+//! are fixed: see [`synod_node::Rejection`]. The preamble begins with a byte that no HTTP request
+//! begins with, to tell the two apart on one port.
 //!
-//! Both announce their feature level where older releases ignore it: as one of the addresses of the `Hello`, and as the
-//! payload of the `Welcome`. The credentials of the connecting member are another such address.
+//! Both announce their feature level where older releases ignore it: as one of the addresses of the
+//! `Hello`, and as the payload of the `Welcome`. The credentials of the connecting member are
+//! another such address.
 
 use bytes::{Bytes, BytesMut};
 use synod_core::Level;
@@ -38,7 +40,8 @@ pub enum Channel {
     Messages,
     /// Snapshot chunks: large, and separate so that they never delay messages.
     Bulk,
-    /// Liveness beats: tiny, and separate so that nothing delays them. Releases below `Level::BEATS` refuse it.
+    /// Liveness beats: tiny, and separate so that nothing delays them. Releases below
+    /// `Level::BEATS` refuse it.
     Beats,
 }
 
@@ -57,7 +60,8 @@ pub(super) struct Hello {
     pub from: Origin,
     pub to: NodeId,
     pub channel: Channel,
-    /// The addresses of the connecting member, for a peer that cannot reach it, and to help find a wrong address.
+    /// The addresses of the connecting member, for a peer that cannot reach it, and to help find a
+    /// wrong address.
     pub addresses: Vec<Bytes>,
 }
 
@@ -86,7 +90,11 @@ impl Wire for Hello {
             1 => Channel::Bulk,
             2 => Channel::Beats,
             other => {
-                return Err(WireError::Invalid { what: "channel", value: other.into(), allowed: "0 to 2" });
+                return Err(WireError::Invalid {
+                    what: "channel",
+                    value: other.into(),
+                    allowed: "0 to 2",
+                });
             }
         };
         let count = from.count("addresses", ADDRESSES_MAX)?;
@@ -110,7 +118,8 @@ pub enum Introduction {
 }
 
 impl Introduction {
-    /// Reads the beginning of a connection. A relay between members uses this to learn whose traffic it forwards.
+    /// Reads the beginning of a connection. A relay between members uses this to learn whose
+    /// traffic it forwards.
     #[must_use]
     pub fn read(received: &[u8]) -> Introduction {
         let Some(frames) = received.strip_prefix(&PREAMBLE) else {
@@ -151,8 +160,9 @@ pub(super) fn presented(credentials: Credentials) -> Bytes {
 
 /// The level in such a text.
 pub(super) fn announced(text: &[u8]) -> Level {
-    let number =
-        std::str::from_utf8(text).ok().and_then(|text| text.strip_prefix(LEVEL_PREFIX)?.parse().ok());
+    let number = std::str::from_utf8(text)
+        .ok()
+        .and_then(|text| text.strip_prefix(LEVEL_PREFIX)?.parse().ok());
     number.map_or(Level::UNANNOUNCED, Level)
 }
 
@@ -164,7 +174,8 @@ impl Hello {
         Greeting {
             from: self.from.member,
             credentials: self.addresses.iter().find_map(|text| {
-                // Earlier releases send fewer fields, which read as zero; a later one may append more.
+                // Earlier releases send fewer fields, which read as zero; a later one may append
+                // more.
                 let encoded = [text.strip_prefix(CREDENTIALS_PREFIX)?, &[0; 16]].concat();
                 Credentials::decode(&mut Reader::new(encoded.into())).ok()
             }),
@@ -178,16 +189,24 @@ impl Hello {
         let theirs = String::from_utf8_lossy(&self.protocol);
         let from = self.from.member;
         if self.version != WIRE_VERSION {
-            Some(format!("peer wire version {} does not match version {WIRE_VERSION}", self.version))
+            Some(format!(
+                "peer wire version {} does not match version {WIRE_VERSION}",
+                self.version
+            ))
         } else if self.from.cluster != cluster {
             Some(format!(
                 "cluster ID mismatch: the peer has {:x}, this member has {cluster:x}",
                 self.from.cluster
             ))
         } else if theirs != protocol {
-            Some(format!("protocol mismatch: the peer runs {theirs:?}, this member runs {protocol:?}"))
+            Some(format!(
+                "protocol mismatch: the peer runs {theirs:?}, this member runs {protocol:?}"
+            ))
         } else if self.to != me {
-            Some(format!("member {} was dialled, but this is member {me}: check the peer URLs", self.to))
+            Some(format!(
+                "member {} was dialled, but this is member {me}: check the peer URLs",
+                self.to
+            ))
         } else if from == me {
             Some(format!("member {me} dialled itself: check the peer URLs"))
         } else {

@@ -18,14 +18,15 @@ use super::stream::{self, PeerReader, PeerStream, PeerWriter};
 use super::{Channel, Inbound, PING_EVERY, SILENCE_MAX, STALL_MAX};
 use crate::Address;
 
-/// Bytes of queued messages to a peer; further ones are dropped, and the protocol sends again what matters.
+/// Bytes of queued messages to a peer; further ones are dropped, and the protocol sends again what
+/// matters.
 const TALK_BYTES_MAX: usize = 64 << 20;
 /// Bytes of queued snapshot chunks to a peer.
 const BULK_BYTES_MAX: usize = 4 << 20;
 /// Bytes of queued beats to a peer.
 const BEAT_BYTES_MAX: usize = 4 << 10;
-/// [`Link::dispatch`] writes queues up to this size itself, so that a full batch leaves before the last one is
-/// applied; a larger write would delay the member's own log.
+/// [`Link::dispatch`] writes queues up to this size itself, so that a full batch leaves before the
+/// last one is applied; a larger write would delay the member's own log.
 const DISPATCHED_BYTES_MAX: usize = 1 << 20;
 /// A buffer larger than this is freed after it was written; when the link is idle, any buffer is.
 const BUFFER_KEPT_MAX: usize = 8 << 20;
@@ -40,8 +41,8 @@ pub(super) struct Link {
     ready: Notify,
     /// Notified when the peer has connected to us, so that a pause between attempts ends early.
     pub(super) peer_is_up: Notify,
-    /// Addresses that the peer gave itself, tried after the known ones. It may have moved before the cluster was told,
-    /// or while this member was down.
+    /// Addresses that the peer gave itself, tried after the known ones. It may have moved before
+    /// the cluster was told, or while this member was down.
     said: Mutex<Vec<Address>>,
     pub(super) numbers: Arc<PeerNumbers>,
 }
@@ -70,9 +71,11 @@ pub(super) enum Urgency {
 }
 
 impl Queue {
-    /// Writes the queue on the caller's thread, if it is short, the connection idle, and its socket buffer not full.
+    /// Writes the queue on the caller's thread, if it is short, the connection idle, and its socket
+    /// buffer not full.
     fn write_out(&mut self, numbers: &PeerNumbers) -> bool {
-        let Some(writer) = self.idle.as_ref().filter(|_| self.frames.len() <= DISPATCHED_BYTES_MAX) else {
+        let Some(writer) = self.idle.as_ref().filter(|_| self.frames.len() <= DISPATCHED_BYTES_MAX)
+        else {
             return false;
         };
         // An error will recur when the link's task writes the rest.
@@ -142,9 +145,9 @@ impl Link {
         }
     }
 
-    /// Writes the queue, unless all of it has low priority. It writes on the caller's thread, which may be any, as much
-    /// as the socket takes at once, to save a thread switch; the link's task writes the rest. Returns whether messages
-    /// of low priority remain.
+    /// Writes the queue, unless all of it has low priority. It writes on the caller's thread, which
+    /// may be any, as much as the socket takes at once, to save a thread switch; the link's task
+    /// writes the rest. Returns whether messages of low priority remain.
     pub(super) fn dispatch(&self) -> bool {
         let mut queue = self.queue.lock();
         if queue.frames.is_empty() || queue.due == Urgency::Now {
@@ -161,7 +164,8 @@ impl Link {
         false
     }
 
-    /// Writes a message on the caller's thread if the link is connected and not congested. Returns whether it did.
+    /// Writes a message on the caller's thread if the link is connected and not congested. Returns
+    /// whether it did.
     pub(super) fn send_if_idle(&self, message: &[u8]) -> bool {
         let mut queue = self.queue.lock();
         if queue.idle.is_none() {
@@ -183,7 +187,9 @@ impl Link {
     /// Wakes the link's task to write the queue.
     pub(super) fn hurry(&self) {
         let mut queue = self.queue.lock();
-        if !queue.frames.is_empty() && std::mem::replace(&mut queue.due, Urgency::Now) != Urgency::Now {
+        if !queue.frames.is_empty()
+            && std::mem::replace(&mut queue.due, Urgency::Now) != Urgency::Now
+        {
             drop(queue);
             self.ready.notify_one();
         }
@@ -192,7 +198,9 @@ impl Link {
     /// After the queue, which may begin within a frame.
     fn queue_ping(&self, clock: u64) {
         let mut queue = self.queue.lock();
-        frame::encode(&mut queue.frames, Kind::Ping, |out| out.extend_from_slice(&clock.to_le_bytes()));
+        frame::encode(&mut queue.frames, Kind::Ping, |out| {
+            out.extend_from_slice(&clock.to_le_bytes())
+        });
     }
 
     fn dials_on_demand(&self) -> bool {
@@ -219,7 +227,8 @@ impl Link {
         }
     }
 
-    /// Takes the queue and leaves `spare` in its place. If it is empty, other threads may write to the connection.
+    /// Takes the queue and leaves `spare` in its place. If it is empty, other threads may write to
+    /// the connection.
     fn take(&self, spare: &mut BytesMut, writer: &Arc<PeerWriter>) {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.frames, spare);
@@ -265,7 +274,8 @@ pub(super) async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream)
         if buffer.capacity() > BUFFER_KEPT_MAX {
             buffer = BytesMut::new();
         }
-        // Messages queued before the connection was made, or during the last write, are sent at once.
+        // Messages queued before the connection was made, or during the last write, are sent at
+        // once.
         link.take(&mut buffer, &writer);
         tokio::select! {
             biased;
@@ -300,7 +310,8 @@ pub(super) async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream)
     }
 }
 
-/// Writes all bytes, however slowly the peer takes them. The writer is shared, which excludes `AsyncWrite`.
+/// Writes all bytes, however slowly the peer takes them. The writer is shared, which excludes
+/// `AsyncWrite`.
 async fn write(
     link: &Link,
     writer: &PeerWriter,
@@ -315,7 +326,8 @@ async fn write(
                 bytes = &bytes[written..];
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let stalled = |_| io::Error::other(format!("the peer read nothing for {STALL_MAX:?}"));
+                let stalled =
+                    |_| io::Error::other(format!("the peer read nothing for {STALL_MAX:?}"));
                 timeout(STALL_MAX, writer.writable()).await.map_err(stalled)??;
                 // The peer reads, and the ping may still be in the queue.
                 *ping.lock() = None;
@@ -353,7 +365,9 @@ async fn hear(
                     }
                 }
                 Ok(Some((kind, _))) => {
-                    return io::Error::other(format!("unexpected {kind:?} on a send-only connection"));
+                    return io::Error::other(format!(
+                        "unexpected {kind:?} on a send-only connection"
+                    ));
                 }
                 Ok(None) => break,
                 Err(error) => return io::Error::other(error),

@@ -15,8 +15,10 @@ pub(super) fn certificates(directory: &Path) -> PeerTls {
     ca.distinguished_name.push(rcgen::DnType::CommonName, "CA");
     let ca = rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap()).unwrap();
     let key = rcgen::KeyPair::generate().unwrap();
-    let member =
-        rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
+    let member = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])
+        .unwrap()
+        .signed_by(&key, &ca)
+        .unwrap();
     let file = |name: &str, pem: String| {
         std::fs::write(directory.join(name), pem).unwrap();
         directory.join(name)
@@ -28,7 +30,8 @@ pub(super) fn certificates(directory: &Path) -> PeerTls {
     )
 }
 
-/// Member 1 on the test's runtime, connected to member 2 on another thread, which exits when this is dropped.
+/// Member 1 on the test's runtime, connected to member 2 on another thread, which exits when this
+/// is dropped.
 struct Pair {
     sender: Transport,
     sender_ear: Arc<Ear>,
@@ -80,7 +83,9 @@ fn beats_continue_while_the_runtime_is_blocked() {
     for scheme in [Scheme::Http, Scheme::Https] {
         test(async {
             let pair = pair(scheme).await;
-            let count = |text| pair.receiver_ear.heard.lock().iter().filter(|(_, beat)| beat == text).count();
+            let count = |text| {
+                pair.receiver_ear.heard.lock().iter().filter(|(_, beat)| beat == text).count()
+            };
             beat(&pair.sender, b"first");
             until(|| count("first") > 0).await;
 
@@ -103,8 +108,14 @@ fn beats_continue_while_the_runtime_is_blocked() {
 fn a_beat_overtakes_queued_messages() {
     test(async {
         let pair = pair(Scheme::Http).await;
-        let heard =
-            || pair.receiver_ear.heard.lock().iter().map(|(_, message)| message.len()).collect::<Vec<_>>();
+        let heard = || {
+            pair.receiver_ear
+                .heard
+                .lock()
+                .iter()
+                .map(|(_, message)| message.len())
+                .collect::<Vec<_>>()
+        };
         beat(&pair.sender, b"1");
         until(|| heard() == [1]).await;
 
@@ -161,8 +172,8 @@ async fn time_to_report_a_close(scheme: Scheme) -> Duration {
 #[test]
 fn a_closed_connection_is_reported_at_once() {
     for scheme in [Scheme::Http, Scheme::Https] {
-        // A busy machine delays some attempts. If only a ping revealed the close, all would be late, and this would
-        // not end.
+        // A busy machine delays some attempts. If only a ping revealed the close, all would be
+        // late, and this would not end.
         test(async { while time_to_report_a_close(scheme).await > PING_EVERY / 3 {} });
     }
 }

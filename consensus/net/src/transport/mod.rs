@@ -1,14 +1,18 @@
-//! Connections between members: framed TCP (or Unix sockets) with checksums, one for each direction and purpose.
+//! Connections between members: framed TCP (or Unix sockets) with checksums, one for each direction
+//! and purpose.
 //!
-//! Each member connects to every other one, and sends only on connections that it opened; accepted ones deliver
-//! messages to the node. A message is encoded directly into the buffer of its link. At the end of an event loop
-//! iteration, the node writes each buffer with one call as far as the socket accepts it, and the link's task writes the
-//! rest; see [`link::Urgency`]. The transport may lose messages, and counts them: if a link is down or its buffer full, the
-//! message is dropped, because protocols retransmit and newer messages are worth more. Snapshot chunks have connections
-//! of their own, opened on demand, so that they never delay messages. So do liveness beats, so that nothing delays them.
+//! Each member connects to every other one, and sends only on connections that it opened; accepted
+//! ones deliver messages to the node. A message is encoded directly into the buffer of its link. At
+//! the end of an event loop iteration, the node writes each buffer with one call as far as the
+//! socket accepts it, and the link's task writes the rest; see [`link::Urgency`]. The transport may
+//! lose messages, and counts them: if a link is down or its buffer full, the message is dropped,
+//! because protocols retransmit and newer messages are worth more. Snapshot chunks have connections
+//! of their own, opened on demand, so that they never delay messages. So do liveness beats, so that
+//! nothing delays them.
 //!
-//! A peer with several URLs, or with a host name that has several addresses, has several routes. `probes` watches each
-//! of them, and `redial` moves the connections away from one that stops answering.
+//! A peer with several URLs, or with a host name that has several addresses, has several routes.
+//! `probes` watches each of them, and `redial` moves the connections away from one that stops
+//! answering.
 //!
 //! With plain text, the network between members must be trusted; `secure` has TLS.
 
@@ -61,10 +65,11 @@ use crate::{Address, Listener};
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// The longest pause after a failed connection attempt.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// The longest pause if nothing answers at a peer's port. A member that starts there listens only briefly for peers that
-/// know more than its disk.
+/// The longest pause if nothing answers at a peer's port. A member that starts there listens only
+/// briefly for peers that know more than its disk.
 const CLOSED_PORT_BACKOFF_MAX: Duration = Duration::from_millis(100);
-/// The heartbeat interval that paces the probes, unless [`Transport::with_heartbeat`] gives another.
+/// The heartbeat interval that paces the probes, unless [`Transport::with_heartbeat`] gives
+/// another.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long a peer may be silent until its connection is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -101,21 +106,24 @@ pub type PageFuture = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// The receiver of inbound messages, and the content of the peer port's HTTP pages.
 pub trait Inbound: Send + Sync + 'static {
-    /// Decides about a peer of this cluster that connects. One that is admitted is among the peers when it is answered.
+    /// Decides about a peer of this cluster that connects. One that is admitted is among the peers
+    /// when it is answered.
     fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>);
     /// The connection for messages to a peer has changed.
     fn link(&self, peer: NodeId, event: LinkEvent);
     /// Takes messages of a member, in order; leaves `messages` empty.
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>);
-    /// The page at `path`, or `None` for 404; `query` is what follows the `?`. Called for every HTTP request on the
-    /// peer port, but awaited only if the method suits the path.
+    /// The page at `path`, or `None` for 404; `query` is what follows the `?`. Called for every
+    /// HTTP request on the peer port, but awaited only if the method suits the path.
     fn page(&self, path: &str, query: &str) -> Option<PageFuture>;
-    /// Offers a peer's greeting before any check. A process that is no member yet takes it, which closes the connection.
+    /// Offers a peer's greeting before any check. A process that is no member yet takes it, which
+    /// closes the connection.
     fn intercept(&self, _caller: &Caller) -> bool {
         false
     }
 
-    /// A process of another cluster has dialled this member; it is refused, with the answer if that is an error.
+    /// A process of another cluster has dialled this member; it is refused, with the answer if that
+    /// is an error.
     fn other_cluster(&self, _caller: Caller, _answer: oneshot::Sender<Result<(), Rejection>>) {}
 
     /// Gives the credentials for a connection to this peer.
@@ -150,7 +158,8 @@ struct Peer {
     numbers: Arc<PeerNumbers>,
     /// The tasks of the links and the probes, which end when this is dropped.
     _tasks: JoinSet<()>,
-    /// The peer's process that was admitted last. Its own connections close when this changes, or is dropped.
+    /// The peer's process that was admitted last. Its own connections close when this changes, or
+    /// is dropped.
     process: watch::Sender<Option<u64>>,
 }
 
@@ -177,7 +186,11 @@ pub struct Transport {
 impl Transport {
     /// A transport without peers. Must be called within the runtime that will run it.
     #[must_use]
-    pub fn start(identity: Identity, listeners: Vec<PeerListener>, inbound: Arc<dyn Inbound>) -> Transport {
+    pub fn start(
+        identity: Identity,
+        listeners: Vec<PeerListener>,
+        inbound: Arc<dyn Inbound>,
+    ) -> Transport {
         let shared = Arc::new(Shared { identity, inbound, peers: RwLock::default() });
         let mut accepting = JoinSet::new();
         for listener in listeners {
@@ -186,7 +199,8 @@ impl Transport {
         Transport { shared, accepting, repeater: Mutex::default(), heartbeat: DEFAULT_HEARTBEAT }
     }
 
-    /// Sets the member's heartbeat interval, which determines how soon a failed route to a peer is left.
+    /// Sets the member's heartbeat interval, which determines how soon a failed route to a peer is
+    /// left.
     #[must_use]
     pub fn with_heartbeat(self, heartbeat: Duration) -> Transport {
         Transport { heartbeat, ..self }
@@ -215,7 +229,8 @@ impl Transport {
                 continue;
             }
             let numbers = Arc::new(PeerNumbers::default());
-            let link = |channel| Arc::new(Link::new(id, channel, addresses.clone(), numbers.clone()));
+            let link =
+                |channel| Arc::new(Link::new(id, channel, addresses.clone(), numbers.clone()));
             let links = [Channel::Messages, Channel::Bulk, Channel::Beats].map(link);
             let routes = Arc::new(Routes::new(self.heartbeat, numbers.clone()));
             let dialler = Dialler {
@@ -249,15 +264,17 @@ impl Transport {
         }
     }
 
-    /// Sends a liveness beat on a connection of its own, on the caller's thread if possible. The first beat opens the
-    /// connection; until it is open, only the newest beat is kept. The peer receives it like any other message.
+    /// Sends a liveness beat on a connection of its own, on the caller's thread if possible. The
+    /// first beat opens the connection; until it is open, only the newest beat is kept. The peer
+    /// receives it like any other message.
     pub fn send_beat(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         self.send(to, Channel::Beats, write);
     }
 
-    /// Starts a thread that repeats each peer's last beat whenever 1.2 `heartbeat`s pass without one, until `limit`
-    /// after that beat was given to [`Transport::send_beat`]. Peers then keep receiving beats while the runtime's thread
-    /// is blocked, but still notice one that hangs. The thread exits with the transport.
+    /// Starts a thread that repeats each peer's last beat whenever 1.2 `heartbeat`s pass without
+    /// one, until `limit` after that beat was given to [`Transport::send_beat`]. Peers then keep
+    /// receiving beats while the runtime's thread is blocked, but still notice one that hangs. The
+    /// thread exits with the transport.
     pub fn repeat_beats(&self, heartbeat: Duration, limit: Duration) {
         match Repeater::start(Arc::downgrade(&self.shared), heartbeat, limit) {
             Ok(repeater) => *self.repeater.lock() = Some(repeater),
@@ -274,8 +291,8 @@ impl Transport {
         }
     }
 
-    /// As [`Transport::send`] for a protocol message of low priority: with the next message to the same peer, or on
-    /// [`Transport::hurry`].
+    /// As [`Transport::send`] for a protocol message of low priority: with the next message to the
+    /// same peer, or on [`Transport::hurry`].
     pub fn send_low_priority(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         if let Some(peer) = self.shared.peers.read().get(&to) {
             peer.talk.send(Urgency::LowPriority, write);
@@ -283,15 +300,19 @@ impl Transport {
     }
 
     /// Encodes a protocol message to be sent later, from any thread.
-    pub fn prepare(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) -> Option<PreparedMessage> {
+    pub fn prepare(
+        &self,
+        to: NodeId,
+        write: impl FnOnce(&mut BytesMut),
+    ) -> Option<PreparedMessage> {
         let link = self.shared.peers.read().get(&to)?.talk.clone();
         let mut message = BytesMut::new();
         write(&mut message);
         Some(PreparedMessage { link, message: message.freeze() })
     }
 
-    /// Writes the messages of this event loop iteration as far as the sockets accept them. Returns whether messages of
-    /// low priority remain.
+    /// Writes the messages of this event loop iteration as far as the sockets accept them. Returns
+    /// whether messages of low priority remain.
     pub fn dispatch(&self) -> bool {
         let peers = self.shared.peers.read();
         // `any` would stop at the first.

@@ -1,4 +1,5 @@
-//! What replaces TLS in a build without it. A request for TLS is an error, and never falls back to plain text.
+//! What replaces TLS in a build without it. A request for TLS is an error, and never falls back to
+//! plain text.
 
 use std::io;
 use std::net::IpAddr;
@@ -52,7 +53,11 @@ impl PeerSecurity {
 
     /// Connects to a member.
     pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
-        if address.scheme.is_tls() { Err(unsupported()) } else { stream::connect(address, None, None).await }
+        if address.scheme.is_tls() {
+            Err(unsupported())
+        } else {
+            stream::connect(address, None, None).await
+        }
     }
 
     /// This build leaves the local address of connections to the system.
@@ -61,7 +66,11 @@ impl PeerSecurity {
     }
 
     /// Refuses a connection whose address asks for TLS.
-    pub(super) async fn secure(&self, plain: PlainStream, address: &Address) -> io::Result<PeerStream> {
+    pub(super) async fn secure(
+        &self,
+        plain: PlainStream,
+        address: &Address,
+    ) -> io::Result<PeerStream> {
         if address.scheme.is_tls() { Err(unsupported()) } else { Ok(plain) }
     }
 }

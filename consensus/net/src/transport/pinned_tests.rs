@@ -1,7 +1,8 @@
 //! The bytes of the handshake that members of other releases compare.
 //!
-//! These tests play a peer of release 0.3 with literal bytes, so that they fail when both sides of today's code change
-//! together. Never edit a literal: a cluster of mixed releases would break during its upgrade.
+//! These tests play a peer of release 0.3 with literal bytes, so that they fail when both sides of
+//! today's code change together. Never edit a literal: a cluster of mixed releases would break
+//! during its upgrade.
 
 use synod_core::{Level, Wire};
 
@@ -44,7 +45,8 @@ async fn answer_to_hello(address: &Address) -> Vec<u8> {
     answer
 }
 
-/// The address, the feature level and the credentials in a `Hello` of release 0.3 are found, and are sent alike.
+/// The address, the feature level and the credentials in a `Hello` of release 0.3 are found, and
+/// are sent alike.
 #[test]
 fn a_hello_of_release_0_3_is_understood() {
     let credentials = Credentials {
@@ -72,7 +74,8 @@ fn a_hello_of_release_0_3_is_understood() {
     assert!(hello::presented(credentials).starts_with(&hello.addresses[2]));
 }
 
-/// A peer of release 0.3 is welcomed with this release's feature level, and is refused with the wire text of the reason.
+/// A peer of release 0.3 is welcomed with this release's feature level, and is refused with the
+/// wire text of the reason.
 #[test]
 fn a_peer_of_release_0_3_gets_the_answers_that_it_knows() {
     test(async {
@@ -95,7 +98,11 @@ fn the_answers_of_a_peer_of_release_0_3_are_understood() {
         (KIND_WELCOME, "synod-level=5", LinkEvent::Up(Level(5))),
         (KIND_REFUSED, "member 2b was removed from this cluster", LinkEvent::Removed),
         (KIND_REFUSED, "another process is connected as member 2b", LinkEvent::Duplicate),
-        (KIND_REFUSED, "member 2b belongs to a cluster that a restore has superseded", LinkEvent::Superseded),
+        (
+            KIND_REFUSED,
+            "member 2b belongs to a cluster that a restore has superseded",
+            LinkEvent::Superseded,
+        ),
     ];
     for (kind, text, event) in cases {
         test(async {

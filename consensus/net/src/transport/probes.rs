@@ -1,8 +1,9 @@
-//! Probes of the routes to a peer that has several, so that its links can leave a route that drops packets.
+//! Probes of the routes to a peer that has several, so that its links can leave a route that drops
+//! packets.
 //!
-//! Each route gets a connection that carries only pings. A ping on a link's own connection would wait behind its
-//! messages, and would say nothing of the other routes. [`RouteTable`] judges the answers. A peer with one route gets
-//! no probe.
+//! Each route gets a connection that carries only pings. A ping on a link's own connection would
+//! wait behind its messages, and would say nothing of the other routes. [`RouteTable`] judges the
+//! answers. A peer with one route gets no probe.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -35,7 +36,8 @@ pub(super) struct Routes {
     /// The links subscribe to it, and judge their route again after each answer.
     table: watch::Sender<RouteTable<Route>>,
     started: Instant,
-    /// Notified when the peer has been reached, so that the probes without a connection try again at once.
+    /// Notified when the peer has been reached, so that the probes without a connection try again
+    /// at once.
     retry: Notify,
     /// Notified at the same time, because the peer may have come back with other addresses.
     resolve: Notify,
@@ -68,7 +70,8 @@ impl Routes {
         self.table.borrow().working(self.now()).find(|route| !failed.contains(route)).cloned()
     }
 
-    /// Waits until an attempt to connect over `route`, which begins now, should be given up for the returned route.
+    /// Waits until an attempt to connect over `route`, which begins now, should be given up for the
+    /// returned route.
     pub(super) async fn overtakes_attempt(&self, route: &Route) -> Route {
         let began = self.now();
         self.wait_for(|table| {
@@ -81,7 +84,8 @@ impl Routes {
         .await
     }
 
-    /// Waits until a connection to `remote` over `route`, which has just opened, should move to the returned route.
+    /// Waits until a connection to `remote` over `route`, which has just opened, should move to the
+    /// returned route.
     pub(super) async fn overtakes_connection(
         &self,
         route: &Route,
@@ -95,7 +99,8 @@ impl Routes {
         let (used, next) = self
             .wait_for(|table| {
                 let used = table.routes().find(is_used)?;
-                // A snapshot may congest its route. If it moved, it would congest the route of the messages next.
+                // A snapshot may congest its route. If it moved, it would congest the route of the
+                // messages next.
                 if channel == Channel::Bulk && table.is_connected(used) {
                     return None;
                 }
@@ -117,7 +122,8 @@ impl Routes {
         }
     }
 
-    /// Records that a probe has gained or lost its connection, or that the list of routes has changed.
+    /// Records that a probe has gained or lost its connection, or that the list of routes has
+    /// changed.
     fn update(&self, change: impl FnOnce(&mut RouteTable<Route>)) {
         self.table.send_modify(change);
         let table = self.table.borrow();
@@ -193,19 +199,23 @@ async fn resolve(address: &Address, known: &[Route]) -> Vec<Route> {
     if !is_name(address) {
         return vec![Route::to_host(address)];
     }
-    if let Ok(Ok(sockets)) = timeout(CONNECT_MAX, tokio::net::lookup_host(address.authority())).await {
+    if let Ok(Ok(sockets)) =
+        timeout(CONNECT_MAX, tokio::net::lookup_host(address.authority())).await
+    {
         return routes_of_name(address, &sockets.collect::<Vec<_>>());
     }
     // The name server may be on the network that has failed.
-    let earlier: Vec<Route> = known.iter().filter(|route| route.address == *address).cloned().collect();
+    let earlier: Vec<Route> =
+        known.iter().filter(|route| route.address == *address).cloned().collect();
     if earlier.is_empty() { vec![Route::to_host(address)] } else { earlier }
 }
 
 /// The routes of a URL whose host has these addresses.
 pub(super) fn routes_of_name(address: &Address, sockets: &[SocketAddr]) -> Vec<Route> {
     // The two addresses of `localhost` are one interface, and cannot fail separately.
-    let is_localhost =
-        |socket: &SocketAddr| socket.ip() == Ipv4Addr::LOCALHOST || socket.ip() == Ipv6Addr::LOCALHOST;
+    let is_localhost = |socket: &SocketAddr| {
+        socket.ip() == Ipv4Addr::LOCALHOST || socket.ip() == Ipv6Addr::LOCALHOST
+    };
     if sockets.len() < 2 || sockets.iter().all(is_localhost) {
         return vec![Route::to_host(address)];
     }
@@ -260,7 +270,9 @@ async fn ping_until_failure(routes: &Routes, route: &Route, stream: &mut PeerStr
         let sent = routes.begin_ping(route);
         // After an outage, a new connection is faster than TCP's retransmission back-off.
         match timeout(CONNECT_MAX, exchange(stream, &ping, &mut received)).await {
-            Ok(Ok(())) => routes.table.send_modify(|table| table.on_answer(route, sent, routes.now())),
+            Ok(Ok(())) => {
+                routes.table.send_modify(|table| table.on_answer(route, sent, routes.now()))
+            }
             Ok(Err(error)) => return error,
             Err(elapsed) => return elapsed.into(),
         }
@@ -274,7 +286,9 @@ async fn exchange(stream: &mut PeerStream, ping: &[u8], received: &mut BytesMut)
     loop {
         match frame::decode(received, HELLO_BYTES_MAX).map_err(io::Error::other)? {
             Some((Kind::Pong, _)) => return Ok(()),
-            Some((kind, _)) => return Err(io::Error::other(format!("expected a pong, got {kind:?}"))),
+            Some((kind, _)) => {
+                return Err(io::Error::other(format!("expected a pong, got {kind:?}")));
+            }
             None => {}
         }
         if stream.read_buf(received).await? == 0 {

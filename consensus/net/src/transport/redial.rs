@@ -1,4 +1,5 @@
-//! The task of a link: it chooses a route, connects, and connects again when the connection breaks or the route fails.
+//! The task of a link: it chooses a route, connects, and connects again when the connection breaks
+//! or the route fails.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -71,7 +72,8 @@ impl Redialler {
                     RouteEnd::Failed(error) => {
                         self.log_failure(&route, error);
                         self.failed.push(route);
-                        // A network that rejects packets must not make the peer look dead while another one works.
+                        // A network that rejects packets must not make the peer look dead while
+                        // another one works.
                         let Some(next) = self.routes.working(&self.failed) else {
                             self.pause().await;
                             break;

@@ -18,7 +18,8 @@ enum Loss {
     Both,
 }
 
-/// A relay to the peer's port. Like a network that drops packets, it holds bytes back without closing a connection.
+/// A relay to the peer's port. Like a network that drops packets, it holds bytes back without
+/// closing a connection.
 struct Network {
     address: Address,
     loss: watch::Sender<Loss>,
@@ -83,7 +84,11 @@ struct Site {
 impl Site {
     async fn start(scheme: Scheme, losses: &[Loss]) -> Site {
         let directory = tempfile::tempdir().unwrap();
-        let tls = if scheme.is_tls() { liveness::certificates(directory.path()) } else { PeerTls::default() };
+        let tls = if scheme.is_tls() {
+            liveness::certificates(directory.path())
+        } else {
+            PeerTls::default()
+        };
         let (sender_port, sender_address) = listener().await;
         let (receiver_port, receiver_address) = listener().await;
         let sender_address = Address { scheme, ..sender_address };
@@ -95,12 +100,20 @@ impl Site {
             networks.push(Network::to(&receiver_address, *loss).await);
         }
         // The receiver must not advertise its own port, or the sender could bypass the relays.
-        let (receiver, receiver_ear) = start_with(2, 7, receiver_port, &networks[0].address, security());
+        let (receiver, receiver_ear) =
+            start_with(2, 7, receiver_port, &networks[0].address, security());
         let urls = networks.iter().map(|network| network.address.clone()).collect();
         let peers = BTreeMap::from([(NodeId(1), vec![sender_address]), (NodeId(2), urls)]);
         sender.set_peers(&peers);
         receiver.set_peers(&peers);
-        Site { networks, sender, sender_ear, _receiver: receiver, receiver_ear, _certificates: directory }
+        Site {
+            networks,
+            sender,
+            sender_ear,
+            _receiver: receiver,
+            receiver_ear,
+            _certificates: directory,
+        }
     }
 
     fn numbers(&self) -> Arc<PeerNumbers> {
@@ -120,7 +133,8 @@ impl Site {
         for channel in channels {
             let message = format!("{text} as {channel:?}");
             while !self.receiver_ear.heard.lock().iter().any(|(_, heard)| *heard == message) {
-                self.sender.send(NodeId(2), *channel, |out| out.extend_from_slice(message.as_bytes()));
+                self.sender
+                    .send(NodeId(2), *channel, |out| out.extend_from_slice(message.as_bytes()));
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         }
@@ -139,8 +153,8 @@ impl Site {
     }
 }
 
-/// Each network fails in turn. The links move because of the probes, not after their own long timeouts: those would
-/// count no switch, and would report the peer as gone.
+/// Each network fails in turn. The links move because of the probes, not after their own long
+/// timeouts: those would count no switch, and would report the peer as gone.
 #[test]
 fn links_move_to_the_network_that_works() {
     for scheme in [Scheme::Http, Scheme::Https] {
@@ -199,7 +213,8 @@ fn a_network_that_rejects_connections_does_not_make_the_peer_look_dead() {
     });
 }
 
-/// The receiver and the relays share this thread, so blocking it delays all routes alike, as a saturated member does.
+/// The receiver and the relays share this thread, so blocking it delays all routes alike, as a
+/// saturated member does.
 #[test]
 fn a_stall_of_all_routes_moves_nothing() {
     test(async {
@@ -228,7 +243,8 @@ fn a_peer_with_one_route_is_not_probed() {
 fn each_address_of_a_name_is_a_route() {
     let address = Address::parse("peer", "https://member.example:2380").unwrap();
     let routes = |sockets: &[&str]| {
-        let sockets: Vec<SocketAddr> = sockets.iter().map(|socket| socket.parse().unwrap()).collect();
+        let sockets: Vec<SocketAddr> =
+            sockets.iter().map(|socket| socket.parse().unwrap()).collect();
         routes_of_name(&address, &sockets).iter().map(Route::to_string).collect::<Vec<_>>()
     };
     assert_eq!(

@@ -35,8 +35,10 @@ impl PeerSecurity {
     /// # Errors
     /// One sentence that names the file that cannot be used.
     pub fn open(settings: &PeerTls) -> Result<PeerSecurity, TlsError> {
-        let port =
-            settings.port.as_ref().map(|port| port.files()?.open().map(|side| TlsPort::new(side, "peer")));
+        let port = settings
+            .port
+            .as_ref()
+            .map(|port| port.files()?.open().map(|side| TlsPort::new(side, "peer")));
         let security = PeerSecurity { port: port.transpose()?, ..PeerSecurity::dialling(settings) };
         // A file that cannot be used stops the start, instead of every later connection.
         if security.port.is_some() && settings.dialled.rules.authorities.is_some() {
@@ -50,8 +52,9 @@ impl PeerSecurity {
         if let Some(side) = &*dialled {
             return Ok(side.clone());
         }
-        let side =
-            Arc::new(self.settings.dialled.clone().open_with_revocations(self.settings.revoked.clone())?);
+        let side = Arc::new(
+            self.settings.dialled.clone().open_with_revocations(self.settings.revoked.clone())?,
+        );
         *dialled = Some(side.clone());
         Ok(side)
     }
@@ -68,14 +71,19 @@ impl PeerSecurity {
     }
 
     /// The client's part of TLS on a connection to `address`, if its scheme asks for that.
-    pub(super) async fn secure(&self, plain: PlainStream, address: &Address) -> io::Result<PeerStream> {
+    pub(super) async fn secure(
+        &self,
+        plain: PlainStream,
+        address: &Address,
+    ) -> io::Result<PeerStream> {
         let socket = match plain {
             plain if !address.scheme.is_tls() => return Ok(Either::Left(plain)),
             Either::Left(tcp) => Socket::from(tcp),
             Either::Right(unix) => Socket::from(unix),
         };
         let config = self.side().map_err(io::Error::other)?.current();
-        let sealed = handshake::connect(socket, config, address.certified_host(), CONNECT_MAX).await;
+        let sealed =
+            handshake::connect(socket, config, address.certified_host(), CONNECT_MAX).await;
         sealed.map(|stream| Either::Right(Box::new(stream))).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => io::Error::other(
                 "the peer closed the connection in the TLS handshake: is its port plain text (http://)?",
@@ -84,8 +92,9 @@ impl PeerSecurity {
         })
     }
 
-    /// The server's part of TLS, and the check of the peer's certificate against its address: `from` is its name in the
-    /// log, `ip` is missing for a Unix socket. `None` if the handshake failed, which is logged already.
+    /// The server's part of TLS, and the check of the peer's certificate against its address:
+    /// `from` is its name in the log, `ip` is missing for a Unix socket. `None` if the handshake
+    /// failed, which is logged already.
     pub(super) async fn accept(
         &self,
         stream: Socket,
@@ -106,8 +115,8 @@ impl PeerSecurity {
     }
 }
 
-/// Compares the hosts of a peer's certificate with the address that it dials from. A wildcard is checked
-/// by the hosts of known members that it covers.
+/// Compares the hosts of a peer's certificate with the address that it dials from. A wildcard is
+/// checked by the hosts of known members that it covers.
 async fn check_hosts(
     names: &[String],
     addresses: &[IpAddr],

@@ -14,8 +14,8 @@ use tokio_util::either::Either;
 
 use crate::Address;
 
-/// How long data sent to a peer may stay unacknowledged. The link then dials again, instead of waiting for TCP's
-/// retransmission back-off after a network partition.
+/// How long data sent to a peer may stay unacknowledged. The link then dials again, instead of
+/// waiting for TCP's retransmission back-off after a network partition.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -28,7 +28,8 @@ pub(crate) type PeerStream = Either<PlainStream, Box<TlsStream>>;
 #[cfg(not(feature = "any-tls"))]
 pub(crate) type PeerStream = PlainStream;
 
-/// Opens the socket, from the address `local` if there is one. `remote` replaces the lookup of the URL's host.
+/// Opens the socket, from the address `local` if there is one. `remote` replaces the lookup of the
+/// URL's host.
 pub(super) async fn connect(
     address: &Address,
     remote: Option<SocketAddr>,
@@ -58,7 +59,8 @@ pub(super) fn remote_address(stream: &PlainStream) -> Option<SocketAddr> {
 
 /// Connects from a local address.
 async fn connect_from(local: IpAddr, authority: &str) -> io::Result<TcpStream> {
-    let mut last = io::Error::other(format!("{authority} has no address in the same family as {local}"));
+    let mut last =
+        io::Error::other(format!("{authority} has no address in the same family as {local}"));
     for address in tokio::net::lookup_host(authority).await? {
         if address.is_ipv4() != local.is_ipv4() {
             continue;

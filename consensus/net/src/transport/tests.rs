@@ -30,14 +30,18 @@ struct Ear {
 
 impl Transport {
     fn connected(&self) -> usize {
-        self.numbers().iter().filter(|(_, numbers)| numbers.connected.load(Ordering::Relaxed)).count()
+        self.numbers()
+            .iter()
+            .filter(|(_, numbers)| numbers.connected.load(Ordering::Relaxed))
+            .count()
     }
 }
 
 impl Inbound for Ear {
     fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>) {
         let is_removed = *self.removed.lock() == Some(greeting.from);
-        let _ = answer.send(if is_removed { Err(Rejection::Removed(greeting.from)) } else { Ok(()) });
+        let _ =
+            answer.send(if is_removed { Err(Rejection::Removed(greeting.from)) } else { Ok(()) });
     }
     fn link(&self, peer: NodeId, event: LinkEvent) {
         self.links.lock().push((peer, event));
@@ -76,13 +80,16 @@ fn start_with(
         addresses: vec![address.clone()],
         security: Arc::new(security),
     };
-    let listener = PeerListener { listener: Listener::Tcp(listener), is_tls: address.scheme.is_tls() };
+    let listener =
+        PeerListener { listener: Listener::Tcp(listener), is_tls: address.scheme.is_tls() };
     (Transport::start(identity, vec![listener], ear.clone()), ear)
 }
 
 fn test(story: impl Future<Output = ()>) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(async { tokio::time::timeout(PATIENCE, story).await.expect("the test hangs") });
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    runtime
+        .block_on(async { tokio::time::timeout(PATIENCE, story).await.expect("the test hangs") });
 }
 
 async fn until(mut happened: impl FnMut() -> bool) {
@@ -113,7 +120,8 @@ async fn two() -> Two {
     Two { one, other, peers }
 }
 
-/// A peer that moves is reached at its old addresses until then, and afterwards at those that it gives itself.
+/// A peer that moves is reached at its old addresses until then, and afterwards at those that it
+/// gives itself.
 #[test]
 fn a_peer_that_moves_is_found() {
     test(async {
@@ -133,8 +141,8 @@ fn a_peer_that_moves_is_found() {
     });
 }
 
-/// Messages arrive once, complete and in order, for both purposes and in both directions; a restarted peer is connected
-/// again.
+/// Messages arrive once, complete and in order, for both purposes and in both directions; a
+/// restarted peer is connected again.
 #[test]
 fn members_talk() {
     test(async {
@@ -175,7 +183,8 @@ fn members_talk() {
 fn a_message_of_low_priority_goes_with_the_next() {
     test(async {
         let Two { one: (ta, _), other: (_tb, ear), .. } = two().await;
-        let heard = || ear.heard.lock().iter().map(|(_, message)| message.clone()).collect::<Vec<_>>();
+        let heard =
+            || ear.heard.lock().iter().map(|(_, message)| message.clone()).collect::<Vec<_>>();
 
         ta.send_low_priority(NodeId(2), |out| out.extend_from_slice(b"notice"));
         assert!(ta.dispatch(), "it stays");
@@ -191,8 +200,8 @@ fn a_message_of_low_priority_goes_with_the_next() {
     });
 }
 
-/// Two threads write to one connection, more than its socket buffer: every message arrives complete, and those of each
-/// thread in order.
+/// Two threads write to one connection, more than its socket buffer: every message arrives
+/// complete, and those of each thread in order.
 #[test]
 fn frames_of_several_threads_do_not_mix() {
     const EACH: u32 = 300;
@@ -220,7 +229,10 @@ fn frames_of_several_threads_do_not_mix() {
             for (number, (_, message)) in of_one.enumerate() {
                 assert_eq!(message[1..5], (number as u32).to_le_bytes());
                 assert_eq!(message.len(), 5 + 50_000 * (number % 5));
-                assert!(message[5..].iter().all(|byte| *byte == who), "nothing of another message is in it");
+                assert!(
+                    message[5..].iter().all(|byte| *byte == who),
+                    "nothing of another message is in it"
+                );
             }
         }
     });
@@ -256,7 +268,8 @@ fn another_cluster_is_refused() {
     });
 }
 
-/// The node learns the level of a peer. A member that is removed loses its connection, and is told why.
+/// The node learns the level of a peer. A member that is removed loses its connection, and is told
+/// why.
 #[test]
 fn a_former_member_is_told() {
     test(async {
@@ -288,7 +301,10 @@ fn http_on_the_peer_port() {
             // Closing with unread bytes may appear as a reset, which is fine.
             let _ = stream.read_to_end(&mut answer).await;
             let answer = String::from_utf8_lossy(&answer).into_owned();
-            assert!(answer.contains(expected) && (answer.is_empty() == expected.is_empty()), "{answer}");
+            assert!(
+                answer.contains(expected) && (answer.is_empty() == expected.is_empty()),
+                "{answer}"
+            );
         }
     });
 }

@@ -12,8 +12,8 @@ use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Stop};
 /// A process is alive until it has missed this many of its claims.
 const CLAIMS_MISSED: u32 = 3;
 
-/// A process stops when it has been refused as a second one for this many election timeouts. For a shorter time a peer
-/// may not have noticed the end of the member's last run.
+/// A process stops when it has been refused as a second one for this many election timeouts. For a
+/// shorter time a peer may not have noticed the end of the member's last run.
 const REFUSED_ELECTIONS: u32 = 4;
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
@@ -36,7 +36,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         })
     }
 
-    pub(crate) fn check_credentials(&self, now: Time, greeting: &Greeting) -> Result<(), Rejection> {
+    pub(crate) fn check_credentials(
+        &self,
+        now: Time,
+        greeting: &Greeting,
+    ) -> Result<(), Rejection> {
         let (Some(guard), from) = (&self.history, greeting.from) else { return Ok(()) };
         if let Some(theirs) = greeting.credentials
             && theirs.founders_digest != self.settings.founders_digest
@@ -52,7 +56,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             greeting.credentials.is_none_or(|theirs| theirs.process != known.credentials.process)
                 && known.reached_at.is_some_and(|at| now.since(at) < self.alive_for())
         });
-        if is_second && !Mutant::AdmitsClones.is_on() { Err(Rejection::Duplicate(from)) } else { Ok(()) }
+        if is_second && !Mutant::AdmitsClones.is_on() {
+            Err(Rejection::Duplicate(from))
+        } else {
+            Ok(())
+        }
     }
 
     /// How long a process counts as alive after its last claim.
@@ -61,7 +69,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// A new process of a peer starts without a verdict.
-    pub(crate) fn on_admitted(&mut self, now: Time, from: NodeId, credentials: Option<Credentials>) {
+    pub(crate) fn on_admitted(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        credentials: Option<Credentials>,
+    ) {
         self.with_guard(|node, guard| {
             let Some(credentials) = credentials else {
                 guard.contacts.remove(&from);
@@ -69,7 +82,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 return;
             };
             guard.unchecked.remove(&from);
-            if guard.contacts.get(&from).is_some_and(|known| known.credentials.process == credentials.process)
+            if guard
+                .contacts
+                .get(&from)
+                .is_some_and(|known| known.credentials.process == credentials.process)
             {
                 if let Some(theirs) = &credentials.exchanges {
                     node.on_reconnection(guard, from, theirs);
@@ -112,12 +128,14 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             LinkEvent::Duplicate => {
                 guard.refusals.entry(peer).or_insert((now, now)).1 = now;
-                // With a short election timeout, a peer may remember the last run for longer than that.
+                // With a short election timeout, a peer may remember the last run for longer than
+                // that.
                 let mut limit = node.settings.election_timeout * REFUSED_ELECTIONS;
                 if !Mutant::StopsAsOwnDuplicate.is_on() {
                     limit = limit.max(node.alive_for() * 2);
                 }
-                let lasting = guard.refusals.values().filter(|(first, last)| last.since(*first) >= limit);
+                let lasting =
+                    guard.refusals.values().filter(|(first, last)| last.since(*first) >= limit);
                 let is_accepted = guard.contacts.values().any(|it| it.reached_at.is_some());
                 if lasting.count() > node.liars_max() && !is_accepted {
                     guard.stop = Some(Stop::Duplicate(peer));

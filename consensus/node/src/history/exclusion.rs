@@ -1,8 +1,9 @@
 //! Stopping a member because of its data directory, and what becomes of that at its next start.
 //!
-//! The reason is stored: otherwise a majority of stopped members would continue their history as soon as the peer that
-//! has stopped them is down. But that peer may have been the one on a wrong volume. So the next run begins *on probation*:
-//! it only compares histories, and stops again unless that peer, or a majority without this member, accepts it.
+//! The reason is stored: otherwise a majority of stopped members would continue their history as
+//! soon as the peer that has stopped them is down. But that peer may have been the one on a wrong
+//! volume. So the next run begins *on probation*: it only compares histories, and stops again
+//! unless that peer, or a majority without this member, accepts it.
 
 use synod_core::{Described, NodeId, Time};
 
@@ -35,7 +36,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if Mutant::ForgetsExclusion.is_on() {
             return;
         }
-        // The runs that show a rollback are forgotten when its repair begins, so a probation could not find it again.
+        // The runs that show a rollback are forgotten when its repair begins, so a probation could
+        // not find it again.
         guard.runs.usability = match guard.runs.usability {
             Usability::RolledBack | Usability::Excluded(_) => Usability::Excluded(why),
             // Only peers that it has known can take it back.
@@ -56,7 +58,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 .is_some_and(|it| it.theirs == Verdict::Accepted && it.own >= Verdict::SameHistory)
         };
         let is_accepted = accepts(why.peer()) || self.is_majority(accepts);
-        if is_accepted && guard.stop.is_none() && self.leave_at.is_none() && !Mutant::ExcludesForEver.is_on()
+        if is_accepted
+            && guard.stop.is_none()
+            && self.leave_at.is_none()
+            && !Mutant::ExcludesForEver.is_on()
         {
             tracing::warn!(stopped_because = %why, "the peers are on this member's history again; continuing");
             guard.runs.usability = Usability::Usable;

@@ -1,9 +1,11 @@
-//! Leaves the first election after a start to a voter that has applied more than this member's log holds.
+//! Leaves the first election after a start to a voter that has applied more than this member's log
+//! holds.
 //!
-//! Normally this changes nothing that matters: a committed entry is on a majority, so a member without it cannot
-//! overwrite it. But volume snapshots that are taken milliseconds apart can leave a committed entry in one copy only.
-//! No peer has noted a promise in so short a time, so no rollback is found. If the other copies elected one of
-//! themselves, they would replace that entry, and the member with the newest copy would have to stop.
+//! Normally this changes nothing that matters: a committed entry is on a majority, so a member
+//! without it cannot overwrite it. But volume snapshots that are taken milliseconds apart can leave
+//! a committed entry in one copy only. No peer has noted a promise in so short a time, so no
+//! rollback is found. If the other copies elected one of themselves, they would replace that entry,
+//! and the member with the newest copy would have to stop.
 
 use synod_core::{Described, Time};
 
@@ -12,12 +14,13 @@ use crate::claim::Verdict;
 use crate::mutants::Mutant;
 use crate::{Application, Host, Node};
 
-/// How many election timeouts after its start a member may hold back. The other voter campaigns within two, and the
-/// limit keeps a voter that cannot win from blocking the cluster.
+/// How many election timeouts after its start a member may hold back. The other voter campaigns
+/// within two, and the limit keeps a voter that cannot win from blocking the cluster.
 pub(super) const HOLD_BACK_ELECTIONS: u32 = 3;
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// Pauses the protocol's timeouts while a better candidate is known. The member still votes and follows.
+    /// Pauses the protocol's timeouts while a better candidate is known. The member still votes and
+    /// follows.
     pub(super) fn hold_back_if_behind(&mut self, guard: &mut HistoryGuard, now: Time) {
         let Some(limit) = guard.may_hold_back_until else { return };
         if guard.phase != Phase::Running {
@@ -49,7 +52,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         let own_end = self.log_end().index.max(self.replica.applied());
         for (id, contact) in &guard.contacts {
-            let takes_part = contact.verdict() == Verdict::Accepted && self.roster.is_connected(now, *id);
+            let takes_part =
+                contact.verdict() == Verdict::Accepted && self.roster.is_connected(now, *id);
             if !takes_part || !self.roster.latest().is_voter(*id) {
                 continue;
             }

@@ -1,6 +1,8 @@
-//! Proposes the [marks](synod_core::Lineage) of a history: one for each leadership, or without leaders, for each run.
+//! Proposes the [marks](synod_core::Lineage) of a history: one for each leadership, or without
+//! leaders, for each run.
 //!
-//! Older releases do not know the command, so the first mark waits until a read barrier has shown all members to know it.
+//! Older releases do not know the command, so the first mark waits until a read barrier has shown
+//! all members to know it.
 
 use synod_core::{Coordinator, Described, Level, Managed, NodeCommand, Order, Time};
 
@@ -35,7 +37,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             *marking = Marking { wanted: Some((term, guard.rng.next_u64())), ..Marking::default() };
         }
         let Some((_, number)) = marking.wanted.filter(|_| !marking.is_applied) else { return };
-        marking.is_applied = self.with_state(|state| state.lineage().is_none_or(|it| it.has_mark(number)));
+        marking.is_applied =
+            self.with_state(|state| state.lineage().is_none_or(|it| it.has_mark(number)));
         if marking.is_applied || now < marking.retry_at {
             return;
         }

@@ -1,8 +1,9 @@
 //! Keeps a member on the cluster's one history, whatever has happened to its data directory.
 //!
-//! Protocols assume that a member keeps its disk, and that committed entries are equal everywhere. A wiped, copied or
-//! restored directory breaks both. So a peer's messages reach the protocol only while both members accept each other's
-//! latest [`Claim`], and a starting member first waits a moment for its peers: one of them may know more than its disk.
+//! Protocols assume that a member keeps its disk, and that committed entries are equal everywhere.
+//! A wiped, copied or restored directory breaks both. So a peer's messages reach the protocol only
+//! while both members accept each other's latest [`Claim`], and a starting member first waits a
+//! moment for its peers: one of them may know more than its disk.
 //!
 //! | module | what |
 //! |---|---|
@@ -42,7 +43,8 @@ use crate::{Application, Envelope, Host, Node, Report, Stop};
 /// A member with nothing new repeats its claims after this many heartbeats.
 const IDLE_HEARTBEATS: u32 = 5;
 
-/// A conflict that lasts is reported again after this time, because its alert looks only at the last hour.
+/// A conflict that lasts is reported again after this time, because its alert looks only at the
+/// last hour.
 const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 /// A peer's process that has connected in this run.
@@ -67,8 +69,9 @@ impl Contact {
 
     /// Stores the peer's claim and its verdict.
     fn take_claim(&mut self, mut claim: Claim) {
-        // A process that was reverted to an earlier run still has the verdict that it gave then. That verdict must not
-        // count, or this member would replace its record of the later run, which is the evidence of the revert.
+        // A process that was reverted to an earlier run still has the verdict that it gave then.
+        // That verdict must not count, or this member would replace its record of the later run,
+        // which is the evidence of the revert.
         if claim.revert_check.0.is_some_and(|check| check.judged_sequence <= self.admitted_after) {
             claim.verdict = claim.verdict.min(Verdict::Pending);
         }
@@ -187,7 +190,8 @@ impl HistoryGuard {
 
     /// Remembers that a peer has promised this much in its present run.
     fn witness(&mut self, peer: NodeId, promise: Promise) {
-        let Some(contact) = self.contacts.get(&peer).filter(|it| it.verdict() == Verdict::Accepted) else {
+        let Some(contact) = self.contacts.get(&peer).filter(|it| it.verdict() == Verdict::Accepted)
+        else {
             return;
         };
         let run = contact.claim.expect("a verdict is on a claim").run;
@@ -196,7 +200,8 @@ impl HistoryGuard {
             Some(known) if known.run == run => WriteKind::Peers,
             _ => WriteKind::PeersSynced,
         };
-        self.witnessed.insert(peer, Witnessed { directory: contact.credentials.directory, run, promise });
+        self.witnessed
+            .insert(peer, Witnessed { directory: contact.credentials.directory, run, promise });
         self.unsaved = self.unsaved.max(Some(write));
     }
 }
@@ -218,15 +223,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             _ if guard.stop.is_some() => false,
             Envelope::Claim(_) => true,
             Envelope::Packet(Packet::Repair(_)) => {
-                verdict >= Verdict::SameHistory && matches!(guard.phase, Phase::Repairing | Phase::Running)
+                verdict >= Verdict::SameHistory
+                    && matches!(guard.phase, Phase::Repairing | Phase::Running)
             }
             Envelope::Packet(Packet::Chunk(_)) if self.replica.repair_status().is_some() => {
                 verdict >= Verdict::SameHistory
             }
             Envelope::Service(_)
-            | Envelope::Packet(Packet::Held { .. } | Packet::Arrived { .. } | Packet::Rejected { .. }) => {
-                verdict >= Verdict::SameHistory
-            }
+            | Envelope::Packet(
+                Packet::Held { .. } | Packet::Arrived { .. } | Packet::Rejected { .. },
+            ) => verdict >= Verdict::SameHistory,
             _ => verdict == Verdict::Accepted && guard.phase == Phase::Running,
         }
     }
@@ -245,7 +251,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Records what the disk holds, once the log is replayed or repaired.
     fn close_earlier_runs(&mut self, guard: &mut HistoryGuard) {
-        if guard.has_closed_runs || guard.phase == Phase::Replaying || self.replica.repair_status().is_some()
+        if guard.has_closed_runs
+            || guard.phase == Phase::Replaying
+            || self.replica.repair_status().is_some()
         {
             return;
         }
@@ -258,7 +266,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// A leader knows what its followers have acknowledged, sooner than they say it themselves.
     pub(crate) fn witness_followers(&mut self) {
         // An acceptor of Multi-Paxos also reports decided slots that are not on its disk yet.
-        let leads = P::REPAIR.is_some_and(|it| !matches!(it.rules.layout, Layout::Slots)) && self.leads();
+        let leads =
+            P::REPAIR.is_some_and(|it| !matches!(it.rules.layout, Layout::Slots)) && self.leads();
         let Some(guard) = self.history.as_mut().filter(|_| leads) else { return };
         let (term, decided) = (self.seen.status.term, Index(self.seen.status.decided));
         for peer in self.seen.peers.iter().filter(|peer| peer.matched > Index::ZERO) {
@@ -308,7 +317,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             Phase::Probation if self.passes_probation(guard, now) => Phase::Listening,
             Phase::Listening if is_repairing || self.has_listened(guard, now) => Phase::Running,
-            Phase::RolledBack if self.replica.begin_repair(now, verdict::ROLLED_BACK) => Phase::Repairing,
+            Phase::RolledBack if self.replica.begin_repair(now, verdict::ROLLED_BACK) => {
+                Phase::Repairing
+            }
             Phase::Repairing if !is_repairing && guard.runs.usability == Usability::RolledBack => {
                 guard.runs.usability = Usability::Usable;
                 self.outside.host.record(RunWrite::of_runs(&guard.runs));
@@ -330,7 +341,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         (self.is_flush_due, self.outside.has_new_members) = (true, true);
     }
 
-    /// Reports a repair that has continued from the newest copy, because the later writes were on no member.
+    /// Reports a repair that has continued from the newest copy, because the later writes were on
+    /// no member.
     fn report_accepted_loss(&mut self) {
         let Some(last) = self.replica.take_accepted_loss() else { return };
         tracing::error!(
@@ -342,10 +354,15 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn has_listened(&self, guard: &HistoryGuard, now: Time) -> bool {
-        if guard.refusals.values().any(|(_, last)| now.since(*last) < self.settings.election_timeout * 2) {
+        if guard
+            .refusals
+            .values()
+            .any(|(_, last)| now.since(*last) < self.settings.election_timeout * 2)
+        {
             return false;
         }
-        let is_heard = |id: NodeId| matches!(guard.verdict(id), Verdict::Accepted | Verdict::Conflict);
+        let is_heard =
+            |id: NodeId| matches!(guard.verdict(id), Verdict::Accepted | Verdict::Conflict);
         // A peer that has connected is about to answer, however far away it is.
         let is_answer_due = guard.contacts.values().any(|it| it.verdict() == Verdict::Pending);
         if is_answer_due {
@@ -353,11 +370,14 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         let members = self.roster.latest();
         let has_heard_all = match members.is_only_voter(self.id()) {
-            // The cluster may have grown since this directory was copied. A new one has listened before its creation.
+            // The cluster may have grown since this directory was copied. A new one has listened
+            // before its creation.
             true => guard.runs.is_first() && !guard.runs.is_restored,
-            false => {
-                members.voters.iter().chain(&members.outgoing).all(|id| *id == self.id() || is_heard(*id))
-            }
+            false => members
+                .voters
+                .iter()
+                .chain(&members.outgoing)
+                .all(|id| *id == self.id() || is_heard(*id)),
         };
         has_heard_all || now >= guard.listen_until
     }
@@ -376,8 +396,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         guard.witnessed.retain(|id, _| !self.roster.is_removed(*id));
         self.update_promise(guard);
         let news = (self.head(), guard.promise);
-        let is_due =
-            news != guard.told || now.since(guard.told_at) >= self.settings.heartbeat * IDLE_HEARTBEATS;
+        let is_due = news != guard.told
+            || now.since(guard.told_at) >= self.settings.heartbeat * IDLE_HEARTBEATS;
         if is_due {
             (guard.told, guard.told_at) = (news, now);
         }
@@ -408,8 +428,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         let (written, durable) = self.replica.log_marks();
         let is_final = P::RECOVERS_LAST && !self.replica.protocol().may_lose_decisions();
-        let present =
-            Promise { index: if is_final { self.replica.applied() } else { Index::ZERO }, ..self.log_end() };
+        let present = Promise {
+            index: if is_final { self.replica.applied() } else { Index::ZERO },
+            ..self.log_end()
+        };
         if written == durable {
             return (guard.promise, guard.next_promise) = (present, None);
         }
@@ -420,7 +442,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn send_claim(&mut self, guard: &mut HistoryGuard, to: NodeId) {
-        let Some(contact) = guard.contacts.get(&to).filter(|_| guard.phase != Phase::Replaying) else {
+        let Some(contact) = guard.contacts.get(&to).filter(|_| guard.phase != Phase::Replaying)
+        else {
             return;
         };
         guard.sequence += 1;
@@ -437,7 +460,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             head: self.head(),
             is_final: !self.replica.protocol().may_lose_decisions(),
             has_quorum: guard.phase != Phase::Probation
-                && self.is_majority(|id| id == self.id() || guard.verdict(id) >= Verdict::SameHistory),
+                && self
+                    .is_majority(|id| id == self.id() || guard.verdict(id) >= Verdict::SameHistory),
             promise: guard.promise,
             receiver: contact.credentials.process,
             verdict: contact.own,

@@ -6,8 +6,8 @@
 //! | a peer remembers a promise or a later run that this process lacks | in its claim, if either one has restarted since the machine's snapshot |
 //! | the log has a command of this run that the process does not remember | when it is applied, if a connection has outlived the revert |
 //!
-//! The process stops, and is not repaired while it runs: all of its memory is suspect, including its waiting clients.
-//! Its next start begins with the repair of a rollback.
+//! The process stops, and is not repaired while it runs: all of its memory is suspect, including
+//! its waiting clients. Its next start begins with the repair of a rollback.
 
 use synod_core::{Described, NodeId, Role};
 
@@ -23,7 +23,11 @@ const REVERTED: &str = "this machine was reverted or cloned together with its me
 
 impl HistoryGuard {
     /// Refuses a peer's process that has forgotten exchanges with this member.
-    pub(super) fn check_exchanges(&self, from: NodeId, credentials: &Credentials) -> Result<(), Rejection> {
+    pub(super) fn check_exchanges(
+        &self,
+        from: NodeId,
+        credentials: &Credentials,
+    ) -> Result<(), Rejection> {
         let Some(theirs) = &credentials.exchanges else { return Ok(()) };
         let is_reverted = self.exchanges.is_peer_behind(from, credentials.process, theirs);
         if is_reverted && !Mutant::IgnoresExchangeCounts.is_on() {
@@ -44,8 +48,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if guard.exchanges.is_echoed(theirs) {
             return self.stop_if_behind(guard, from, theirs);
         }
-        // The peer has met another process of this member since it accepted this one. That may have been a later run,
-        // which a revert has undone. The peer's next claim will tell.
+        // The peer has met another process of this member since it accepted this one. That may have
+        // been a later run, which a revert has undone. The peer's next claim will tell.
         if let Some(contact) = guard.contacts.get_mut(&from)
             && contact.theirs > Verdict::Pending
         {
@@ -68,7 +72,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         }
         if self.is_accused(guard, peer) {
-            self.stop_as_reverted(guard, peer, "a peer remembers messages that this process has not sent");
+            self.stop_as_reverted(
+                guard,
+                peer,
+                "a peer remembers messages that this process has not sent",
+            );
         }
     }
 
@@ -80,19 +88,22 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let log_end = self.log_end();
         let applied = self.replica.applied();
         let leads = matches!(self.replica.status().role, Role::Leader | Role::Primary);
-        // A follower promises entries before it applies them. A leader promises only what it has applied, and its log
-        // proves nothing: a reverted leader keeps appending entries that nobody accepts.
+        // A follower promises entries before it applies them. A leader promises only what it has
+        // applied, and its log proves nothing: a reverted leader keeps appending entries that
+        // nobody accepts.
         let is_leaders_promise = leads && seen.promise.term == log_end.term;
         let kept_index = if is_leaders_promise { applied } else { log_end.index.max(applied) };
         // An asynchronous failover may shorten the log.
-        let lacks_entries = seen.promise.index > kept_index && !self.replica.protocol().may_lose_decisions();
+        let lacks_entries =
+            seen.promise.index > kept_index && !self.replica.protocol().may_lose_decisions();
         lacks_entries || seen.promise.term > log_end.term
     }
 
     /// Handles a committed command of this run that the process does not remember.
     pub(crate) fn on_forgotten_command(&mut self) {
         let evidence = "the log has a command of this process that it does not remember";
-        // Where peers may lie, or anybody may mine a block, a forged command must not stop a member.
+        // Where peers may lie, or anybody may mine a block, a forged command must not stop a
+        // member.
         if !P::PEERS_ARE_HONEST || self.history.is_none() {
             tracing::error!(evidence, "{REVERTED}; the outcome of its waiting writes is unknown");
             return;
@@ -102,7 +113,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Stops this process at the next flush, and records that its data directory is an older copy.
-    pub(super) fn stop_as_reverted(&mut self, guard: &mut HistoryGuard, witness: NodeId, evidence: &str) {
+    pub(super) fn stop_as_reverted(
+        &mut self,
+        guard: &mut HistoryGuard,
+        witness: NodeId,
+        evidence: &str,
+    ) {
         if guard.stop.is_some() {
             return;
         }
@@ -110,8 +126,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if P::REPAIR.is_none() {
             return self.exclude(guard, Exclusion::RolledBack(witness));
         }
-        // The peers alone might not notice the rollback at the next start: a reverted leader may have made its log as
-        // long as it had promised, but with other entries.
+        // The peers alone might not notice the rollback at the next start: a reverted leader may
+        // have made its log as long as it had promised, but with other entries.
         if guard.phase != Phase::Probation {
             guard.runs.usability = Usability::RolledBack;
             self.outside.host.record(RunWrite::of_runs(&guard.runs));

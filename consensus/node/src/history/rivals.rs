@@ -1,10 +1,12 @@
-//! A *rival* is a cluster that has a member at this member's address, and is not this member's cluster.
+//! A *rival* is a cluster that has a member at this member's address, and is not this member's
+//! cluster.
 //!
-//! A restore changes the IDs of cluster and members, so the two sides exchange no claims. They meet only in the handshake.
+//! A restore changes the IDs of cluster and members, so the two sides exchange no claims. They meet
+//! only in the handshake.
 //!
-//! Every caller with data is reported as a conflict, because the clients of its cluster may come to this member too.
-//! But a caller may be a stranger with a wrong address. So a member stops only if the caller has known it by its name
-//! or ID, and then by these rules:
+//! Every caller with data is reported as a conflict, because the clients of its cluster may come to
+//! this member too. But a caller may be a stranger with a wrong address. So a member stops only if
+//! the caller has known it by its name or ID, and then by these rules:
 //!
 //! | this member | the caller | who stops |
 //! |---|---|---|
@@ -26,11 +28,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     ///
     /// # Errors
     /// If the caller must learn more than that.
-    pub fn greeted_by_other_cluster(&mut self, now: Time, caller: &Caller) -> Result<(), Rejection> {
+    pub fn greeted_by_other_cluster(
+        &mut self,
+        now: Time,
+        caller: &Caller,
+    ) -> Result<(), Rejection> {
         let (greeting, settings) = (&caller.greeting, &self.settings);
         let Some(theirs) = greeting.credentials else { return Ok(()) };
         let has_same_founders = theirs.founders_digest == settings.founders_digest;
-        let name = settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
+        let name =
+            settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
         let mut is_conflict = caller.has_data();
         if Mutant::ReportsOnlyKnownRivals.is_on() {
             is_conflict = theirs.expected_directory.is_some();
@@ -65,7 +72,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let Some(theirs) = greeting.credentials else { return };
         if theirs.has_history {
             let reason = "its cluster was founded at other addresses";
-            self.with_guard(|node, guard| node.report_conflict(guard, greeting.from, theirs.process, reason));
+            self.with_guard(|node, guard| {
+                node.report_conflict(guard, greeting.from, theirs.process, reason)
+            });
         }
     }
 
@@ -74,11 +83,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.history.as_ref().is_some_and(|guard| guard.reported.contains_key(&peer))
     }
 
-    /// Checks a caller with this cluster's ID, which a backup keeps when it is restored for the second time.
+    /// Checks a caller with this cluster's ID, which a backup keeps when it is restored for the
+    /// second time.
     pub(crate) fn check_rival(&mut self, now: Time, greeting: &Greeting) -> Result<(), Rejection> {
         let (from, Some(theirs)) = (greeting.from, greeting.credentials) else { return Ok(()) };
         let outcome = self.with_guard(|node, guard| {
-            let has_known_another = theirs.expected_directory.is_some_and(|it| guard.runs.replaces(it));
+            let has_known_another =
+                theirs.expected_directory.is_some_and(|it| guard.runs.replaces(it));
             if !guard.runs.is_restored || !has_known_another || !node.roster.is_only_founder() {
                 return Ok(());
             }
@@ -96,7 +107,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         from: NodeId,
         theirs: &Credentials,
     ) -> Result<(), Rejection> {
-        if !guard.runs.is_restored || !self.knows_members(guard) || Mutant::RestoreIgnoresOldMembers.is_on() {
+        if !guard.runs.is_restored
+            || !self.knows_members(guard)
+            || Mutant::RestoreIgnoresOldMembers.is_on()
+        {
             return Ok(());
         }
         let is_alone = self.roster.latest().is_only_voter(self.id());
@@ -106,14 +120,16 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             return Ok(());
         }
-        let serves =
-            guard.stop.is_none() && self.head().is_some() && (is_alone || self.has_quorum(guard, now));
+        let serves = guard.stop.is_none()
+            && self.head().is_some()
+            && (is_alone || self.has_quorum(guard, now));
         if serves { Err(Rejection::Superseded(from)) } else { Ok(()) }
     }
 
     /// Whether this member takes part, and is connected to a majority that does.
     pub(super) fn has_quorum(&self, guard: &HistoryGuard, now: Time) -> bool {
-        let takes_part = |id| guard.verdict(id) == Verdict::Accepted && self.roster.is_connected(now, id);
+        let takes_part =
+            |id| guard.verdict(id) == Verdict::Accepted && self.roster.is_connected(now, id);
         guard.phase == Phase::Running && self.is_majority(|id| id == self.id() || takes_part(id))
     }
 }

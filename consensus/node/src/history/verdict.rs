@@ -1,4 +1,5 @@
-//! Judges a peer's claim. Two members in conflict exchange nothing; which of them stops is a separate question.
+//! Judges a peer's claim. Two members in conflict exchange nothing; which of them stops is a
+//! separate question.
 //!
 //! | this member finds | it |
 //! |---|---|
@@ -7,7 +8,8 @@
 //! | a majority of its voters has a quorum on another history | stops |
 //! | a peer on its history remembers more of it than its directory holds | is repaired, or stops if the protocol cannot |
 //!
-//! So one peer from an old cluster cannot stop a majority, and a restored member never yields to what it replaces.
+//! So one peer from an old cluster cannot stop a majority, and a restored member never yields to
+//! what it replaces.
 
 use synod_core::{Described, Managed, NodeId, Time};
 
@@ -70,7 +72,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let contact = guard.contacts.get_mut(&from).expect("it has sent the claim");
         contact.own = verdict;
         if contact.verdict() == Verdict::Conflict {
-            self.report_conflict(guard, from, claim.run.process, "it has not applied the same commands");
+            self.report_conflict(
+                guard,
+                from,
+                claim.run.process,
+                "it has not applied the same commands",
+            );
         }
         guard.witness(from, claim.promise);
     }
@@ -95,10 +102,14 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if !self.is_accused(guard, from) {
             return Verdict::Accepted;
         }
-        // An older directory is found at the first contact with a peer. If the peer has accepted this process before,
-        // the process itself has gone back in time.
+        // An older directory is found at the first contact with a peer. If the peer has accepted
+        // this process before, the process itself has gone back in time.
         if has_forgotten_promise || guard.exchanges.has_completed_any(from) {
-            self.stop_as_reverted(guard, from, "a peer remembers promises that this process has not made");
+            self.stop_as_reverted(
+                guard,
+                from,
+                "a peer remembers promises that this process has not made",
+            );
         } else {
             self.on_rollback(guard, from, &seen);
         }
@@ -111,7 +122,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             Some(seen) => guard.runs.replaces(seen.directory),
             None => claim.has_started && guard.runs.is_first() && !self.has_proposed_attributes,
         };
-        let has_same_identity = identity.is_some() && identity == claim.head.map(|head| head.identity);
+        let has_same_identity =
+            identity.is_some() && identity == claim.head.map(|head| head.identity);
         if is_replacement && !has_same_identity {
             if identity.is_none() && !guard.runs.is_restored && self.is_accused(guard, from) {
                 self.exclude(guard, Exclusion::LostData(from));
@@ -123,8 +135,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         // An asynchronous failover drops the end of a history by design.
         let is_comparable = claim.is_final && !self.replica.protocol().may_lose_decisions();
         let theirs = claim.head.filter(|_| is_comparable);
-        let differs = self
-            .with_state(|state| state.lineage().zip(theirs).is_some_and(|(own, it)| own.contradicts(&it)));
+        let differs = self.with_state(|state| {
+            state.lineage().zip(theirs).is_some_and(|(own, it)| own.contradicts(&it))
+        });
         // The cluster has grown since this directory was founded or copied.
         let is_outsider = claim.has_started && !self.roster.is_member(from);
         if (differs || claim.verdict == Verdict::Conflict)
@@ -142,7 +155,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Whether this member is a cluster of one, and no operator has made it so.
     pub(super) fn is_lone(&self, guard: &HistoryGuard) -> bool {
-        self.knows_members(guard) && !guard.runs.is_restored && self.roster.latest().is_only_voter(self.id())
+        self.knows_members(guard)
+            && !guard.runs.is_restored
+            && self.roster.latest().is_only_voter(self.id())
     }
 
     pub(super) fn knows_members(&self, guard: &HistoryGuard) -> bool {
@@ -153,7 +168,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         P::liars_max(self.roster.latest().voters.len())
     }
 
-    /// Counts a peer that remembers more of this member; true once an honest one must be among them.
+    /// Counts a peer that remembers more of this member; true once an honest one must be among
+    /// them.
     pub(super) fn is_accused(&self, guard: &mut HistoryGuard, by: NodeId) -> bool {
         guard.accusers.insert(by);
         guard.accusers.len() > self.liars_max()
@@ -168,7 +184,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         guard.runs.forget_earlier(seen.run.number);
         guard.runs.usability = Usability::RolledBack;
         self.outside.host.record(RunWrite::of_runs(&guard.runs));
-        guard.contacts.values_mut().for_each(|contact| contact.own = contact.own.min(Verdict::SameHistory));
+        guard
+            .contacts
+            .values_mut()
+            .for_each(|contact| contact.own = contact.own.min(Verdict::SameHistory));
         guard.phase = Phase::RolledBack;
         self.replica.pause();
         self.is_flush_due = true;

@@ -1,8 +1,10 @@
-//! Leases: the leader alone keeps their time, renews them, and proposes the end of those that expire.
+//! Leases: the leader alone keeps their time, renews them, and proposes the end of those that
+//! expire.
 //!
-//! The next leader must know how long each lease has left, so renewals are [shared](sharing) with a quorum. They go through
-//! the log under PBFT, while a member is of an older release, and for a long lease whose remaining time is in the log.
-//! All renewals before a flush share one notice or command.
+//! The next leader must know how long each lease has left, so renewals are [shared](sharing) with a
+//! quorum. They go through the log under PBFT, while a member is of an older release, and for a
+//! long lease whose remaining time is in the log. All renewals before a flush share one notice or
+//! command.
 
 mod notice;
 mod sharing;
@@ -53,13 +55,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub(crate) fn observe_leases(&mut self, now: Time, leader: Option<NodeId>, term: u64) {
         let (leads, timeout) = (self.leads(), self.settings.election_timeout);
         let (last_term, led_at) = self.leasing.led;
-        let is_unlogged =
-            self.replica.protocol().may_lose_decisions() || self.roster.member_below(Level::BEATS).is_some();
+        let is_unlogged = self.replica.protocol().may_lose_decisions()
+            || self.roster.member_below(Level::BEATS).is_some();
         let was_unlogged = std::mem::replace(&mut self.leasing.has_unlogged_renewals, is_unlogged);
-        // A leader that this member has missed may be of an older release. And after a long outage clients need time to
-        // reconnect, so every lease gets its full TTL.
-        let has_gap =
-            leader.is_some() && (term > last_term + 1 || term > last_term && now.since(led_at) > timeout * 2);
+        // A leader that this member has missed may be of an older release. And after a long outage
+        // clients need time to reconnect, so every lease gets its full TTL.
+        let has_gap = leader.is_some()
+            && (term > last_term + 1 || term > last_term && now.since(led_at) > timeout * 2);
         if leader.is_some() {
             self.leasing.led = (term, now);
         }
@@ -86,16 +88,19 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// Whether this new leader has yet to apply what its predecessor proposed, which may grant or revoke a lease.
+    /// Whether this new leader has yet to apply what its predecessor proposed, which may grant or
+    /// revoke a lease.
     pub(crate) fn awaits_inheritance(&mut self) -> bool {
-        // Under PBFT the log may end with positions that are never decided. A barrier ends the wait then.
+        // Under PBFT the log may end with positions that are never decided. A barrier ends the wait
+        // then.
         self.seen.inherited.is_some_and(|end| self.replica.applied().0 < end)
             && !Mutant::RenewsBeforeApplying.is_on()
             && self.confirm_inheritance()
             || self.leasing.sharing.is_surveying()
     }
 
-    /// Starts a barrier, unless one has shown that this leader has applied all decisions of earlier ones.
+    /// Starts a barrier, unless one has shown that this leader has applied all decisions of earlier
+    /// ones.
     fn confirm_inheritance(&mut self) -> bool {
         let Some(end) = self.seen.inherited else { return false };
         self.readers.push(Reader::Inheritance(end));
@@ -113,7 +118,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if is_logged {
             self.is_flush_due = true;
             let is_shared = self.shares_renewals() && !renewal.has_checkpoint;
-            let queue = if is_shared { &mut self.leasing.unshared } else { &mut self.leasing.waiting };
+            let queue =
+                if is_shared { &mut self.leasing.unshared } else { &mut self.leasing.waiting };
             return queue.push((origin, lease));
         }
         if renewal.has_checkpoint
@@ -128,15 +134,17 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         for renewals in std::mem::take(&mut self.leasing.unshared).chunks(RENEWALS_PER_COMMAND) {
             match self.leads() && !self.leasing.sharing.is_surveying() {
                 true => self.notify(now, renewals.to_vec()),
-                false => {
-                    renewals.iter().for_each(|(origin, _)| self.respond(*origin, MemberReply::NotLeader))
-                }
+                false => renewals
+                    .iter()
+                    .for_each(|(origin, _)| self.respond(*origin, MemberReply::NotLeader)),
             }
         }
         self.settle_notices(now);
         for renewals in std::mem::take(&mut self.leasing.waiting).chunks(RENEWALS_PER_COMMAND) {
             let ids: Vec<i64> = renewals.iter().map(|(_, lease)| *lease).collect();
-            let Some(payload) = self.with_leases(|leases| leases.renewal_command(&ids)) else { return };
+            let Some(payload) = self.with_leases(|leases| leases.renewal_command(&ids)) else {
+                return;
+            };
             let number = self.submit_own(now, payload, Some(Writer::Renewals)).number;
             self.leasing.proposed.insert(number, (self.seen.status.term, renewals.to_vec()));
         }
@@ -203,7 +211,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     pub(crate) fn lease_deadline(&mut self) -> Option<Time> {
-        let due = self.leads().then(|| self.with_leases(|leases| leases.deadline())).flatten().flatten();
+        let due =
+            self.leads().then(|| self.with_leases(|leases| leases.deadline())).flatten().flatten();
         due.map(|due| due.max(self.leasing.revoke_at))
     }
 }

@@ -1,11 +1,12 @@
 //! Renewals without a sync: the leader notifies its peers, which keep the leases' bounds in memory.
 //!
-//! Invariant: a member's bounds cover every acknowledged renewal up to its last notice. One that has missed a notice
-//! assumes that all leases were renewed just now, which is always safe, until the leader has sent it their remaining times.
+//! Invariant: a member's bounds cover every acknowledged renewal up to its last notice. One that
+//! has missed a notice assumes that all leases were renewed just now, which is always safe, until
+//! the leader has sent it their remaining times.
 //!
-//! A renewal is acknowledged when a quorum has noted it, and a read barrier has shown afterwards that no successor was
-//! elected before. So a successor has all renewals if a quorum has no later notice than itself. If it cannot find that
-//! out, every lease gets its full TTL.
+//! A renewal is acknowledged when a quorum has noted it, and a read barrier has shown afterwards
+//! that no successor was elected before. So a successor has all renewals if a quorum has no later
+//! notice than itself. If it cannot find that out, every lease gets its full TTL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,14 +19,16 @@ use crate::mutants::Mutant;
 use crate::waiters::Reader;
 use crate::{Application, Envelope, Failure, Host, Node};
 
-/// Leases whose remaining times a leader sends to a peer; at that peer, further ones count as just renewed.
+/// Leases whose remaining times a leader sends to a peer; at that peer, further ones count as just
+/// renewed.
 const TIMES_SENT_MAX: usize = 100_000;
 
 /// This member's place in the stream of notices, and what it waits for as leader.
 #[derive(Default)]
 pub(super) struct Sharing {
     last: Option<NoticeId>,
-    /// The same, but never forgotten: a delayed notice must not give this member an earlier place than it had.
+    /// The same, but never forgotten: a delayed notice must not give this member an earlier place
+    /// than it had.
     highest: Option<NoticeId>,
     /// After a missed notice, when to ask for the remaining times.
     ask_at: Option<Time>,
@@ -61,7 +64,8 @@ impl Sharing {
 }
 
 impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
-    /// Whether a leader of this cluster may share renewals. Under PBFT a read barrier needs the log anyway.
+    /// Whether a leader of this cluster may share renewals. Under PBFT a read barrier needs the log
+    /// anyway.
     fn knows_notices(&self) -> bool {
         P::PEERS_ARE_HONEST
             && self.settings.level >= Level::RENEWALS
@@ -94,7 +98,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if !self.knows_notices() || Mutant::TrustsOwnRenewals.is_on() {
             return;
         }
-        if self.leasing.sharing.last.is_none_or(|last| last.term != last_term) || self.is_quorum(|_| false) {
+        if self.leasing.sharing.last.is_none_or(|last| last.term != last_term)
+            || self.is_quorum(|_| false)
+        {
             return self.give_full_ttls(now);
         }
         let (term, until) = (self.seen.status.term, now + self.settings.election_timeout / 2);
@@ -118,7 +124,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             self.leads() && !self.leasing.sharing.is_surveying(),
             "only a leader with all renewals notifies"
         );
-        self.with_leases(|leases| renewals.iter().for_each(|(_, lease)| leases.note_renewed(*lease, now)));
+        self.with_leases(|leases| {
+            renewals.iter().for_each(|(_, lease)| leases.note_renewed(*lease, now))
+        });
         let leader = self.id();
         let sharing = &mut self.leasing.sharing;
         sharing.number += 1;
@@ -130,8 +138,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             sharing.unnoted.insert(id, (now, renewals));
         }
         // An empty notice makes up for a lost one, and gives a peer that has restarted its place.
-        let pause =
-            if sharing.unnoted.is_empty() { self.settings.election_timeout } else { self.settings.heartbeat };
+        let pause = if sharing.unnoted.is_empty() {
+            self.settings.election_timeout
+        } else {
+            self.settings.heartbeat
+        };
         sharing.notify_at = now + pause;
         self.post_to_members(&LeaseMessage::Notice { id, previous, leases });
     }
@@ -152,7 +163,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 }
                 self.ask_for_times(now, from);
                 self.with_leases(|leases| match is_next {
-                    true => renewed.iter().for_each(|lease| leases.note_renewed(lease.cast_signed(), now)),
+                    true => renewed
+                        .iter()
+                        .for_each(|lease| leases.note_renewed(lease.cast_signed(), now)),
                     false => leases.assume_renewed(now),
                 });
                 (self.leasing.sharing.last, self.leasing.sharing.highest) = (Some(id), Some(id));
@@ -160,8 +173,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
             LeaseMessage::Missed if !self.leads() || self.leasing.sharing.is_surveying() => return,
             LeaseMessage::Missed => {
-                let times =
-                    self.with_leases(|leases| leases.times_left(now, TIMES_SENT_MAX)).unwrap_or_default();
+                let times = self
+                    .with_leases(|leases| leases.times_left(now, TIMES_SENT_MAX))
+                    .unwrap_or_default();
                 let leases = times
                     .iter()
                     .map(|(id, left)| (id.cast_unsigned(), left.as_millis() as u64 + 1))
@@ -172,9 +186,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 // A later notice or command may have renewed one.
                 if last.is_some() && last == theirs && self.replica.applied().0 <= applied {
                     self.leasing.sharing.ask_at = None;
-                    let ends = times
-                        .into_iter()
-                        .map(|(id, millis)| (id.cast_signed(), now + Duration::from_millis(millis)));
+                    let ends = times.into_iter().map(|(id, millis)| {
+                        (id.cast_signed(), now + Duration::from_millis(millis))
+                    });
                     self.with_leases(|leases| ends.for_each(|(id, end)| leases.note_end(id, end)));
                 }
                 return;
@@ -184,7 +198,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 let known = self.leasing.sharing.noted.entry(from).or_insert(id);
                 return *known = id.max(*known);
             }
-            LeaseMessage::Last { term, last: theirs } => return self.on_last_notice(now, from, term, theirs),
+            LeaseMessage::Last { term, last: theirs } => {
+                return self.on_last_notice(now, from, term, theirs);
+            }
         };
         self.outside.host.post(from, Envelope::Lease(Box::new(answer)));
     }
@@ -197,7 +213,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn on_last_notice(&mut self, now: Time, from: NodeId, term: u64, theirs: Option<NoticeId>) {
-        let Some(mut survey) = self.leasing.sharing.survey.take_if(|survey| survey.term == term) else {
+        let Some(mut survey) = self.leasing.sharing.survey.take_if(|survey| survey.term == term)
+        else {
             return;
         };
         // A peer that has restarted may have had its last notice from a deposed leader.
@@ -213,7 +230,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    /// The part of a flush: ends what is overdue, and starts the read barriers of renewals that a quorum has noted.
+    /// The part of a flush: ends what is overdue, and starts the read barriers of renewals that a
+    /// quorum has noted.
     pub(super) fn settle_notices(&mut self, now: Time) {
         if self.notice_deadline().is_some_and(|due| due <= now) {
             match self.leasing.sharing.is_surveying() {
@@ -222,7 +240,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             }
         }
         while let Some((&id, &(sent, _))) = self.leasing.sharing.unnoted.first_key_value() {
-            let is_noted = self.is_quorum(|peer| self.leasing.sharing.noted.get(&peer) >= Some(&id));
+            let is_noted =
+                self.is_quorum(|peer| self.leasing.sharing.noted.get(&peer) >= Some(&id));
             if !is_noted && self.leads() && now.since(sent) < self.settings.request_timeout {
                 return;
             }
@@ -236,11 +255,21 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
     }
 
-    pub(crate) fn on_notice_barrier(&mut self, now: Time, number: u64, outcome: Result<(), Failure>) {
+    pub(crate) fn on_notice_barrier(
+        &mut self,
+        now: Time,
+        number: u64,
+        outcome: Result<(), Failure>,
+    ) {
         if let Some((term, renewals)) = self.leasing.sharing.unconfirmed.remove(&number) {
             // After an asynchronous failover there are no barriers, and the leader's word must do.
             let is_unsupported = matches!(outcome, Err(Failure::Unsupported(_)));
-            self.answer_renewals(now, term, renewals, if is_unsupported { Ok(()) } else { outcome });
+            self.answer_renewals(
+                now,
+                term,
+                renewals,
+                if is_unsupported { Ok(()) } else { outcome },
+            );
         }
     }
 
@@ -248,6 +277,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if let Some(survey) = &self.leasing.sharing.survey {
             return Some(survey.until);
         }
-        (self.lease_deadline().is_some() && self.knows_notices()).then_some(self.leasing.sharing.notify_at)
+        (self.lease_deadline().is_some() && self.knows_notices())
+            .then_some(self.leasing.sharing.notify_at)
     }
 }

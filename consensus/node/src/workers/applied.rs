@@ -27,13 +27,15 @@ impl AppliedTracker {
         AppliedTracker { waiting: Awaiting::default(), durable: Lsn::ZERO, sequence, note }
     }
 
-    /// The state machine has applied up to `at`, by records up to `written`. Returns the note if it has changed.
+    /// The state machine has applied up to `at`, by records up to `written`. Returns the note if it
+    /// has changed.
     pub fn applied(&mut self, at: Index, written: Lsn) -> Option<AppliedNote> {
         self.waiting.push(written, at);
         self.advance()
     }
 
-    /// Records up to `upto` are durable, and the log continues with `sequence`. Returns the note if it has changed.
+    /// Records up to `upto` are durable, and the log continues with `sequence`. Returns the note if
+    /// it has changed.
     pub fn durable(&mut self, upto: Lsn, sequence: u64) -> Option<AppliedNote> {
         assert!(upto >= self.durable && sequence >= self.sequence, "the log never goes back");
         (self.durable, self.sequence) = (upto, sequence);

@@ -1,7 +1,8 @@
 //! The log worker: group commit, checkpoints, and waiting on a full disk.
 //!
-//! All queued records become one batch, with one write and one sync. Then the worker reports the durable position, and
-//! sends the messages that had to wait for it. One batch is in flight at a time.
+//! All queued records become one batch, with one write and one sync. Then the worker reports the
+//! durable position, and sends the messages that had to wait for it. One batch is in flight at a
+//! time.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,8 @@ use crate::DiskEvent;
 
 /// Bytes of records that are collected for one sync.
 const UNSYNCED_BYTES_MAX: usize = 64 << 20;
-/// Jobs and messages that wait on a full disk; further messages are dropped, and protocols send again what matters.
+/// Jobs and messages that wait on a full disk; further messages are dropped, and protocols send
+/// again what matters.
 const WAITING_MESSAGES_MAX: usize = 4096;
 
 /// Sends a message that has waited for the disk.
@@ -26,7 +28,8 @@ pub enum LogJob<R> {
     Checkpoint(Index, Vec<R>, Lsn),
     /// Later records survive the truncation to the snapshot that is being taken.
     BeginCheckpoint,
-    /// Replaces the log before [`LogJob::BeginCheckpoint`] by these records, above the snapshot at this index.
+    /// Replaces the log before [`LogJob::BeginCheckpoint`] by these records, above the snapshot at
+    /// this index.
     FinishCheckpoint(Index, Vec<R>),
     /// Sends a message once everything before it is durable.
     Then(DeferredSend),
@@ -164,7 +167,8 @@ impl<R: Wire> LogWorker<R> {
     /// Gives the log the records at the front of the queue.
     fn gather(&mut self) -> Result<(), LogError> {
         while self.log.pending_bytes() < UNSYNCED_BYTES_MAX {
-            match self.jobs.pop_front_if(|job| matches!(job, LogJob::Append(..) | LogJob::Then(_))) {
+            match self.jobs.pop_front_if(|job| matches!(job, LogJob::Append(..) | LogJob::Then(_)))
+            {
                 Some(LogJob::Append(records, upto)) => {
                     let (last, count) = self.batch.unwrap_or((self.durable, 0));
                     assert!(upto >= last, "records are appended in order");
@@ -203,7 +207,8 @@ impl<R: Wire> LogWorker<R> {
         }
     }
 
-    /// For an idle moment: writes the proof that the last batch was durable, and retries a postponed truncation.
+    /// For an idle moment: writes the proof that the last batch was durable, and retries a
+    /// postponed truncation.
     ///
     /// # Errors
     /// If the log has failed.
@@ -218,7 +223,8 @@ impl<R: Wire> LogWorker<R> {
         }
     }
 
-    /// Ends the log for a planned stop. Jobs that wait for room are dropped: nothing of them was acknowledged.
+    /// Ends the log for a planned stop. Jobs that wait for room are dropped: nothing of them was
+    /// acknowledged.
     ///
     /// # Errors
     /// If the end cannot be recorded; the next start then treats the stop as a crash.
@@ -236,20 +242,25 @@ impl<R: Wire> LogWorker<R> {
 
     /// Lets checkpoints pass the records that wait for room, because they delete files.
     fn make_room(&mut self, host: &mut impl LogHost) -> Result<Step, LogError> {
-        let next = self.jobs.iter().position(|job| !matches!(job, LogJob::Append(..) | LogJob::Then(_)));
-        if let Some(position) = next.filter(|it| matches!(self.jobs[*it], LogJob::FinishCheckpoint(..)))
+        let next =
+            self.jobs.iter().position(|job| !matches!(job, LogJob::Append(..) | LogJob::Then(_)));
+        if let Some(position) =
+            next.filter(|it| matches!(self.jobs[*it], LogJob::FinishCheckpoint(..)))
             && let Some(LogJob::FinishCheckpoint(at, records)) = self.jobs.remove(position)
         {
             self.postponed = Some((at, records));
         }
         self.truncate(host)?;
-        if let Some(position) = self.jobs.iter().position(|job| matches!(job, LogJob::Checkpoint(..))) {
+        if let Some(position) =
+            self.jobs.iter().position(|job| matches!(job, LogJob::Checkpoint(..)))
+        {
             self.replace_log(position, host)?;
         }
         if self.is_full { Ok(Step::NoRoom) } else { self.start(host) }
     }
 
-    /// Does the [`LogJob::Checkpoint`] at this position of the queue, which covers all jobs before it.
+    /// Does the [`LogJob::Checkpoint`] at this position of the queue, which covers all jobs before
+    /// it.
     fn replace_log(&mut self, position: usize, host: &mut impl LogHost) -> Result<(), LogError> {
         let LogJob::Checkpoint(at, ref records, upto) = self.jobs[position] else {
             unreachable!("the caller has found a checkpoint");
@@ -302,8 +313,9 @@ impl<R: Wire> LogWorker<R> {
         Ok(())
     }
 
-    /// Every record up to `upto` is durable. The node hears it before the messages leave: otherwise their answers could
-    /// overtake the report, and elect a candidate that does not know its own vote to be durable.
+    /// Every record up to `upto` is durable. The node hears it before the messages leave: otherwise
+    /// their answers could overtake the report, and elect a candidate that does not know its own
+    /// vote to be durable.
     fn confirm(&mut self, upto: Lsn, event: DiskEvent, host: &mut impl LogHost) {
         assert!(upto >= self.durable, "the durable position never goes back");
         assert_eq!(self.log.pending_bytes(), 0, "only written records are confirmed");

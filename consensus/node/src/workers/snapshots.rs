@@ -16,7 +16,8 @@ pub enum SnapshotJob<F> {
     Save(Index, F),
     /// Writes a piece of a peer's snapshot.
     Stage(Piece),
-    /// As [`SnapshotJob::Stage`], for the first piece of a snapshot that goes to the state machine's own files.
+    /// As [`SnapshotJob::Stage`], for the first piece of a snapshot that goes to the state
+    /// machine's own files.
     Convert(Piece, Box<dyn Intake>),
     /// Deletes a peer's snapshot that was not needed.
     Discard(Index),
@@ -25,8 +26,8 @@ pub enum SnapshotJob<F> {
 /// Keeps the files that a snapshot names while it can be read, even if its own file was deleted.
 pub type FileGuard = Arc<()>;
 
-/// Turns a peer's snapshot into this member's own form while it arrives, so that the disk never holds both. Dropping it
-/// frees what it has written.
+/// Turns a peer's snapshot into this member's own form while it arrives, so that the disk never
+/// holds both. Dropping it frees what it has written.
 pub trait Intake: Send {
     /// Takes the next bytes.
     ///
@@ -111,7 +112,11 @@ impl SnapshotWorker {
         Ok((file.to_ref(), filled))
     }
 
-    fn receive(&mut self, piece: &Piece, intake: Option<Box<dyn Intake>>) -> Result<DiskEvent, LogError> {
+    fn receive(
+        &mut self,
+        piece: &Piece,
+        intake: Option<Box<dyn Intake>>,
+    ) -> Result<DiskEvent, LogError> {
         assert!(intake.is_none() || piece.offset == 0, "an intake begins with the first piece");
         self.stage(piece, intake).or_else(|error| {
             check_directory(&error)?;
@@ -133,7 +138,9 @@ impl SnapshotWorker {
         }
         let current = self.incoming.take_if(|(sender, id, _)| (*sender, *id) == (from, transfer));
         // An earlier piece has failed, and was reported.
-        let Some((.., mut destination)) = current else { return Ok(DiskEvent::StageFailed(from, transfer)) };
+        let Some((.., mut destination)) = current else {
+            return Ok(DiskEvent::StageFailed(from, transfer));
+        };
         let upto = piece.offset + piece.data.len() as u64;
         match &mut destination {
             Destination::File(file) => file.append(piece.offset, &piece.data)?,
@@ -155,7 +162,10 @@ impl SnapshotWorker {
             }
             Destination::Machine(intake, ..) => {
                 let (own, _files) = self.write(at, |out| intake.finish(out))?;
-                SnapshotRef { source: Arc::new(GuardedSource { source: own.source, _files }), ..own }
+                SnapshotRef {
+                    source: Arc::new(GuardedSource { source: own.source, _files }),
+                    ..own
+                }
             }
         };
         tracing::info!(index = at.0, bytes = piece.total, %from, "received a peer's snapshot");
@@ -163,10 +173,13 @@ impl SnapshotWorker {
     }
 }
 
-/// A failed sync is reported only once, so the log would not notice that its own file names may be lost.
+/// A failed sync is reported only once, so the log would not notice that its own file names may be
+/// lost.
 fn check_directory(error: &io::Error) -> Result<(), LogError> {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(error @ LogError::Io { action: synod_wal::SYNCING_DIRECTORY, .. }) => Err(error.clone()),
+        Some(error @ LogError::Io { action: synod_wal::SYNCING_DIRECTORY, .. }) => {
+            Err(error.clone())
+        }
         _ => Ok(()),
     }
 }

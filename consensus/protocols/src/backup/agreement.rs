@@ -1,12 +1,14 @@
-//! Agreement on the next view: view n + 1 is decided once and durably, by a majority of the members of view n.
+//! Agreement on the next view: view n + 1 is decided once and durably, by a majority of the members
+//! of view n.
 //!
-//! The papers leave this to a view service (Budhiraja et al.), to the view-change algorithm (Oki and Liskov) or
-//! to a configuration manager (PacificA, "using Paxos"). Here it is part of the protocol: one instance of Paxos
-//! for each view, with the voters of the previous view as acceptors. A replica keeps promises about the next
-//! view alone: once that is decided and known, they are obsolete.
+//! The papers leave this to a view service (Budhiraja et al.), to the view-change algorithm (Oki
+//! and Liskov) or to a configuration manager (PacificA, "using Paxos"). Here it is part of the
+//! protocol: one instance of Paxos for each view, with the voters of the previous view as
+//! acceptors. A replica keeps promises about the next view alone: once that is decided and known,
+//! they are obsolete.
 //!
-//! A message from an old view is answered with the view that followed it, and a Prepare carries the view that
-//! it builds on, so that an acceptor that missed it catches up.
+//! A message from an old view is answered with the view that followed it, and a Prepare carries the
+//! view that it builds on, so that an acceptor that missed it catches up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,8 +35,10 @@ impl Register {
     /// The promised ballot, if this acceptor may have helped another replica to replace `primary`.
     pub(super) fn rival_of(&self, primary: NodeId) -> Option<Ballot> {
         let has_promised = self.promised.round > 0 && self.promised.node != primary;
-        // An accepted view may be decided, also if the primary has since got a promise for a higher ballot.
-        let has_accepted = self.accepted.as_ref().is_some_and(|(_, next)| next.primary != Some(primary));
+        // An accepted view may be decided, also if the primary has since got a promise for a higher
+        // ballot.
+        let has_accepted =
+            self.accepted.as_ref().is_some_and(|(_, next)| next.primary != Some(primary));
         (has_promised || has_accepted).then_some(self.promised)
     }
 }
@@ -50,8 +54,8 @@ pub(super) struct Proposal {
 enum Stage {
     Preparing {
         promises: BTreeMap<NodeId, Promise>,
-        /// Set once a majority has answered: the time until which the others may still answer, so that slow
-        /// members are not left out.
+        /// Set once a majority has answered: the time until which the others may still answer, so
+        /// that slow members are not left out.
         gather_until: Option<Time>,
     },
     Accepting {
@@ -84,7 +88,8 @@ impl PrimaryBackup {
         let ballot = Ballot { round, node: self.id };
         self.promise(ballot, out);
         let stage = Stage::Preparing { promises: BTreeMap::new(), gather_until: None };
-        self.proposal = Some(Proposal { ballot, resend_due: self.now + self.options.heartbeat, stage });
+        self.proposal =
+            Some(Proposal { ballot, resend_due: self.now + self.options.heartbeat, stage });
         self.ask(out);
     }
 
@@ -98,11 +103,16 @@ impl PrimaryBackup {
         let Some(proposal) = &self.proposal else { return };
         for &to in self.view.members.voters.iter().filter(|to| **to != self.id) {
             match &proposal.stage {
-                // Waits for the disk: a crash must not let this ballot be reused for another attempt.
+                // Waits for the disk: a crash must not let this ballot be reused for another
+                // attempt.
                 Stage::Preparing { promises, .. } if !promises.contains_key(&to) => {
-                    out.send(to, Message::Prepare { view: self.view.clone(), ballot: proposal.ballot });
+                    out.send(
+                        to,
+                        Message::Prepare { view: self.view.clone(), ballot: proposal.ballot },
+                    );
                 }
-                // Early: a proposal promises nothing, and its ballot has been durable since phase 1.
+                // Early: a proposal promises nothing, and its ballot has been durable since
+                // phase 1.
                 Stage::Accepting { next, accepted } if !accepted.contains(&to) => {
                     let (view, ballot) = (self.view.number, proposal.ballot);
                     out.send_early(to, Message::Accept { view, ballot, next: next.clone() });
@@ -112,9 +122,14 @@ impl PrimaryBackup {
         }
     }
 
-    /// Whether a message belongs to the present view. An older one is answered with the new view; the record of
-    /// a newer one will come.
-    pub(super) fn is_of_this_view(&self, from: NodeId, view: ViewNumber, out: &mut Output<Self>) -> bool {
+    /// Whether a message belongs to the present view. An older one is answered with the new view;
+    /// the record of a newer one will come.
+    pub(super) fn is_of_this_view(
+        &self,
+        from: NodeId,
+        view: ViewNumber,
+        out: &mut Output<Self>,
+    ) -> bool {
         if view < self.view.number {
             // Early: it is durable at a majority.
             out.send_early(from, Message::NewView { view: self.view.clone() });
@@ -160,9 +175,12 @@ impl PrimaryBackup {
     }
 
     fn outbid(&self, to: NodeId, out: &mut Output<Self>) {
-        // Early: it reports a promise and makes none. If the promise were lost, the other proposer would only
-        // have retried for nothing.
-        out.send_early(to, Message::Outbid { view: self.view.number, promised: self.register.promised });
+        // Early: it reports a promise and makes none. If the promise were lost, the other proposer
+        // would only have retried for nothing.
+        out.send_early(
+            to,
+            Message::Outbid { view: self.view.number, promised: self.register.promised },
+        );
     }
 
     pub(super) fn on_accept(
@@ -205,8 +223,9 @@ impl PrimaryBackup {
         last: Option<Position>,
         out: &mut Output<Self>,
     ) {
-        let fits =
-            accepted.as_ref().is_none_or(|(known, next)| *known < ballot && next.number == view.next());
+        let fits = accepted
+            .as_ref()
+            .is_none_or(|(known, next)| *known < ballot && next.number == view.next());
         if !self.is_of_this_view(from, view, out) || !fits {
             return;
         }
@@ -219,7 +238,8 @@ impl PrimaryBackup {
     /// The stage of this replica's proposal, if the sender's vote counts for it.
     fn stage_for(&mut self, from: NodeId, ballot: Ballot) -> Option<&mut Stage> {
         let is_voter = self.view.members.voters.contains(&from);
-        let proposal = self.proposal.as_mut().filter(|proposal| is_voter && proposal.ballot == ballot)?;
+        let proposal =
+            self.proposal.as_mut().filter(|proposal| is_voter && proposal.ballot == ballot)?;
         Some(&mut proposal.stage)
     }
 
@@ -240,13 +260,17 @@ impl PrimaryBackup {
     }
 
     pub(super) fn on_outbid(&mut self, view: ViewNumber, promised: Ballot) {
-        if view != self.view.number || self.proposal.as_ref().is_none_or(|own| promised <= own.ballot) {
+        if view != self.view.number
+            || self.proposal.as_ref().is_none_or(|own| promised <= own.ballot)
+        {
             return;
         }
         self.seen_round = self.seen_round.max(promised.round);
         self.proposal = None;
-        let soon =
-            self.rng.span(self.options.heartbeat, self.options.heartbeat + self.options.election_jitter / 2);
+        let soon = self.rng.span(
+            self.options.heartbeat,
+            self.options.heartbeat + self.options.election_jitter / 2,
+        );
         // After a delay: two proposers that preempt one another immediately might never finish.
         self.election_due = self.election_due.min(self.now + soon);
     }
@@ -258,7 +282,8 @@ impl PrimaryBackup {
             return;
         }
         let Register { promised, accepted: known, .. } = &self.register;
-        let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot == *promised) else {
+        let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.ballot == *promised)
+        else {
             return;
         };
         match &mut proposal.stage {
@@ -284,8 +309,9 @@ impl PrimaryBackup {
         match &mut proposal.stage {
             Stage::Preparing { promises, gather_until } if promises.len() >= majority(all) => {
                 let due = *gather_until.get_or_insert(now + patience);
-                let may_answer =
-                    |node: &NodeId| !promises.contains_key(node) && !self.suspicions.is_unreachable(*node);
+                let may_answer = |node: &NodeId| {
+                    !promises.contains_key(node) && !self.suspicions.is_unreachable(*node)
+                };
                 let next = match self.options.forced(promises.values()) {
                     Some(next) => Some(next),
                     None if takes_over && now < due && voters.iter().any(may_answer) => return,
@@ -317,7 +343,9 @@ impl PrimaryBackup {
         if let Part::Primary(leading) = &mut self.part {
             if next.primary == Some(self.id) {
                 // Every possible member of the next view must hold what is decided from now on.
-                leading.joining.extend(next.backups.iter().filter(|node| !self.view.contains(**node)));
+                leading
+                    .joining
+                    .extend(next.backups.iter().filter(|node| !self.view.contains(**node)));
             } else {
                 // From now on another replica may lead at any moment.
                 self.resign();
@@ -347,8 +375,7 @@ impl PrimaryBackup {
     pub(super) fn proposal_timeout(&mut self, out: &mut Output<Self>) {
         let now = self.now;
         let Some(proposal) = &mut self.proposal else { return };
-        let gathered =
-            matches!(&proposal.stage, Stage::Preparing { gather_until: Some(due), .. } if *due <= now);
+        let gathered = matches!(&proposal.stage, Stage::Preparing { gather_until: Some(due), .. } if *due <= now);
         if proposal.resend_due <= now {
             proposal.resend_due = now + self.options.heartbeat;
             self.ask(out);
@@ -382,8 +409,9 @@ impl PrimaryBackup {
         }
     }
 
-    /// Whether it has an attempt without any answer. A higher ballot would not help, and would disturb members
-    /// that can communicate, because this replica may be the isolated one. It keeps resending instead.
+    /// Whether it has an attempt without any answer. A higher ballot would not help, and would
+    /// disturb members that can communicate, because this replica may be the isolated one. It keeps
+    /// resending instead.
     pub(super) fn is_unheard(&self) -> bool {
         let Some(Proposal { stage: Stage::Preparing { promises, .. }, .. }) = &self.proposal else {
             return false;

@@ -1,7 +1,8 @@
 //! Log compaction: the last entry of a snapshot, and checkpoints.
 //!
-//! [`crate::flow`] keeps delivered entries in memory for lagging backups, and sends the newest snapshot to members
-//! that need entries which are no longer kept, or whose own state belongs to a history that a failover lost.
+//! [`crate::flow`] keeps delivered entries in memory for lagging backups, and sends the newest
+//! snapshot to members that need entries which are no longer kept, or whose own state belongs to a
+//! history that a failover lost.
 
 use synod_core::Index;
 
@@ -38,7 +39,8 @@ impl PrimaryBackup {
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         let base = self.log.base();
         self.snapshots.check_base(base.index);
-        // While the log does not reach the snapshot's end, its own base serves: more records, the same replica.
+        // While the log does not reach the snapshot's end, its own base serves: more records, the
+        // same replica.
         self.write_above(self.snapshots.saved().copied().unwrap_or(base), records);
     }
 

@@ -1,10 +1,11 @@
-//! The backup: it appends the primary's entries, acknowledges what is durable, and repairs its log to match the
-//! primary's.
+//! The backup: it appends the primary's entries, acknowledges what is durable, and repairs its log
+//! to match the primary's.
 //!
-//! Repair (PacificA 2.2.2, "reconciliation") goes back to the last position where both logs have an entry of
-//! the same view, and replaces what follows. Under synchronous replication decided writes are never replaced,
-//! because every primary has them. After a takeover that lost decided writes they may be: a backup that has
-//! applied them cannot undo them one by one, and installs the primary's snapshot instead.
+//! Repair (PacificA 2.2.2, "reconciliation") goes back to the last position where both logs have an
+//! entry of the same view, and replaces what follows. Under synchronous replication decided writes
+//! are never replaced, because every primary has them. After a takeover that lost decided writes
+//! they may be: a backup that has applied them cannot undo them one by one, and installs the
+//! primary's snapshot instead.
 
 use std::sync::Arc;
 
@@ -15,8 +16,8 @@ use super::message::{Entry, Message, NUMBER_MAX, Position, Record, View, ViewNum
 use crate::flow::{Compacting as _, Heartbeat, Sent};
 use crate::opening::Installed;
 
-/// The number of entries accepted from a message when memory is full: a new view decides nothing before its
-/// members have all of them, and one at a time would take as many rounds.
+/// The number of entries accepted from a message when memory is full: a new view decides nothing
+/// before its members have all of them, and one at a time would take as many rounds.
 const CROWDED_ENTRIES: u64 = 16;
 
 impl PrimaryBackup {
@@ -46,8 +47,8 @@ impl PrimaryBackup {
             return self.ignore_old_primary(from, view, sent.end(), out);
         }
         if self.is_crowded(self.options.backlog_bytes_max) {
-            // The rest is sent again when there is room. A few more entries must be accepted, or nothing would
-            // ever be decided.
+            // The rest is sent again when there is room. A few more entries must be accepted, or
+            // nothing would ever be decided.
             let end = Index(self.log.last().index.0 + self.entries_when_full(CROWDED_ENTRIES));
             sent.truncate(sent.decided.max(end));
         }
@@ -118,7 +119,10 @@ impl PrimaryBackup {
     /// Asks for a snapshot beyond what this replica has applied.
     fn ask_for_later_state(&self, primary: NodeId, out: &mut Output<Self>) {
         // A request promises nothing.
-        out.send_early(primary, Message::Diverged { view: self.view.number, delivered: self.delivered });
+        out.send_early(
+            primary,
+            Message::Diverged { view: self.view.number, delivered: self.delivered },
+        );
     }
 
     /// Acknowledges the entries of all messages since the last flush.
@@ -158,9 +162,12 @@ impl PrimaryBackup {
             false => Index::ZERO,
         };
         let (received, rival) = (self.verified, self.rival_of(from));
-        // Early: it reports the state when the heartbeat arrived. This replica makes no conflicting promise
-        // within its lease, which it keeps across a crash by waiting.
-        out.send_early(from, Message::HeartbeatAck { view: number, round, sent, rival, received, durable });
+        // Early: it reports the state when the heartbeat arrived. This replica makes no conflicting
+        // promise within its lease, which it keeps across a crash by waiting.
+        out.send_early(
+            from,
+            Message::HeartbeatAck { view: number, round, sent, rival, received, durable },
+        );
     }
 
     pub(super) fn on_decided(
@@ -175,9 +182,13 @@ impl PrimaryBackup {
         }
     }
 
-    /// The primary has decided everything up to `decided`, which this replica has if its log is known to match.
+    /// The primary has decided everything up to `decided`, which this replica has if its log is
+    /// known to match.
     fn decide_up_to(&mut self, decided: Index) {
-        debug_assert!(self.verified <= self.log.last().index, "what is not here cannot be verified");
+        debug_assert!(
+            self.verified <= self.log.last().index,
+            "what is not here cannot be verified"
+        );
         self.decided = self.decided.max(decided.min(self.verified));
     }
 
@@ -191,12 +202,13 @@ impl PrimaryBackup {
         }
         self.owes_replicated = true;
         let agrees = self.log.term_at(last.index) == Some(last.view);
-        // Its history may differ from the primary's, so it must accept the primary's snapshot even if that goes
-        // back.
+        // Its history may differ from the primary's, so it must accept the primary's snapshot even
+        // if that goes back.
         let strays = self.may_stray() && self.verified < self.delivered;
         if strays {
             if last.index <= self.delivered {
-                // Positions never go back. Without a word the primary would send the same snapshot for ever.
+                // Positions never go back. Without a word the primary would send the same snapshot
+                // for ever.
                 match agrees {
                     _ if !self.replaces_older_snapshot() => {}
                     true => self.verified = self.verified.max(last.index),
@@ -205,7 +217,8 @@ impl PrimaryBackup {
                 return;
             }
         } else {
-            let needed = if self.lacks_snapshot() { self.log.base().index } else { self.decided.next() };
+            let needed =
+                if self.lacks_snapshot() { self.log.base().index } else { self.decided.next() };
             if last.index < needed || last.index <= self.decided && !agrees {
                 return; // The log has all of it, or more.
             }

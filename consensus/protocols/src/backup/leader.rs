@@ -1,17 +1,20 @@
-//! Primary-backup as a protocol with a leader: what [`crate::flow`] asks of it, for linearizable reads at the
-//! primary (PacificA 2.3), proposals and snapshots.
+//! Primary-backup as a protocol with a leader: what [`crate::flow`] asks of it, for linearizable
+//! reads at the primary (PacificA 2.3), proposals and snapshots.
 //!
-//! A read must see everything decided before it began. The primary knows that position once everything that it
-//! took over is decided again in its own reign. A round of heartbeats, or a lease, confirms that it still *is* the
-//! primary: while a majority has made no promise to another proposer, no other view can have begun. A backup asks
-//! its primary for the index, and serves the read itself.
+//! A read must see everything decided before it began. The primary knows that position once
+//! everything that it took over is decided again in its own reign. A round of heartbeats, or a
+//! lease, confirms that it still *is* the primary: while a majority has made no promise to another
+//! proposer, no other view can have begun. A backup asks its primary for the index, and serves the
+//! read itself.
 
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
 
 use super::message::{Body, Message, Position, ViewNumber};
 use super::primary::BackupProgress;
 use super::{Options, Part, PrimaryBackup};
-use crate::flow::{InstallsSnapshots, LeaderBased, Requests, TakesHints, leader_based, request_messages};
+use crate::flow::{
+    InstallsSnapshots, LeaderBased, Requests, TakesHints, leader_based, request_messages,
+};
 
 impl LeaderBased for PrimaryBackup {
     type Term = ViewNumber;
@@ -28,8 +31,8 @@ impl LeaderBased for PrimaryBackup {
         self.leader.map(|primary| (primary, self.view.number))
     }
 
-    /// What a member said in an earlier view of this reign still holds, because it has followed no other primary
-    /// since.
+    /// What a member said in an earlier view of this reign still holds, because it has followed no
+    /// other primary since.
     fn leads_in(&self, view: ViewNumber) -> bool {
         matches!(&self.part, Part::Primary(leading) if (leading.reign..=self.view.number).contains(&view))
     }
@@ -42,11 +45,13 @@ impl LeaderBased for PrimaryBackup {
         self.log.last().index
     }
 
-    /// An entry of a new primary proves that none follows from an earlier one, unless a failover has lost writes. A view
-    /// with the same primary proves nothing, because it still takes proposals for its earlier views.
+    /// An entry of a new primary proves that none follows from an earlier one, unless a failover
+    /// has lost writes. A view with the same primary proves nothing, because it still takes
+    /// proposals for its earlier views.
     fn decision(&self, at: Index) -> Option<(Delivery, Option<ViewNumber>)> {
         let entry = self.log.entry(at)?;
-        let is_proof = entry.view >= self.succeeded_in && !self.may_stray() && !self.is_asynchronous();
+        let is_proof =
+            entry.view >= self.succeeded_in && !self.may_stray() && !self.is_asynchronous();
         Some((entry.body.decided(at), is_proof.then_some(self.succeeded_in)))
     }
 

@@ -1,8 +1,8 @@
 //! The messages and log records of primary-backup.
 //!
-//! In the simplest form there are two messages: the primary replicates, a backup acknowledges. The others
-//! handle failures: views and their agreement ([`Message::Prepare`] to [`Message::NewView`]), repair,
-//! snapshots, reads.
+//! In the simplest form there are two messages: the primary replicates, a backup acknowledges. The
+//! others handle failures: views and their agreement ([`Message::Prepare`] to
+//! [`Message::NewView`]), repair, snapshots, reads.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,19 +30,23 @@ pub enum Replication {
     Async,
 }
 
-/// The primary, the backups and the members, agreed on by a majority of the previous view's members.
+/// The primary, the backups and the members, agreed on by a majority of the previous view's
+/// members.
 ///
-/// Invariants, except for view 0, which has no primary: the primary and the backups are voters, and the primary
-/// is no backup. Every replica in a view has every write that was decided in earlier views.
+/// Invariants, except for view 0, which has no primary: the primary and the backups are voters, and
+/// the primary is no backup. Every replica in a view has every write that was decided in earlier
+/// views.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct View {
     /// Its number.
     pub number: ViewNumber,
     /// The primary, which orders the writes; `None` in view 0.
     pub primary: Option<NodeId>,
-    /// The replicas that must hold a write before it is decided (under asynchronous replication: should).
+    /// The replicas that must hold a write before it is decided (under asynchronous replication:
+    /// should).
     pub backups: BTreeSet<NodeId>,
-    /// The configuration: a majority of its voters agrees on the next view, and its learners receive the log.
+    /// The configuration: a majority of its voters agrees on the next view, and its learners
+    /// receive the log.
     pub members: Arc<Members>,
     /// The replication mode of this view.
     pub replication: Replication,
@@ -63,7 +67,8 @@ impl View {
         }
     }
 
-    /// Whether this node is in the view, and so holds all earlier decisions and must hold those of this view.
+    /// Whether this node is in the view, and so holds all earlier decisions and must hold those of
+    /// this view.
     pub(super) fn contains(&self, node: NodeId) -> bool {
         self.primary == Some(node) || self.backups.contains(&node)
     }
@@ -78,19 +83,22 @@ impl View {
         self.backups.len() + usize::from(self.primary.is_some())
     }
 
-    /// The minimum number of copies in the next view with these members: a majority, so that any surviving
-    /// majority contains a replica with all decisions. Fewer only if there were fewer before.
+    /// The minimum number of copies in the next view with these members: a majority, so that any
+    /// surviving majority contains a replica with all decisions. Fewer only if there were fewer
+    /// before.
     pub(super) fn copies_min(&self, members: &Members) -> usize {
         quorum::majority(members.voters.len()).min(self.copies())
     }
 
-    /// Whether the invariants hold, and the members can form a majority. Checked for everything that comes from
-    /// a peer or a disk.
+    /// Whether the invariants hold, and the members can form a majority. Checked for everything
+    /// that comes from a peer or a disk.
     pub(super) fn is_sound(&self) -> bool {
         let members = &self.members;
         let voters = self.all().all(|node| members.voters.contains(&node));
-        let primary = self.primary.is_some_and(|node| node != NodeId(0) && !self.backups.contains(&node));
-        let plain = members.is_sound() && !members.is_joint() && !members.voters.contains(&NodeId(0));
+        let primary =
+            self.primary.is_some_and(|node| node != NodeId(0) && !self.backups.contains(&node));
+        let plain =
+            members.is_sound() && !members.is_joint() && !members.voters.contains(&NodeId(0));
         (primary || self.number == ViewNumber(0)) && voters && plain && self.loss <= self.number
     }
 }
@@ -167,8 +175,8 @@ messages! {
             view: ViewNumber,
             /// The checked position.
             probe: Index,
-            /// The last position at which the logs may match, as far as the backup knows; after the probe if its
-            /// log begins later.
+            /// The last position at which the logs may match, as far as the backup knows; after the
+            /// probe if its log begins later.
             hint: Position,
             /// The last applied position.
             delivered: Index,
@@ -199,7 +207,8 @@ messages! {
             round: u64,
             /// As in the heartbeat.
             sent: Time,
-            /// Its promised ballot, if it supports another proposer or primary; the reply then confirms nothing.
+            /// Its promised ballot, if it supports another proposer or primary; the reply then
+            /// confirms nothing.
             rival: Option<Ballot>,
             /// The member's in-memory log matches the primary's up to here.
             received: Index,
@@ -228,7 +237,8 @@ messages! {
             ballot: Ballot,
             /// The accepted view, if any.
             accepted: Option<Accepted>,
-            /// The end of the log; `None` if the state before it is lost, so that this member cannot lead.
+            /// The end of the log; `None` if the state before it is lost, so that this member
+            /// cannot lead.
             last: Option<Position>,
         },
         /// Phase 2.
@@ -293,7 +303,8 @@ pub enum Record {
         /// The accepted view.
         next: Arc<View>,
     },
-    /// The log begins after a snapshot. Earlier entries after that position stay only if the log matched there.
+    /// The log begins after a snapshot. Earlier entries after that position stay only if the log
+    /// matched there.
     Base(Position),
     /// An entry, which replaces everything at its index and after it.
     Entry {
@@ -305,11 +316,13 @@ pub enum Record {
 }
 
 impl Message {
-    /// Whether the views in it keep their invariants and all numbers are within bounds. Messages that never
-    /// pass the decoder are checked in the same way.
+    /// Whether the views in it keep their invariants and all numbers are within bounds. Messages
+    /// that never pass the decoder are checked in the same way.
     pub(super) fn is_sound(&self) -> bool {
         let number = match self {
-            Message::Heartbeat { view, .. } | Message::Prepare { view, .. } | Message::NewView { view } => {
+            Message::Heartbeat { view, .. }
+            | Message::Prepare { view, .. }
+            | Message::NewView { view } => {
                 return view.is_sound() && view.number.0 <= NUMBER_MAX;
             }
             Message::Promise { view, accepted, .. } => {

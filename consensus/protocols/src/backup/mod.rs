@@ -1,13 +1,14 @@
-//! Primary-backup, after Alsberg and Day, "A Principle for Resilient Sharing of Distributed Resources" (1976),
-//! as Budhiraja, Marzullo, Schneider and Toueg, "The Primary-Backup Approach" (1993), define it; with views
-//! after Oki and Liskov, "Viewstamped Replication" (1988), and their reconfiguration after Lin, Yang, Zhang and
-//! Zhou, "PacificA" (2008).
+//! Primary-backup, after Alsberg and Day, "A Principle for Resilient Sharing of Distributed
+//! Resources" (1976), as Budhiraja, Marzullo, Schneider and Toueg, "The Primary-Backup Approach"
+//! (1993), define it; with views after Oki and Liskov, "Viewstamped Replication" (1988), and their
+//! reconfiguration after Lin, Yang, Zhang and Zhou, "PacificA" (2008).
 //!
 //! One replica is the primary: it orders all writes of clients and replicates them to its backups.
-//! *Synchronous*: a write is decided once it is durable at every backup of the view; so a failed backup blocks
-//! all writes until a new view excludes it, and every replica of the view can become the next primary without
-//! losing a decided write. *Asynchronous*: a write is decided once it is durable at the primary; the backups
-//! follow with a delay, and a failure of the primary loses the writes in this window.
+//! *Synchronous*: a write is decided once it is durable at every backup of the view; so a failed
+//! backup blocks all writes until a new view excludes it, and every replica of the view can become
+//! the next primary without losing a decided write. *Asynchronous*: a write is decided once it is
+//! durable at the primary; the backups follow with a delay, and a failure of the primary loses the
+//! writes in this window.
 //!
 //! The files:
 //!
@@ -28,36 +29,36 @@
 //!
 //! Why it is safe, in five rules that the mutants leave out one at a time:
 //!
-//! 1. *The view after view n is decided once*: by Paxos among the members of view n. It names the next members,
-//!    so the
-//!    chain of views is also the chain of configurations.
-//! 2. *A view has one primary, in one life*: one that restarts, or steps down, leads again only in a later
-//!    view. So an index
-//!    and a view name one entry, and a log that holds it holds what its primary had before it.
-//! 3. *Every replica of a view has everything decided before it*: a takeover chooses from the last view; a
-//!    primary
-//!    adds only replicas that have all that it took over, and from then on decides nothing without them.
-//! 4. *Synchronous fencing needs no clock*: a decision needs all of the view, and who has gone on to the next
-//!    view confirms nothing in the last one. A read needs a majority without a promise to another proposer.
-//! 5. *Asynchronous fencing needs a lease*: a member that confirms a heartbeat supports no other proposer for
-//!    an election timeout; the primary decides only while a majority's confirmations are younger than that,
-//!    less what clocks may drift apart.
+//! 1. *The view after view n is decided once*: by Paxos among the members of view n. It names the
+//!    next members, so the chain of views is also the chain of configurations.
+//! 2. *A view has one primary, in one life*: one that restarts, or steps down, leads again only in
+//!    a later view. So an index and a view name one entry, and a log that holds it holds what its
+//!    primary had before it.
+//! 3. *Every replica of a view has everything decided before it*: a takeover chooses from the last
+//!    view; a primary adds only replicas that have all that it took over, and from then on decides
+//!    nothing without them.
+//! 4. *Synchronous fencing needs no clock*: a decision needs all of the view, and who has gone on
+//!    to the next view confirms nothing in the last one. A read needs a majority without a promise
+//!    to another proposer.
+//! 5. *Asynchronous fencing needs a lease*: a member that confirms a heartbeat supports no other
+//!    proposer for an election timeout; the primary decides only while a majority's confirmations
+//!    are younger than that, less what clocks may drift apart.
 //!
 //! Choices that the papers leave open:
 //!
-//! - A view has at least a majority of copies, so that any minority may be lost. (Alsberg and Day: "two-host
-//!   resiliency".)
-//! - The five-node rule of thumb "f+1 replicas tolerate f failures" holds for the copies; deciding a new view
-//!   takes a majority of the members, of whom some may be outside the view.
-//! - A takeover whose promises lack the last asynchronous primary *may* have lost decided writes: the view and
-//!   all later ones record that, and linearizable reads are refused until the operator acknowledges it
-//!   (`after_loss`).
-//! - A replica that has applied writes which the new primary lacks (usually the old primary) discards them by
-//!   installing the primary's snapshot. That snapshot is after everything that it applied, if necessary with
-//!   the help of empty entries, so positions never go back.
+//! - A view has at least a majority of copies, so that any minority may be lost. (Alsberg and Day:
+//!   "two-host resiliency".)
+//! - The five-node rule of thumb "f+1 replicas tolerate f failures" holds for the copies; deciding
+//!   a new view takes a majority of the members, of whom some may be outside the view.
+//! - A takeover whose promises lack the last asynchronous primary *may* have lost decided writes:
+//!   the view and all later ones record that, and linearizable reads are refused until the operator
+//!   acknowledges it (`after_loss`).
+//! - A replica that has applied writes which the new primary lacks (usually the old primary)
+//!   discards them by installing the primary's snapshot. That snapshot is after everything that it
+//!   applied, if necessary with the help of empty entries, so positions never go back.
 //!
-//! Left out: backups that answer clients' writes, chain and hierarchical backups, and Byzantine faults:
-//! messages are only checked for their form, so that a malformed one never panics.
+//! Left out: backups that answer clients' writes, chain and hierarchical backups, and Byzantine
+//! faults: messages are only checked for their form, so that a malformed one never panics.
 
 mod agreement;
 mod compaction;
@@ -79,13 +80,15 @@ use std::sync::Arc;
 use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
-    Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Log, Requests as _,
-    Sent, Snapshots, Suspicions, TakesHints as _, checkpoints_ahead,
+    Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Log,
+    Requests as _, Sent, Snapshots, Suspicions, TakesHints as _, checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
 use agreement::{Proposal, Register};
-pub use message::{Accepted, Ballot, Body, Entry, Message, Position, Record, Replication, View, ViewNumber};
+pub use message::{
+    Accepted, Ballot, Body, Entry, Message, Position, Record, Replication, View, ViewNumber,
+};
 pub use mutants::Mutant;
 pub use options::{AfterLoss, Options};
 use primary::LeaderState;
@@ -95,9 +98,10 @@ use primary::LeaderState;
 /// Invariants:
 /// - `register` and `proposal` are about the view after `view`, and no other;
 /// - a primary leads only in a view that it learned of in this incarnation;
-/// - `decided <= log.last().index`; entries up to `delivered` are never truncated: a contradicting history is
-///   only adopted as a whole, with its state;
-/// - `verified` never exceeds the log's end: up to there the log matches that of the primary of `view`;
+/// - `decided <= log.last().index`; entries up to `delivered` are never truncated: a contradicting
+///   history is only adopted as a whole, with its state;
+/// - `verified` never exceeds the log's end: up to there the log matches that of the primary of
+///   `view`;
 /// - everything that `send` promises is in an earlier record.
 pub struct PrimaryBackup {
     id: NodeId,
@@ -196,8 +200,8 @@ impl PrimaryBackup {
             self.serve_reads(out);
         }
         if self.leader.is_some() {
-            // Even the same primary may have stepped down before this view, and have forgotten what it was
-            // sent.
+            // Even the same primary may have stepped down before this view, and have forgotten what
+            // it was sent.
             self.clients.proposals.succeeded(self.view.number, self.now);
         }
         self.deliver(out);
@@ -239,11 +243,15 @@ impl PrimaryBackup {
             Message::HeartbeatAck { view, round, sent, rival, received, durable } => {
                 self.on_heartbeat_ack(from, view, round, sent, rival, (received, durable), out);
             }
-            Message::NeedSnapshot { view, from: reach } => self.on_need_snapshot(from, view, reach, out),
+            Message::NeedSnapshot { view, from: reach } => {
+                self.on_need_snapshot(from, view, reach, out)
+            }
             Message::Forward { view, life, number, batch } => {
                 self.on_forward(from, view, (life, number), batch, out)
             }
-            Message::RequestIndex { view, life, number } => self.on_request_in_view(from, view, life, number),
+            Message::RequestIndex { view, life, number } => {
+                self.on_request_in_view(from, view, life, number)
+            }
         }
     }
 

@@ -1,7 +1,9 @@
-//! The rules of primary-backup that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of primary-backup that tests leave out, one at a time, to see whether tests and
+//! simulations notice.
 //!
-//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a function here;
-//! without the cargo feature `mutants` its exception is constantly false and costs nothing.
+//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a
+//! function here; without the cargo feature `mutants` its exception is constantly false and costs
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,23 +54,31 @@ synod_core::mutants! {
     HidesLoss,
     /// A read keeps waiting for entries that a takeover has lost.
     ReadAwaitsLostEntries,
-    /// A damaged member whose state a takeover has lost waits until clients have made the new log as long.
+    /// A damaged member whose state a takeover has lost waits until clients have made the new log
+    /// as long.
     RepairAwaitsWrites,
-    /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
+    /// A follower that suspects its leader votes at once, although the leader may still serve reads
+    /// by its lease.
     HintEndsLease,
     /// Does not deduplicate forwarded batches.
     ForwardTwice,
-    /// A member that gets no answers keeps raising its ballot, and preempts those that can agree on a view.
+    /// A member that gets no answers keeps raising its ballot, and preempts those that can agree on
+    /// a view.
     UnheardOutbids,
-    /// A synchronous primary that reaches too few backups is chosen again, because its log is the longest.
+    /// A synchronous primary that reaches too few backups is chosen again, because its log is the
+    /// longest.
     PrimarySucceedsItself,
-    /// A backup with full memory accepts one entry in each round trip, while a new view waits for all of them.
+    /// A backup with full memory accepts one entry in each round trip, while a new view waits for
+    /// all of them.
     FullBackupTakesOne,
-    /// A diverged backup silently ignores a snapshot that is older than its state, and is sent the same one again.
+    /// A diverged backup silently ignores a snapshot that is older than its state, and is sent the
+    /// same one again.
     IgnoresOlderSnapshot,
-    /// A member that has accepted the next view confirms the old primary again, once that has a higher ballot.
+    /// A member that has accepted the next view confirms the old primary again, once that has a
+    /// higher ballot.
     ConfirmsReplacedPrimary,
-    /// An asynchronous primary that reaches no majority is chosen again and again, because its log is the longest.
+    /// An asynchronous primary that reaches no majority is chosen again and again, because its log
+    /// is the longest.
     ReinstatesForEver,
 }
 
@@ -84,22 +94,26 @@ impl PrimaryBackup {
         if early { self.log.last().index } else { self.disk.durable_index() }
     }
 
-    /// What is decided if the primary has everything up to `own`, and all backups up to `others`. A synchronous
-    /// primary decides what all have, an asynchronous one what it has itself while its lease holds: an old primary
-    /// must never reply once another has taken over.
+    /// What is decided if the primary has everything up to `own`, and all backups up to `others`. A
+    /// synchronous primary decides what all have, an asynchronous one what it has itself while its
+    /// lease holds: an old primary must never reply once another has taken over.
     pub(super) fn reached(&self, own: Index, others: Option<Index>) -> Option<Index> {
         match self.view.replication {
             Replication::Sync if self.has(Mutant::AckBeforeBackup) => Some(own),
             Replication::Sync => Some(others.map_or(own, |others| others.min(own))),
             Replication::Async => {
-                (self.has_lease() || self.is_irreplaceable() || self.has(Mutant::NoFencing)).then_some(own)
+                (self.has_lease() || self.is_irreplaceable() || self.has(Mutant::NoFencing))
+                    .then_some(own)
             }
         }
     }
 
-    /// The asynchronous primary of two voters needs no lease: another view needs its promise, which it never gives while it leads.
+    /// The asynchronous primary of two voters needs no lease: another view needs its promise, which
+    /// it never gives while it leads.
     pub(super) fn is_irreplaceable(&self) -> bool {
-        self.leads() && self.view.replication == Replication::Async && self.view.members.voters.len() <= 2
+        self.leads()
+            && self.view.replication == Replication::Async
+            && self.view.members.voters.len() <= 2
     }
 
     /// A backup confirms nothing to a primary of a view that is over.
@@ -172,14 +186,16 @@ impl PrimaryBackup {
         if may_lose && !self.has(Mutant::HidesLoss) { next } else { self.view.loss }
     }
 
-    /// A member joins the view once it has all that this primary took over, and all that it decided since.
+    /// A member joins the view once it has all that this primary took over, and all that it decided
+    /// since.
     pub(super) fn may_join(&self, leading: &LeaderState, node: NodeId) -> bool {
         let needed = match self.view.replication {
             Replication::Sync => self.decided,
             // No decision waits for it: nearly caught up is enough.
             Replication::Async => leading.decided_before,
         };
-        let has_it = |peer: &super::primary::BackupProgress| peer.matched >= needed.max(leading.begins_at);
+        let has_it =
+            |peer: &super::primary::BackupProgress| peer.matched >= needed.max(leading.begins_at);
         leading.peers.get(&node).is_some_and(has_it) || self.has(Mutant::JoinsEarly)
     }
 
@@ -197,8 +213,9 @@ impl PrimaryBackup {
         !self.is_unheard() || self.has(Mutant::UnheardOutbids)
     }
 
-    /// Any backup of a synchronous view is a better successor than the primary that has just failed. A backup of an
-    /// asynchronous view may lack decisions, so the primary first gets further tries.
+    /// Any backup of a synchronous view is a better successor than the primary that has just
+    /// failed. A backup of an asynchronous view may lack decisions, so the primary first gets
+    /// further tries.
     pub(super) fn prefers_backups(&self) -> bool {
         match self.view.replication {
             Replication::Sync => !self.has(Mutant::PrimarySucceedsItself),
@@ -210,17 +227,22 @@ impl PrimaryBackup {
 
     /// A member confirms no primary that it may have helped to replace.
     pub(super) fn rival_of(&self, primary: NodeId) -> Option<Ballot> {
-        let is_excused =
-            |promised: &Ballot| promised.node == primary && self.has(Mutant::ConfirmsReplacedPrimary);
+        let is_excused = |promised: &Ballot| {
+            promised.node == primary && self.has(Mutant::ConfirmsReplacedPrimary)
+        };
         self.register.rival_of(primary).filter(|promised| !is_excused(promised))
     }
 }
 
 impl Options {
     /// A view that was accepted already may be decided: then no other view may be.
-    pub(super) fn forced<'a>(&self, promises: impl Iterator<Item = &'a Promise>) -> Option<Arc<View>> {
-        let accepted: Option<&Accepted> =
-            promises.filter_map(|promise| promise.accepted.as_ref()).max_by_key(|(ballot, _)| *ballot);
+    pub(super) fn forced<'a>(
+        &self,
+        promises: impl Iterator<Item = &'a Promise>,
+    ) -> Option<Arc<View>> {
+        let accepted: Option<&Accepted> = promises
+            .filter_map(|promise| promise.accepted.as_ref())
+            .max_by_key(|(ballot, _)| *ballot);
         accepted.filter(|_| !self.has(Mutant::IgnoresAccepted)).map(|(_, next)| next.clone())
     }
 }
@@ -234,14 +256,15 @@ impl PrimaryBackup {
         }
     }
 
-    /// Before it has decided an entry in its own reign, a primary does not know the decided position.
+    /// Before it has decided an entry in its own reign, a primary does not know the decided
+    /// position.
     pub(super) fn has_decided_in_its_reign(&self) -> bool {
         let Part::Primary(leading) = &self.part else { return false };
         self.decided >= leading.begins_at || self.has(Mutant::ReadTooEarly)
     }
 
-    /// A read needs a round of heartbeats or a lease. Asynchronous primaries have one, because they need it for
-    /// their writes.
+    /// A read needs a round of heartbeats or a lease. Asynchronous primaries have one, because they
+    /// need it for their writes.
     pub(super) fn may_read_at_once(&self) -> bool {
         let by_lease = self.options.lease_reads || self.view.replication == Replication::Async;
         by_lease && self.has_lease() || self.is_irreplaceable() || self.has(Mutant::ReadUnfenced)

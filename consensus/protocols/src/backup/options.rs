@@ -10,15 +10,17 @@ leader_options! {
     /// Primary-backup's options. [`Options::check`] validates their combination.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Options {
-        /// When a write is decided. A view keeps its mode; the proposer of the next one chooses anew. Asynchronous
-        /// primaries always have a lease, which they need for their writes, and serve reads by it.
+        /// When a write is decided. A view keeps its mode; the proposer of the next one chooses
+        /// anew. Asynchronous primaries always have a lease, which they need for their writes, and
+        /// serve reads by it.
         replication: Replication = Replication::Sync,
-        /// A backup that owes an acknowledgement and has made no progress for so long is excluded from the next
-        /// view. Until then, under synchronous replication, it blocks every write.
+        /// A backup that owes an acknowledgement and has made no progress for so long is excluded
+        /// from the next view. Until then, under synchronous replication, it blocks every write.
         backup_timeout: Duration = Duration::from_secs(1),
         /// How to handle linearizable reads once a failover may have lost decided writes.
         after_loss: AfterLoss = AfterLoss::Refuse,
-        /// A message stops growing once its entries hold this many bytes; a larger entry travels alone.
+        /// A message stops growing once its entries hold this many bytes; a larger entry travels
+        /// alone.
         replicate_bytes_max: usize = 512 << 10,
     }
     timed backup_timeout
@@ -30,8 +32,8 @@ pub enum AfterLoss {
     /// Refuse them: a client may have seen a lost write.
     #[default]
     Refuse,
-    /// Serve them: the operator has acknowledged the loss, and the history begins anew with the view that lost
-    /// writes.
+    /// Serve them: the operator has acknowledged the loss, and the history begins anew with the
+    /// view that lost writes.
     Serve,
 }
 
@@ -39,8 +41,14 @@ impl Options {
     fn own_rules(&self) -> impl IntoIterator<Item = (bool, &'static str)> + use<> {
         let is_async = self.replication == Replication::Async;
         [
-            (self.backup_timeout < self.heartbeat * 2, "backup_timeout must be at least two heartbeats"),
-            (self.backup_timeout > Duration::from_secs(3600), "backup_timeout must be at most an hour"),
+            (
+                self.backup_timeout < self.heartbeat * 2,
+                "backup_timeout must be at least two heartbeats",
+            ),
+            (
+                self.backup_timeout > Duration::from_secs(3600),
+                "backup_timeout must be at most an hour",
+            ),
             (
                 is_async && self.clock_drift_max >= self.election_timeout,
                 "clock_drift_max must be below election_timeout",

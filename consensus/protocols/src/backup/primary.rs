@@ -1,9 +1,10 @@
-//! The primary: it orders writes, replicates them, and decides (Alsberg and Day; PacificA 2.1, 2.2.1).
+//! The primary: it orders writes, replicates them, and decides (Alsberg and Day; PacificA 2.1,
+//! 2.2.1).
 //!
-//! Entries are sent before they are on the primary's own disk, so that all disks work in parallel. Under
-//! synchronous replication a write is decided once it is durable at every replica of the view, including the
-//! primary, and of the proposed next view. Under asynchronous replication the primary's own disk decides, but
-//! only while its lease holds.
+//! Entries are sent before they are on the primary's own disk, so that all disks work in parallel.
+//! Under synchronous replication a write is decided once it is durable at every replica of the
+//! view, including the primary, and of the proposed next view. Under asynchronous replication the
+//! primary's own disk decides, but only while its lease holds.
 //!
 //! Lost messages are detected by heartbeats: the reply contains the backup's progress.
 
@@ -16,13 +17,15 @@ use synod_core::{Index, Members, NodeId, Output, Time, empty_batch};
 use super::message::{Ballot, Body, Entry, Message, Position, Record, ViewNumber};
 use super::{Part, PrimaryBackup};
 use crate::flow::{
-    Contact, Flow, InstallsSnapshots, LeaderBased as _, Leadership, Peer, Progress, Requests as _, extends,
+    Contact, Flow, InstallsSnapshots, LeaderBased as _, Leadership, Peer, Progress, Requests as _,
+    extends,
 };
 
 /// The number of empty entries that are added at once to overtake a member's position.
 const FILLERS_MAX: usize = 1000;
 
-/// A member of a lost history that is further ahead than this is not overtaken: it has to be replaced.
+/// A member of a lost history that is further ahead than this is not overtaken: it has to be
+/// replaced.
 const AHEAD_MAX: u64 = 1 << 20;
 
 /// The state of a primary. It begins with the first entry of its reign.
@@ -30,11 +33,13 @@ pub(super) struct LeaderState {
     leadership: Leadership<BackupProgress>,
     /// The first view of its uninterrupted reign.
     pub(super) reign: ViewNumber,
-    /// Replicas outside the view that are proposed for the next: nothing is decided without them any more.
+    /// Replicas outside the view that are proposed for the next: nothing is decided without them
+    /// any more.
     pub(super) joining: BTreeSet<NodeId>,
     /// The decided position at the previous heartbeat.
     pub(super) decided_before: Index,
-    /// Whether a member supports another proposer or primary, and so confirms nothing before the next view.
+    /// Whether a member supports another proposer or primary, and so confirms nothing before the
+    /// next view.
     pub(super) contested: bool,
     /// A requested configuration.
     pub(super) change: Option<Arc<Members>>,
@@ -49,8 +54,8 @@ pub(crate) struct BackupProgress {
     pub(super) progress: Progress,
     /// When it last had everything, or made progress.
     moved: Time,
-    /// It has applied entries that this primary's history lacks, and waits for a snapshot at or after this
-    /// position.
+    /// It has applied entries that this primary's history lacks, and waits for a snapshot at or
+    /// after this position.
     strays: Option<Index>,
 }
 
@@ -152,7 +157,8 @@ impl PrimaryBackup {
                     snapshots.push(id);
                     break;
                 }
-                let append = self.log.next_append(progress, self.options.replicate_bytes_max, self.now);
+                let append =
+                    self.log.next_append(progress, self.options.replicate_bytes_max, self.now);
                 let Some((previous, entries)) = append else { break };
                 progress.told = self.decided;
                 // Early: the primary's own disk works in parallel, and counts only when it is done.
@@ -204,7 +210,9 @@ impl PrimaryBackup {
             peer.moved = self.now;
         }
         if !(self.quorum_is_near() || self.is_irreplaceable())
-            || self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
+            || self
+                .disk
+                .is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
         {
             return self.resign();
         }
@@ -283,7 +291,8 @@ impl PrimaryBackup {
         }
     }
 
-    /// A member under repair needs a state at `reach`. Its protocol does not run, so it cannot report that it has diverged.
+    /// A member under repair needs a state at `reach`. Its protocol does not run, so it cannot
+    /// report that it has diverged.
     pub(super) fn extend_for_repair(&mut self, reach: Index) {
         if self.overtakes_damaged()
             && reach.0 <= self.log.last().index.0 + AHEAD_MAX
@@ -293,13 +302,14 @@ impl PrimaryBackup {
         }
     }
 
-    /// Extends the log beyond the lost history that a member has applied, so that a snapshot can replace it
-    /// without its positions going back.
+    /// Extends the log beyond the lost history that a member has applied, so that a snapshot can
+    /// replace it without its positions going back.
     pub(super) fn outgrow_strays(&mut self, out: &mut Output<Self>) {
         let Part::Primary(leading) = &self.part else { return };
         let last = self.log.last().index;
         let in_reach = |reach: &Index| reach.0 <= last.0 + AHEAD_MAX;
-        let strays = leading.peers.values().filter_map(|peer| peer.strays).chain([leading.repair_reach]);
+        let strays =
+            leading.peers.values().filter_map(|peer| peer.strays).chain([leading.repair_reach]);
         let Some(reach) = strays.filter(in_reach).max() else { return };
         for _ in 0..FILLERS_MAX {
             if self.log.last().index >= reach || self.is_busy() {

@@ -1,7 +1,7 @@
 //! Linearizable reads after a loss.
 //!
-//! Once a takeover may have lost decided writes, a client may have seen a lost write: reads are refused then,
-//! until the operator sets `after_loss`.
+//! Once a takeover may have lost decided writes, a client may have seen a lost write: reads are
+//! refused then, until the operator sets `after_loss`.
 
 use synod_core::{Index, NodeId, Output, ReadId, Refusal};
 
@@ -30,14 +30,20 @@ impl PrimaryBackup {
     }
 
     /// A backup requests a read index in this view.
-    pub(super) fn on_request_in_view(&mut self, from: NodeId, view: ViewNumber, life: u64, number: u64) {
+    pub(super) fn on_request_in_view(
+        &mut self,
+        from: NodeId,
+        view: ViewNumber,
+        life: u64,
+        number: u64,
+    ) {
         if view == self.view.number && !self.has_lost() {
             self.on_request_index(from, life, number);
         }
     }
 
-    /// Refuses waiting reads if a failover may have lost writes; otherwise the primary starts a round for them,
-    /// and a backup requests an index.
+    /// Refuses waiting reads if a failover may have lost writes; otherwise the primary starts a
+    /// round for them, and a backup requests an index.
     pub(super) fn serve_reads(&mut self, out: &mut Output<Self>) {
         if self.has_lost() && self.leader.is_some() {
             for read in self.clients.reads.take_own() {

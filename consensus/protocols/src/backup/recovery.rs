@@ -1,11 +1,12 @@
 //! Recovery: restart from log records and a snapshot.
 //!
-//! Records restore the log, the snapshot restores the state. A replica always restarts as a backup without a
-//! primary: a former primary must not continue in its view, because it has forgotten what it decided and whom
-//! it had asked. It may become primary again in a new view, and tries so at once.
+//! Records restore the log, the snapshot restores the state. A replica always restarts as a backup
+//! without a primary: a former primary must not continue in its view, because it has forgotten what
+//! it decided and whom it had asked. It may become primary again in a new view, and tries so at
+//! once.
 //!
-//! A lease may depend on what this replica confirmed before the restart, so it supports no other proposer for
-//! an election timeout.
+//! A lease may depend on what this replica confirmed before the restart, so it supports no other
+//! proposer for an election timeout.
 
 use std::sync::Arc;
 
@@ -103,8 +104,8 @@ impl PrimaryBackup {
         replica
     }
 
-    /// Whether to start an election at once: this replica was the primary, or there never was one and it has
-    /// the lowest ID.
+    /// Whether to start an election at once: this replica was the primary, or there never was one
+    /// and it has the lowest ID.
     fn hurries(&self) -> bool {
         let view = &self.view;
         let first: Option<NodeId> = view.members.voters.first().copied();

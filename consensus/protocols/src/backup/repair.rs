@@ -1,4 +1,5 @@
-//! Primary-backup's part in the repair of a damaged replica. Its promises are its view, and its votes on the next one.
+//! Primary-backup's part in the repair of a damaged replica. Its promises are its view, and its
+//! votes on the next one.
 
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use synod_core::repair::{Holdings, Inference, PeerPromises, Repairable, Rules, T
 use synod_core::{NodeId, Wire, wire_struct};
 
 use super::{
-    Accepted, Ballot, Entry, Message, Position, PrimaryBackup, Record, Replication, View, ViewNumber,
+    Accepted, Ballot, Entry, Message, Position, PrimaryBackup, Record, Replication, View,
+    ViewNumber,
 };
 use crate::flow::LeaderBased as _;
 
@@ -58,7 +60,11 @@ fn fact(record: &Record, before: &Bytes) -> Fact {
         Record::Life(life) => return Fact::Life(life),
         Record::Base(last) => return Fact::Base(base(last)),
         Record::Entry { at, entry } => {
-            return Fact::Entry(outline::Entry { at, epoch: entry.view.0.into(), value: entry.body });
+            return Fact::Entry(outline::Entry {
+                at,
+                epoch: entry.view.0.into(),
+                value: entry.body,
+            });
         }
         Record::View(view) => Promises { view: Some(view), ..Promises::default() },
         Record::Promised(promised) => Promises { promised, ..Promises::read(before) },
@@ -75,7 +81,11 @@ fn records(fact: Fact) -> Vec<Record> {
         Fact::Promises(promises) => {
             let Promises { view, promised, accepted } = Promises::read(&promises);
             let accepted = accepted.map(|(ballot, next)| Record::Accepted { ballot, next });
-            view.map(Record::View).into_iter().chain(accepted).chain([Record::Promised(promised)]).collect()
+            view.map(Record::View)
+                .into_iter()
+                .chain(accepted)
+                .chain([Record::Promised(promised)])
+                .collect()
         }
         Fact::Base(base) => vec![Record::Base(position(&base))],
         Fact::Entry(outline::Entry { at, epoch, value }) => {
@@ -92,10 +102,16 @@ fn holdings(replica: &PrimaryBackup, peer: NodeId) -> Holdings<Record> {
     let is_durable = replica.disk.holds(replica.view_lsn);
     let view = replica.view.number;
     if replica.view.primary == Some(replica.id) && !is_durable {
-        records.retain(|record| !matches!(record, Record::Entry { entry, .. } if entry.view == view));
+        records
+            .retain(|record| !matches!(record, Record::Entry { entry, .. } if entry.view == view));
     }
     let snapshot = replica.snapshots.saved().copied().map(base);
-    Holdings { records, snapshot, is_leader: replica.leads() && is_durable, peer_life: replica.life_of(peer) }
+    Holdings {
+        records,
+        snapshot,
+        is_leader: replica.leads() && is_durable,
+        peer_life: replica.life_of(peer),
+    }
 }
 
 fn terms(outline: &Outline) -> Terms {
@@ -115,15 +131,17 @@ fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
     }
 }
 
-/// The newest view, with the highest promise and vote that any peer has given on the next. Every replica of that view
-/// that has entered it has all its decisions.
+/// The newest view, with the highest promise and vote that any peer has given on the next. Every
+/// replica of that view that has entered it has all its decisions.
 fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {
-    let mut own = Promises::read(&peers.iter().fold(own.clone(), |own, (_, peer)| learn(&own, peer)));
+    let mut own =
+        Promises::read(&peers.iter().fold(own.clone(), |own, (_, peer)| learn(&own, peer)));
     let mut sources = Vec::new();
     for (id, peer) in peers.iter().map(|(id, promises)| (*id, Promises::read(promises))) {
         if peer.number() == own.number() {
             own.promised = own.promised.max(peer.promised);
-            own.accepted = own.accepted.into_iter().chain(peer.accepted).max_by_key(|(ballot, _)| *ballot);
+            own.accepted =
+                own.accepted.into_iter().chain(peer.accepted).max_by_key(|(ballot, _)| *ballot);
             sources.extend(own.view.as_ref().is_none_or(|view| view.contains(id)).then_some(id));
         }
     }
@@ -137,7 +155,8 @@ fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'s
     }
     // It may have led in that view, or voted in it with members that it does not know.
     if let Some((_, next)) = &own.accepted
-        && (next.primary == Some(me) || own.view.as_ref().is_some_and(|view| view.members != next.members))
+        && (next.primary == Some(me)
+            || own.view.as_ref().is_some_and(|view| view.members != next.members))
     {
         return Err("the others have not completed a view change");
     }

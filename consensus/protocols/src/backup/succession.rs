@@ -1,13 +1,15 @@
 //! The choice of the next view, and the transition into it.
 //!
-//! There are two cases (Oki and Liskov, section 4; PacificA, 2.2.2 and 2.2.3). A *takeover*: without a primary,
-//! a member gathers promises, and the replica of the last view with the longest log among those becomes
-//! primary. A *change* by the primary: a backup that delays decisions is excluded; a member that has caught up
-//! is included; members are added, promoted and removed on request; leadership is transferred.
+//! There are two cases (Oki and Liskov, section 4; PacificA, 2.2.2 and 2.2.3). A *takeover*:
+//! without a primary, a member gathers promises, and the replica of the last view with the longest
+//! log among those becomes primary. A *change* by the primary: a backup that delays decisions is
+//! excluded; a member that has caught up is included; members are added, promoted and removed on
+//! request; leadership is transferred.
 //!
-//! Every replica in a view has everything decided before it. For members of the last view that holds already.
-//! The primary ensures it for a new one: it must have all that this primary took over and all that it decided
-//! since, and from the moment that it is proposed nothing is decided without it.
+//! Every replica in a view has everything decided before it. For members of the last view that
+//! holds already. The primary ensures it for a new one: it must have all that this primary took
+//! over and all that it decided since, and from the moment that it is proposed nothing is decided
+//! without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +44,8 @@ impl Reinstatements {
 }
 
 impl PrimaryBackup {
-    /// The view after a failed primary, given these promises; `None` if none comes from the last view.
+    /// The view after a failed primary, given these promises; `None` if none comes from the last
+    /// view.
     pub(super) fn takeover(&self, promises: &BTreeMap<NodeId, Promise>) -> Option<View> {
         let (view, members) = (&self.view, &self.view.members);
         let primary = self.successor(promises)?;
@@ -51,32 +54,49 @@ impl PrimaryBackup {
         self.pad(&mut backups, primary, members);
         let end = |node: NodeId| promises.get(&node)?.last.map(|last| (last.view, last.index));
         let may_have_more = |old: NodeId| end(old).is_none() || end(old) > end(primary);
-        let may_lose = view.replication == Replication::Async && view.primary.is_some_and(may_have_more);
+        let may_lose =
+            view.replication == Replication::Async && view.primary.is_some_and(may_have_more);
         let number = view.number.next();
         let loss = self.loss(number, may_lose);
         let replication = self.options.replication;
-        Some(View { number, primary: Some(primary), backups, members: members.clone(), replication, loss })
+        Some(View {
+            number,
+            primary: Some(primary),
+            backups,
+            members: members.clone(),
+            replication,
+            loss,
+        })
     }
 
-    /// The replica of the last view with the longest log, which loses the fewest writes and has the least to resend.
-    /// But the old primary has just failed to decide more, perhaps because it can only reach this proposer.
+    /// The replica of the last view with the longest log, which loses the fewest writes and has the
+    /// least to resend. But the old primary has just failed to decide more, perhaps because it can
+    /// only reach this proposer.
     pub(super) fn furthest(&self, promises: &BTreeMap<NodeId, Promise>) -> Option<NodeId> {
         let view = &self.view;
         let eligible = promises.iter().filter(|(node, _)| view.contains(**node));
         let ends = eligible.filter_map(|(node, promise)| Some((*node, promise.last?)));
-        // Every replica of a synchronous view has all decided entries, unless older copies of the volumes were put back.
-        // Then a replica that lacks some must not be preferred to the old primary.
+        // Every replica of a synchronous view has all decided entries, unless older copies of the
+        // volumes were put back. Then a replica that lacks some must not be preferred to the old
+        // primary.
         let is_lossless = view.replication == Replication::Sync && view.loss == ViewNumber(0);
         let rank = |(node, Position { index, view: made_in }): &(NodeId, Position)| {
             let is_old = view.primary == Some(*node);
             let lacks_decisions = is_lossless && *index < self.decided;
-            (!lacks_decisions, self.prefers_backups() && !is_old, *made_in, *index, is_old, *node == self.id)
+            (
+                !lacks_decisions,
+                self.prefers_backups() && !is_old,
+                *made_in,
+                *index,
+                is_old,
+                *node == self.id,
+            )
         };
         ends.max_by_key(rank).map(|(node, _)| node)
     }
 
-    /// Adds silent members of the last view if there are too few copies, until others have caught up. Writes
-    /// block meanwhile.
+    /// Adds silent members of the last view if there are too few copies, until others have caught
+    /// up. Writes block meanwhile.
     fn pad(&self, backups: &mut BTreeSet<NodeId>, primary: NodeId, members: &Members) {
         for node in self.view.all() {
             if backups.len() + 1 >= self.view.copies_min(members) {
@@ -94,8 +114,12 @@ impl PrimaryBackup {
         let members = leading.change.clone().unwrap_or_else(|| self.view.members.clone());
         let stays = |node: NodeId| match leading.peers.get(&node) {
             _ if self.suspicions.is_unreachable(node) => false,
-            Some(peer) if self.view.contains(node) => peer.is_lively(self.now, self.backup_patience()),
-            Some(peer) => peer.is_lively(self.now, self.backup_patience()) && self.may_join(leading, node),
+            Some(peer) if self.view.contains(node) => {
+                peer.is_lively(self.now, self.backup_patience())
+            }
+            Some(peer) => {
+                peer.is_lively(self.now, self.backup_patience()) && self.may_join(leading, node)
+            }
             None => false,
         };
         let mut backups: BTreeSet<NodeId> =
@@ -113,7 +137,9 @@ impl PrimaryBackup {
             return None;
         }
         let replication = self.options.replication;
-        let same = primary == self.id && backups == self.view.backups && replication == self.view.replication;
+        let same = primary == self.id
+            && backups == self.view.backups
+            && replication == self.view.replication;
         if same && leading.change.is_none() && !leading.contested {
             return None;
         }
@@ -190,8 +216,8 @@ impl PrimaryBackup {
         }
         self.part = Part::Backup;
         self.leader = self.view.primary.filter(|_| !chosen);
-        // Decided entries are the same everywhere, except for those that a failover lost: that must be checked
-        // first.
+        // Decided entries are the same everywhere, except for those that a failover lost: that must
+        // be checked first.
         self.verified = if self.may_stray() { Index::ZERO } else { self.decided };
         // Gives the new primary time for its first message.
         self.heard = Some(self.now);
@@ -200,7 +226,8 @@ impl PrimaryBackup {
 
     /// Whether the present view, or one that this replica would propose, is asynchronous.
     pub(super) fn is_asynchronous(&self) -> bool {
-        self.view.replication == Replication::Async || self.options.replication == Replication::Async
+        self.view.replication == Replication::Async
+            || self.options.replication == Replication::Async
     }
 
     /// Whether this replica may have applied entries that the primary's history lacks.

@@ -66,7 +66,10 @@ mod tests {
         };
         assert_eq!(View::decode_all(sound.to_bytes()), Ok(sound.clone()));
         for primary in [None, Some(NodeId(0)), Some(NodeId(2)), Some(NodeId(3))] {
-            assert!(View::decode_all(View { primary, ..sound.clone() }.to_bytes()).is_err(), "{primary:?}");
+            assert!(
+                View::decode_all(View { primary, ..sound.clone() }.to_bytes()).is_err(),
+                "{primary:?}"
+            );
         }
         let late = View { loss: ViewNumber(2), ..sound };
         assert!(View::decode_all(late.to_bytes()).is_err());

@@ -1,11 +1,13 @@
-//! Randomised consensus, after Ben-Or, "Another Advantage of Free Choice" (PODC 1983): one decision between 0 and 1, without a leader and
-//! without a clock, where a minority may stop.
+//! Randomised consensus, after Ben-Or, "Another Advantage of Free Choice" (PODC 1983): one decision
+//! between 0 and 1, without a leader and without a clock, where a minority may stop.
 //!
-//! Fischer, Lynch and Paterson leave no deterministic way to decide in every schedule; this one throws a coin. In each round every replica
-//! reports its value and waits for the reports of all but `f`. If more than half of all replicas report one value it proposes that, else
-//! nothing. It waits for the proposals of all but `f` again: `f + 1` for one value decide; a single one is taken over; none: the coin says
-//! what the next round begins with. Two values are never proposed in one round, for two majorities would meet; and what `f + 1` have proposed
-//! everybody hears of, so after a decision there is no other value left.
+//! Fischer, Lynch and Paterson leave no deterministic way to decide in every schedule; this one
+//! throws a coin. In each round every replica reports its value and waits for the reports of all
+//! but `f`. If more than half of all replicas report one value it proposes that, else nothing. It
+//! waits for the proposals of all but `f` again: `f + 1` for one value decide; a single one is
+//! taken over; none: the coin says what the next round begins with. Two values are never proposed
+//! in one round, for two majorities would meet; and what `f + 1` have proposed everybody hears of,
+//! so after a decision there is no other value left.
 //!
 //! | file | what |
 //! |---|---|
@@ -14,9 +16,11 @@
 //! | `options` | what a person may choose |
 //! | `mutants` | one rule left out at a time, for tests |
 //!
-//! Beyond the paper: replicas that stop come back with what they had said, because their disks hold it before it is sent; and a replica that
-//! misses something asks for it, because messages may be lost here. A replica without a proposal begins with the first value that it hears of.
-//! Left out: liars, for whom the paper has a second protocol; and a log: this decides once, and delivers that at position 1.
+//! Beyond the paper: replicas that stop come back with what they had said, because their disks hold
+//! it before it is sent; and a replica that misses something asks for it, because messages may be
+//! lost here. A replica without a proposal begins with the first value that it hears of. Left out:
+//! liars, for whom the paper has a second protocol; and a log: this decides once, and delivers that
+//! at position 1.
 
 mod message;
 mod mutants;
@@ -27,8 +31,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use synod_core::{
-    Batch, Command, CommandId, Index, Input, Lsn, Members, NodeId, Output, Protocol, Refusal, Rng, Role,
-    Status, Time,
+    Batch, Command, CommandId, Index, Input, Lsn, Members, NodeId, Output, Protocol, Refusal, Rng,
+    Role, Status, Time,
 };
 
 use crate::opening::{Start, opens};
@@ -44,7 +48,8 @@ const PLACE: Index = Index(1);
 /// A replica that takes part in one decision.
 ///
 /// Invariants:
-/// - it reports once and proposes once in a round, and both are on its disk before anybody else hears them;
+/// - it reports once and proposes once in a round, and both are on its disk before anybody else
+///   hears them;
 /// - `decided` never changes once it is there.
 pub struct BenOr {
     id: NodeId,
@@ -100,7 +105,9 @@ impl Protocol for BenOr {
     fn step(&mut self, now: Time, input: Input<Message>, out: &mut Output<Self>) {
         self.now = self.now.max(now);
         match input {
-            Input::Message { from, message } if self.members.voters.contains(&from) && from != self.id => {
+            Input::Message { from, message }
+                if self.members.voters.contains(&from) && from != self.id =>
+            {
                 self.hear(from, message, out);
             }
             Input::Propose(batch) => self.wish(batch, out),
@@ -118,7 +125,8 @@ impl Protocol for BenOr {
         if self.is_at_work() && self.retry_at <= self.now {
             self.retry_at = self.now + self.options.retry;
             for to in self.others() {
-                // A replica without a value begins with this one; one that has gone on repeats its messages.
+                // A replica without a value begins with this one; one that has gone on repeats its
+                // messages.
                 self.repeat(to, self.round, out);
                 // A question promises nothing.
                 out.send_early(to, Message::Missing { round: self.round });
@@ -153,7 +161,8 @@ impl Protocol for BenOr {
     }
 }
 
-const NO_LOG: &str = "ben-or decides once between two values: there is no log to read or to reconfigure";
+const NO_LOG: &str =
+    "ben-or decides once between two values: there is no log to read or to reconfigure";
 
 impl BenOr {
     /// What was decided, if anything was.
@@ -194,7 +203,10 @@ impl BenOr {
             out.deliver(PLACE, Batch::from([Command { id, payload }]));
         }
         for batch in self.waiting.drain(..) {
-            out.refuse(batch, Refusal::Invalid(format!("decided already, for all: {}", u8::from(value))));
+            out.refuse(
+                batch,
+                Refusal::Invalid(format!("decided already, for all: {}", u8::from(value))),
+            );
         }
     }
 

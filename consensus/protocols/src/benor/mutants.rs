@@ -1,7 +1,8 @@
-//! The rules of Ben-Or's protocol that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of Ben-Or's protocol that tests leave out, one at a time, to see whether tests and
+//! simulations notice.
 //!
-//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its exception is constantly
-//! false and costs nothing.
+//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its
+//! exception is constantly false and costs nothing.
 
 use super::{BenOr, Record};
 use crate::options::has_mutants;
@@ -25,7 +26,8 @@ impl BenOr {
         if self.has(Mutant::OneDecides) { 1 } else { self.faults() + 1 }
     }
 
-    /// More than half of all must report a value before it is proposed: so two values never are in one round.
+    /// More than half of all must report a value before it is proposed: so two values never are in
+    /// one round.
     pub(super) fn is_majority(&self, reports: usize) -> bool {
         reports * 2 + if self.has(Mutant::HalfProposes) { 2 } else { 0 } > self.members.voters.len()
     }

@@ -10,8 +10,8 @@ options! {
     pub struct Options {
         /// Who misses messages for so long asks for them.
         retry: Duration = Duration::from_millis(100),
-        /// Whether a coin is thrown. Without, the next value is that of the round's number, odd or even: a deterministic protocol,
-        /// which some schedule keeps from deciding for ever.
+        /// Whether a coin is thrown. Without, the next value is that of the round's number, odd or
+        /// even: a deterministic protocol, which some schedule keeps from deciding for ever.
         coin: bool = true,
     }
 }
@@ -19,6 +19,9 @@ options! {
 impl Options {
     fn rules(&self) -> impl IntoIterator<Item = (bool, &'static str)> {
         let hour = Duration::from_secs(3600);
-        [(self.retry.is_zero() || self.retry > hour, "retry must be above zero and at most an hour")]
+        [(
+            self.retry.is_zero() || self.retry > hour,
+            "retry must be above zero and at most an hour",
+        )]
     }
 }

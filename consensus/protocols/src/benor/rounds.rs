@@ -10,7 +10,8 @@ use super::message::{Message, Record};
 /// What lies further ahead than so many rounds is not kept: it is asked for when its time has come.
 const AHEAD_MAX: u64 = 64;
 
-/// What was said longer ago than so many rounds is forgotten. Who is that far behind hears of the decision.
+/// What was said longer ago than so many rounds is forgotten. Who is that far behind hears of the
+/// decision.
 const SAID_MAX: usize = 4096;
 
 /// What a replica waits for.
@@ -105,8 +106,10 @@ impl BenOr {
     }
 
     pub(super) fn hear(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
-        if let (Some(value), Message::Report { .. } | Message::Propose { .. } | Message::Missing { .. }) =
-            (self.decided, &message)
+        if let (
+            Some(value),
+            Message::Report { .. } | Message::Propose { .. } | Message::Missing { .. },
+        ) = (self.decided, &message)
         {
             // A decision is a fact, not a promise.
             return out.send_early(from, Message::Decided { value });
@@ -145,7 +148,8 @@ impl BenOr {
             match self.phase {
                 Phase::Reporting if reported >= enough => {
                     let count = |value| reports.values().filter(|report| **report == value).count();
-                    let majority = [true, false].into_iter().find(|value| self.is_majority(count(*value)));
+                    let majority =
+                        [true, false].into_iter().find(|value| self.is_majority(count(*value)));
                     self.propose(majority, out);
                 }
                 Phase::Proposing if proposed >= enough => {

@@ -1,13 +1,15 @@
-//! Causal broadcast and delivery (Birman, Schiper, Stephenson 1991, section 5.1: the protocol CBCAST for one
-//! group).
+//! Causal broadcast and delivery (Birman, Schiper, Stephenson 1991, section 5.1: the protocol
+//! CBCAST for one group).
 //!
-//! "Before sending m, process p increments its own entry of its vector clock and timestamps m with it. On
-//! receipt of m from p, process q delays its delivery until it has delivered the message of p before it, and
-//! everything that p had delivered when it sent m." The log stores broadcast messages, *casts*, in such an
-//! order, so a restarted replica delivers them in the same order again.
+//! "Before sending m, process p increments its own entry of its vector clock and timestamps m with
+//! it. On receipt of m from p, process q delays its delivery until it has delivered the message of
+//! p before it, and everything that p had delivered when it sent m." The log stores broadcast
+//! messages, *casts*, in such an order, so a restarted replica delivers them in the same order
+//! again.
 //!
-//! *Accepted* casts are in the log; *delivered* ones are also durable. A new cast depends on all accepted ones,
-//! which is more than its client can have seen, but costs nothing, because the disk writes in order.
+//! *Accepted* casts are in the log; *delivered* ones are also durable. A new cast depends on all
+//! accepted ones, which is more than its client can have seen, but costs nothing, because the disk
+//! writes in order.
 
 use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
@@ -64,7 +66,8 @@ impl Causal {
         if let Err(reason) = self.check_membership() {
             return out.decline(reason);
         }
-        // Includes accepted changes that are not delivered yet: otherwise a second change would undo the first.
+        // Includes accepted changes that are not delivered yet: otherwise a second change would
+        // undo the first.
         let mut members = self.delivered.members.clone();
         for (_, entry) in self.log.after(self.delivered.at()) {
             if let Body::Members(accepted) = &entry.cast.body {
@@ -78,12 +81,14 @@ impl Causal {
         }
     }
 
-    /// Broadcasts what was proposed, unless enough own casts wait for the disk; batches that arrive meanwhile
-    /// are joined.
+    /// Broadcasts what was proposed, unless enough own casts wait for the disk; batches that arrive
+    /// meanwhile are joined.
     pub(super) fn cast_proposed(&mut self, out: &mut Output<Self>) {
         let own = |entry: &Entry| entry.cast.origin == self.id;
-        let inflight =
-            self.log.after(self.delivered.at()).filter(|(_, entry)| own(entry) && entry.lsn > self.durable);
+        let inflight = self
+            .log
+            .after(self.delivered.at())
+            .filter(|(_, entry)| own(entry) && entry.lsn > self.durable);
         if self.proposed.is_empty() || inflight.count() >= self.options.inflight_max {
             return;
         }
@@ -111,7 +116,8 @@ impl Causal {
         then: Then,
         out: &mut Output<Self>,
     ) {
-        // Ignores removed members: see `membership`. A replica that has not joined yet accepts casts from all.
+        // Ignores removed members: see `membership`. A replica that has not joined yet accepts
+        // casts from all.
         let members = &self.delivered.members;
         if !members.is_empty() && !members.contains(from) {
             return;
@@ -125,7 +131,8 @@ impl Causal {
         }
         for cast in casts {
             // A cast of this replica that it does not know itself is invalid.
-            let known = self.log.accepted().get(cast.origin) >= cast.number || cast.origin == self.id;
+            let known =
+                self.log.accepted().get(cast.origin) >= cast.number || cast.origin == self.id;
             // A clock so far ahead is invalid: replicas that adopted it could have no later ones.
             if known || cast.last_clock() > CLOCK_ACCEPTED_MAX {
                 continue;
@@ -139,7 +146,8 @@ impl Causal {
         }
     }
 
-    /// The delivery condition of the paper: the next cast of its origin, with all its dependencies here.
+    /// The delivery condition of the paper: the next cast of its origin, with all its dependencies
+    /// here.
     fn may_accept(&self, cast: &Cast) -> bool {
         self.log.accepted().get(cast.origin) + 1 == cast.number && self.has_dependencies(cast)
     }
@@ -154,7 +162,9 @@ impl Causal {
                 needed
             });
             let ready = self.waiting.casts.values().find(|cast| self.may_accept(cast));
-            let Some((origin, number)) = ready.map(|cast| (cast.origin, cast.number)) else { return };
+            let Some((origin, number)) = ready.map(|cast| (cast.origin, cast.number)) else {
+                return;
+            };
             if let Some(cast) = self.waiting.take(origin, number) {
                 self.accept(cast, out);
             }
@@ -214,8 +224,11 @@ impl Causal {
             return;
         }
         for (id, peer) in &self.peers {
-            // A silent peer is updated when it speaks again, and a removed one gets only its removal.
-            if !peer.is_awake(self.now, self.options.gossip) || !self.delivered.members.contains(*id) {
+            // A silent peer is updated when it speaks again, and a removed one gets only its
+            // removal.
+            if !peer.is_awake(self.now, self.options.gossip)
+                || !self.delivered.members.contains(*id)
+            {
                 continue;
             }
             self.send_cast(*id, Message::Cast { casts: casts.clone(), then: Then::Nothing }, out);

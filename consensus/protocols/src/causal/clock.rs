@@ -1,15 +1,16 @@
 //! The hybrid logical clock (Kulkarni, Demirbas, Madappa, Avva, Leone, 2014).
 //!
-//! A Lamport clock (1978) respects causality, but says nothing about real time; a physical clock does, but may
-//! be wrong. The hybrid is a Lamport clock that follows the physical one: it never contradicts causality, even
-//! if physical clocks are wrong, and stays close to them if they are right. So "last writer wins" means what
-//! users expect, as far as the physical clocks agree.
+//! A Lamport clock (1978) respects causality, but says nothing about real time; a physical clock
+//! does, but may be wrong. The hybrid is a Lamport clock that follows the physical one: it never
+//! contradicts causality, even if physical clocks are wrong, and stays close to them if they are
+//! right. So "last writer wins" means what users expect, as far as the physical clocks agree.
 //!
-//! One number of 64 bits: milliseconds since 1970, and below them a 16-bit counter for what happens within one
-//! of them (the paper's section 6.2 packs it alike); a counter that overflows borrows from the milliseconds,
-//! which is a Lamport clock's own way. Left out: the bound on how far ahead another replica's clock may be
-//! (section 5). A replica whose physical clock is an hour fast advances all others' hybrid clocks and wins
-//! against concurrent writes for that hour; causality is preserved.
+//! One number of 64 bits: milliseconds since 1970, and below them a 16-bit counter for what happens
+//! within one of them (the paper's section 6.2 packs it alike); a counter that overflows borrows
+//! from the milliseconds, which is a Lamport clock's own way. Left out: the bound on how far ahead
+//! another replica's clock may be (section 5). A replica whose physical clock is an hour fast
+//! advances all others' hybrid clocks and wins against concurrent writes for that hour; causality
+//! is preserved.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ const COUNTER_BITS: u32 = 16;
 
 /// A replica's hybrid clock.
 ///
-/// Invariant: `last` is at least the clock of everything that this replica has accepted, so every new one is
-/// later.
+/// Invariant: `last` is at least the clock of everything that this replica has accepted, so every
+/// new one is later.
 #[derive(Clone, Debug)]
 pub(super) struct Clock {
     last: u64,
@@ -62,8 +63,8 @@ mod tests {
         Time::ZERO + Duration::from_millis(ms)
     }
 
-    /// The hybrid clock follows the physical one, is never behind a clock that it has seen, and never repeats
-    /// (figure 6 of the paper).
+    /// The hybrid clock follows the physical one, is never behind a clock that it has seen, and
+    /// never repeats (figure 6 of the paper).
     #[test]
     fn the_clock_follows_the_watch_and_what_it_saw() {
         let mut clock = Clock::new(Duration::from_millis(100));

@@ -1,17 +1,17 @@
 //! Snapshots: dropping old casts, and catching up where they are gone.
 //!
-//! A snapshot holds the state after a set of deliveries, which a vector clock describes. Another replica can
-//! use it in one of two ways:
+//! A snapshot holds the state after a set of deliveries, which a vector clock describes. Another
+//! replica can use it in one of two ways:
 //!
-//! - **Adopt it**, if the snapshot has everything that this replica's log lacks: then the log has everything
-//!   that the snapshot lacks, and it is delivered again on top. No acknowledged write is lost, and in the end
-//!   nothing has gone back.
-//! - **Merge it**, if both sides have dropped casts that the other lacks, as after a long partition. The state
-//!   machine merges the two states and saves the result as a snapshot, which is then adopted. Meanwhile this
-//!   replica continues.
+//! - **Adopt it**, if the snapshot has everything that this replica's log lacks: then the log has
+//!   everything that the snapshot lacks, and it is delivered again on top. No acknowledged write is
+//!   lost, and in the end nothing has gone back.
+//! - **Merge it**, if both sides have dropped casts that the other lacks, as after a long
+//!   partition. The state machine merges the two states and saves the result as a snapshot, which
+//!   is then adopted. Meanwhile this replica continues.
 //!
-//! A snapshot file is named after its position. Different states may have the same position, so a foreign
-//! snapshot is only adopted at a position after all own ones.
+//! A snapshot file is named after its position. Different states may have the same position, so a
+//! foreign snapshot is only adopted at a position after all own ones.
 
 use synod_core::{Index, NodeId, Output, SnapshotRef};
 
@@ -63,13 +63,15 @@ impl Causal {
     pub(super) fn snapshot_saved(&mut self, snapshot: SnapshotRef, out: &mut Output<Self>) {
         if let Some(merged) = self.compaction.merging.take_if(|past| past.at() == snapshot.at) {
             self.take_over(merged, snapshot, out);
-        } else if let Some(frozen) = self.compaction.freezing.take_if(|past| past.at() == snapshot.at) {
+        } else if let Some(frozen) =
+            self.compaction.freezing.take_if(|past| past.at() == snapshot.at)
+        {
             self.compaction.saved = Some(frozen);
         }
     }
 
-    /// Appends the records that rebuild this replica above its newest snapshot, and the casts that others may
-    /// still need.
+    /// Appends the records that rebuild this replica above its newest snapshot, and the casts that
+    /// others may still need.
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         let Prefix { vector, clock, members } = self.log.base().clone();
         records.push(Record::Base { vector, clock, members });
@@ -84,8 +86,10 @@ impl Causal {
             return;
         }
         let fits = |saved: &&Prefix| {
-            let holds_all = saved.vector.dominates(&peer.has.forgot) && saved.at().0 > peer.has.saved;
-            // If not even the present state has everything that the peer has dropped, the peer has to merge.
+            let holds_all =
+                saved.vector.dominates(&peer.has.forgot) && saved.at().0 > peer.has.saved;
+            // If not even the present state has everything that the peer has dropped, the peer has
+            // to merge.
             let must_merge = !self.delivered.vector.dominates(&peer.has.forgot);
             !peer.has.known.dominates(&saved.vector) && (holds_all || must_merge)
         };
@@ -94,7 +98,8 @@ impl Causal {
             return out.want_snapshot();
         };
         if saved.at().0 == peer.has.saved {
-            // Two states at one position: one replica moves on with an empty cast, and takes a snapshot there.
+            // Two states at one position: one replica moves on with an empty cast, and takes a
+            // snapshot there.
             if self.id < to && self.check_membership().is_ok() && saved.at() == self.log.last() {
                 self.cast(super::Body::Batch(synod_core::empty_batch()), out);
             }
@@ -120,7 +125,11 @@ impl Causal {
         let known = &self.delivered.members;
         let welcome = known.is_empty() || known.contains(from);
         let sound = past.at() == snapshot.at && clock <= CLOCK_ACCEPTED_MAX;
-        if self.adopting.is_some() || !welcome || !sound || self.log.accepted().dominates(&past.vector) {
+        if self.adopting.is_some()
+            || !welcome
+            || !sound
+            || self.log.accepted().dominates(&past.vector)
+        {
             return;
         }
         if self.compaction.merging.is_some() {
@@ -143,8 +152,8 @@ impl Causal {
 
     /// Adopts a snapshot's state, and delivers again what the snapshot lacks.
     fn take_over(&mut self, past: Prefix, snapshot: SnapshotRef, out: &mut Output<Self>) {
-        // The checkpoint replaces this record; only its number matters, which tells when the checkpoint is
-        // durable.
+        // The checkpoint replaces this record; only its number matters, which tells when the
+        // checkpoint is durable.
         let lsn = out.record(Record::Base {
             vector: past.vector.clone(),
             clock: past.clock,

@@ -1,10 +1,10 @@
 //! Anti-entropy: casts are resent until every replica has them.
 //!
-//! Replicas exchange what they have (Have): regularly while there is news, and rarely otherwise. A replica
-//! resends what another one lacks: its own casts first; and those of others when they are overdue, because
-//! their origin may have failed or may not reach that replica. So a cast spreads from any replica that has it,
-//! and is lost only with all of them. Casts are sent in the sender's own order of delivery, in which the
-//! receiver can accept them.
+//! Replicas exchange what they have (Have): regularly while there is news, and rarely otherwise. A
+//! replica resends what another one lacks: its own casts first; and those of others when they are
+//! overdue, because their origin may have failed or may not reach that replica. So a cast spreads
+//! from any replica that has it, and is lost only with all of them. Casts are sent in the sender's
+//! own order of delivery, in which the receiver can accept them.
 //!
 //! A member that lacks casts which are no longer kept gets a snapshot (`compaction`).
 
@@ -17,7 +17,8 @@ use super::stability::Floor;
 use super::{Causal, Message};
 use crate::causal::log::bytes_of;
 
-/// The rounds of gossip after the last news, in case some are lost; after that only every tenth is held.
+/// The rounds of gossip after the last news, in case some are lost; after that only every tenth is
+/// held.
 const ROUNDS_AFTER_NEWS: u32 = 3;
 
 /// Without news only every so many rounds of gossip are held.
@@ -134,7 +135,8 @@ impl Causal {
         }
         let is_news = self.told != self.delivered;
         self.quiet_rounds = if is_news { 0 } else { self.quiet_rounds.saturating_add(1) };
-        if self.quiet_rounds >= ROUNDS_AFTER_NEWS && !self.quiet_rounds.is_multiple_of(QUIET_ROUNDS) {
+        if self.quiet_rounds >= ROUNDS_AFTER_NEWS && !self.quiet_rounds.is_multiple_of(QUIET_ROUNDS)
+        {
             return;
         }
         self.told = self.delivered.clone();
@@ -165,7 +167,9 @@ impl Causal {
         }
         // A removed member stays a peer until it knows of its removal.
         peers.retain(|member, peer| match delivered.members.removed.get(member) {
-            Some((origin, number)) => peer.due || peer.tell || peer.has.known.get(*origin) < *number,
+            Some((origin, number)) => {
+                peer.due || peer.tell || peer.has.known.get(*origin) < *number
+            }
             None => true,
         });
     }
@@ -173,7 +177,8 @@ impl Causal {
     /// Replies to peers that ask, and sends missing casts.
     pub(super) fn answer_peers(&mut self, out: &mut Output<Self>) {
         let everything_delivered = self.delivered.at() == self.log.last();
-        let waiting = self.peers.iter().filter(|(_, peer)| peer.tell || peer.due).map(|(id, _)| *id);
+        let waiting =
+            self.peers.iter().filter(|(_, peer)| peer.tell || peer.due).map(|(id, _)| *id);
         for id in waiting.collect::<Vec<_>>() {
             let Some(peer) = self.peers.get_mut(&id) else { continue };
             let tell = everything_delivered && std::mem::take(&mut peer.tell);
@@ -206,7 +211,11 @@ impl Causal {
             let cast = &entry.cast;
             let fresh = now.since(entry.since) < resend;
             let said = at <= peer.again.0 && now.since(peer.again.1) < resend;
-            if peer.has.known.get(cast.origin) >= cast.number || fresh || said || !self.passes_on(cast) {
+            if peer.has.known.get(cast.origin) >= cast.number
+                || fresh
+                || said
+                || !self.passes_on(cast)
+            {
                 continue;
             }
             if bytes >= self.options.cast_bytes_max {
@@ -223,7 +232,8 @@ impl Causal {
         // Early: these casts were delivered, so they are durable.
         out.send_early(to, Message::Cast { casts, then });
         if let Some(peer) = self.peers.get_mut(&to) {
-            // Later ones may be sent sooner than necessary, which is better than a new timeout for each loss.
+            // Later ones may be sent sooner than necessary, which is better than a new timeout for
+            // each loss.
             peer.again = (reached, now);
         }
     }

@@ -1,8 +1,8 @@
 //! The log of casts, in the order in which this replica delivers them.
 //!
-//! Casts are kept for two reasons: those after the newest snapshot are delivered again after a restart, and
-//! those that some member may lack are resent. Before them is the base: the deliveries that only the state
-//! contains. A member that lacks any of those gets a snapshot.
+//! Casts are kept for two reasons: those after the newest snapshot are delivered again after a
+//! restart, and those that some member may lack are resent. Before them is the base: the deliveries
+//! that only the state contains. A member that lacks any of those gets a snapshot.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -53,7 +53,8 @@ impl Prefix {
 
 /// The kept casts.
 ///
-/// Invariant: entry `i` is the delivery at `base.at() + 1 + i`; each origin's numbers follow one another without gaps, from the base on.
+/// Invariant: entry `i` is the delivery at `base.at() + 1 + i`; each origin's numbers follow one
+/// another without gaps, from the base on.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     base: Prefix,
@@ -118,7 +119,11 @@ impl Log {
     pub(super) fn after(&self, at: Index) -> impl Iterator<Item = (Index, &Entry)> {
         let first = self.base.at().0;
         let skip = usize::try_from(at.0.saturating_sub(first)).unwrap_or(usize::MAX);
-        self.entries.iter().enumerate().skip(skip).map(move |(i, entry)| (Index(first + 1 + i as u64), entry))
+        self.entries
+            .iter()
+            .enumerate()
+            .skip(skip)
+            .map(move |(i, entry)| (Index(first + 1 + i as u64), entry))
     }
 
     /// All kept casts.
@@ -146,7 +151,8 @@ impl Log {
 
     /// Replaces the base with that of a snapshot; casts that it lacks stay, in their order.
     ///
-    /// That order still respects causality: every dependency is in the snapshot, or stays before its cast.
+    /// That order still respects causality: every dependency is in the snapshot, or stays before
+    /// its cast.
     pub(super) fn rebase(&mut self, base: Prefix) {
         let entries = std::mem::take(&mut self.entries);
         *self = Log::new(base);

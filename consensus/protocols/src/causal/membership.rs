@@ -1,14 +1,16 @@
 //! Membership without agreement: a set that converges under concurrent changes.
 //!
-//! Two replicas may change the membership at the same time. So it is a two-phase set (Shapiro et al. 2011): the
-//! nodes that were ever added, and those that were ever removed. Changes are broadcast as casts, each with the
-//! whole set as its origin knows it, and merged on delivery. IDs are never reused, so a removal is permanent.
+//! Two replicas may change the membership at the same time. So it is a two-phase set (Shapiro et
+//! al. 2011): the nodes that were ever added, and those that were ever removed. Changes are
+//! broadcast as casts, each with the whole set as its origin knows it, and merged on delivery. IDs
+//! are never reused, so a removal is permanent.
 //!
-//! A new member joins by catching up: it gets every cast, or a snapshot, and takes part once it has delivered
-//! the change that adds it. A removed member's casts stay, and so does its entry in every vector clock. Casts
-//! that only it had at its removal are lost: a replica that has delivered the removal accepts no more casts
-//! *from* it, and only forwards those that others have. Left out: the case in which two replicas add and remove
-//! a member concurrently, and the new one hears from the removed one first.
+//! A new member joins by catching up: it gets every cast, or a snapshot, and takes part once it has
+//! delivered the change that adds it. A removed member's casts stay, and so does its entry in every
+//! vector clock. Casts that only it had at its removal are lost: a replica that has delivered the
+//! removal accepts no more casts *from* it, and only forwards those that others have. Left out: the
+//! case in which two replicas add and remove a member concurrently, and the new one hears from the
+//! removed one first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,7 +26,8 @@ pub(super) type CastName = (NodeId, u64);
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Membership {
     pub(super) added: BTreeSet<NodeId>,
-    /// The removed members, each with the cast that removed it (the lowest one, if there were several).
+    /// The removed members, each with the cast that removed it (the lowest one, if there were
+    /// several).
     pub(super) removed: BTreeMap<NodeId, (NodeId, u64)>,
 }
 
@@ -58,7 +61,11 @@ impl Membership {
     }
 
     /// The set after all of `changes`, made by the cast `name`.
-    pub(super) fn changed(&self, changes: &[Change], name: CastName) -> Result<Membership, Refusal> {
+    pub(super) fn changed(
+        &self,
+        changes: &[Change],
+        name: CastName,
+    ) -> Result<Membership, Refusal> {
         let mut after = self.clone();
         for change in changes {
             match *change {
@@ -74,7 +81,9 @@ impl Membership {
                 }
                 Change::AddVoter(NodeId(0)) | Change::Remove(NodeId(0)) => {}
                 Change::AddVoter(node) => drop(after.added.insert(node)),
-                Change::Remove(node) if after.contains(node) => drop(after.removed.insert(node, name)),
+                Change::Remove(node) if after.contains(node) => {
+                    drop(after.removed.insert(node, name))
+                }
                 Change::Remove(_) => {}
             }
         }
@@ -110,8 +119,10 @@ mod tests {
     #[test]
     fn concurrent_changes_join() {
         let founders = Membership::of(&Members::of([1, 2, 3].map(NodeId)));
-        let added = founders.changed(&[Change::AddVoter(NodeId(4))], (NodeId(1), 1)).expect("it is new");
-        let removed = founders.changed(&[Change::Remove(NodeId(3))], (NodeId(2), 1)).expect("two stay");
+        let added =
+            founders.changed(&[Change::AddVoter(NodeId(4))], (NodeId(1), 1)).expect("it is new");
+        let removed =
+            founders.changed(&[Change::Remove(NodeId(3))], (NodeId(2), 1)).expect("two stay");
         let mut one = added.clone();
         one.join(&removed);
         let mut other = removed;

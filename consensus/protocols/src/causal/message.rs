@@ -1,8 +1,9 @@
 //! The messages and log records of causal broadcast.
 //!
-//! The main message is a *cast*: a batch with its vector timestamp (Birman, Schiper, Stephenson 1991, section
-//! 5.1) and its hybrid logical clock. *Have* reports what a replica has on disk: it acknowledges, it asks for
-//! what is missing, and it promises that all future casts of this replica have higher clocks.
+//! The main message is a *cast*: a batch with its vector timestamp (Birman, Schiper, Stephenson
+//! 1991, section 5.1) and its hybrid logical clock. *Have* reports what a replica has on disk: it
+//! acknowledges, it asks for what is missing, and it promises that all future casts of this replica
+//! have higher clocks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -55,7 +56,14 @@ impl Cast {
 /// Short for traces: `n1:2 at 10ms after [n2:1] [n1#1=x]`.
 impl fmt::Debug for Cast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}:{} at {} after {:?} ", self.origin, self.number, clock::show(self.clock), self.past)?;
+        write!(
+            f,
+            "{:?}:{} at {} after {:?} ",
+            self.origin,
+            self.number,
+            clock::show(self.clock),
+            self.past
+        )?;
         match &self.body {
             Body::Batch(batch) => write!(f, "{batch:?}"),
             Body::Members(members) => write!(f, "{members:?}"),
@@ -113,7 +121,11 @@ impl fmt::Debug for Message {
                 write!(f, "Have {vector:?} up to {}", clock::show(*clock))
             }
             Message::Have { vector, clock, forgot, saved } => {
-                write!(f, "Have {vector:?} up to {}, forgot {forgot:?}, saved {saved}", clock::show(*clock))
+                write!(
+                    f,
+                    "Have {vector:?} up to {}, forgot {forgot:?}, saved {saved}",
+                    clock::show(*clock)
+                )
             }
             Message::State { vector, clock, members } => {
                 write!(f, "State {vector:?} up to {}, {members:?}", clock::show(*clock))
@@ -125,8 +137,8 @@ impl fmt::Debug for Message {
 /// A log record.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Record {
-    /// The base of a checkpoint, before the casts that follow. Those are kept for others, and the ones after
-    /// the snapshot are delivered again.
+    /// The base of a checkpoint, before the casts that follow. Those are kept for others, and the
+    /// ones after the snapshot are delivered again.
     Base {
         /// The deliveries before them.
         vector: Vector,

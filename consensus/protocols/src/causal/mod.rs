@@ -1,15 +1,16 @@
-//! Causal broadcast for a replicated store: every replica accepts writes, even when isolated by a partition.
+//! Causal broadcast for a replicated store: every replica accepts writes, even when isolated by a
+//! partition.
 //!
-//! The broadcast is that of Birman, Schiper and Stephenson ("Lightweight causal and atomic group multicast",
-//! 1991, section 5.1): each cast carries a vector timestamp, and waits at its receiver until everything that it
-//! could depend on is there. Only Lamport's "happened before" (1978) is preserved: concurrent casts are
-//! delivered in order of arrival, which differs between replicas.
+//! The broadcast is that of Birman, Schiper and Stephenson ("Lightweight causal and atomic group
+//! multicast", 1991, section 5.1): each cast carries a vector timestamp, and waits at its receiver
+//! until everything that it could depend on is there. Only Lamport's "happened before" (1978) is
+//! preserved: concurrent casts are delivered in order of arrival, which differs between replicas.
 //!
-//! That alone is causal memory (Ahamad et al. 1995), and not enough for a store: two replicas that saw two
-//! concurrent puts in different orders would differ until the next put. So every cast also carries a hybrid
-//! logical clock (`clock`), by which the state machine lets the last writer win (COPS calls this causal+;
-//! Lloyd et al. 2011). In the terms of Bouajjani et al. (POPL'17) the store gives causal convergence, CCv, and
-//! with it CC.
+//! That alone is causal memory (Ahamad et al. 1995), and not enough for a store: two replicas that
+//! saw two concurrent puts in different orders would differ until the next put. So every cast also
+//! carries a hybrid logical clock (`clock`), by which the state machine lets the last writer win
+//! (COPS calls this causal+; Lloyd et al. 2011). In the terms of Bouajjani et al. (POPL'17) the
+//! store gives causal convergence, CCv, and with it CC.
 //!
 //! | part | file |
 //! |---|---|
@@ -20,16 +21,17 @@
 //! | the members | `membership` |
 //! | the kept casts; restart | `log`, `recovery` |
 //!
-//! **Positions.** [`Index`] is the number of casts that a replica has delivered: the sum of its vector clock.
-//! Equal vectors have equal positions in any order of delivery.
+//! **Positions.** [`Index`] is the number of casts that a replica has delivered: the sum of its
+//! vector clock. Equal vectors have equal positions in any order of delivery.
 //!
-//! **Durability.** A cast, own or received, is delivered, sent and acknowledged once it is on this replica's
-//! disk. So a restarted replica has everything that it ever showed to a client or a peer, and its clock and
-//! numbers continue after all that it ever used. A cast that only one replica has is lost with its disk: that
-//! is the price of acknowledging without the others.
+//! **Durability.** A cast, own or received, is delivered, sent and acknowledged once it is on this
+//! replica's disk. So a restarted replica has everything that it ever showed to a client or a peer,
+//! and its clock and numbers continue after all that it ever used. A cast that only one replica has
+//! is lost with its disk: that is the price of acknowledging without the others.
 //!
-//! What is left out: groups of several members of which each message goes to some (section 5.2 ff.), and
-//! sending only the nearest dependencies (COPS): a vector has as many entries as there are members.
+//! What is left out: groups of several members of which each message goes to some (section 5.2
+//! ff.), and sending only the nearest dependencies (COPS): a vector has as many entries as there
+//! are members.
 
 mod broadcast;
 mod clock;
@@ -48,8 +50,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_core::{
-    Batch, Index, Lsn, NodeId, Output, Peer as PeerStatus, Protocol, ReadId, Refusal, Role, SnapshotRef,
-    Status, Time,
+    Batch, Index, Lsn, NodeId, Output, Peer as PeerStatus, Protocol, ReadId, Refusal, Role,
+    SnapshotRef, Status, Time,
 };
 
 use crate::opening::{opens, steps};
@@ -66,8 +68,8 @@ pub use options::Options;
 
 /// A causal replica.
 ///
-/// Invariants: `delivered` summarises a prefix of the log, and every cast in it is durable; every new cast has
-/// a higher clock than everything accepted before it.
+/// Invariants: `delivered` summarises a prefix of the log, and every cast in it is durable; every
+/// new cast has a higher clock than everything accepted before it.
 #[derive(Debug)]
 pub struct Causal {
     id: NodeId,
@@ -90,11 +92,11 @@ pub struct Causal {
     compaction: Compaction,
     /// Own casts up to this position were sent eagerly.
     sent: Index,
-    /// An adopted snapshot that the state machine restores once the record of this number is durable. Until
-    /// then nothing is delivered or reported, because a crash would undo it.
+    /// An adopted snapshot that the state machine restores once the record of this number is
+    /// durable. Until then nothing is delivered or reported, because a crash would undo it.
     adopting: Option<(SnapshotRef, Lsn)>,
-    /// After an adopted snapshot, what it lacks is delivered again: up to this position the floor stays below
-    /// this clock.
+    /// After an adopted snapshot, what it lacks is delivered again: up to this position the floor
+    /// stays below this clock.
     again: Option<(Index, u64)>,
 }
 
@@ -192,6 +194,8 @@ impl Causal {
 fn joined(batches: &mut Vec<Batch>) -> Option<Batch> {
     match batches.len() {
         0 | 1 => batches.pop(),
-        _ => Some(Arc::from(batches.drain(..).flat_map(|batch| batch.to_vec()).collect::<Vec<_>>())),
+        _ => {
+            Some(Arc::from(batches.drain(..).flat_map(|batch| batch.to_vec()).collect::<Vec<_>>()))
+        }
     }
 }

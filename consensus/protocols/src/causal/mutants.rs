@@ -1,7 +1,8 @@
-//! The rules of causal broadcast that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of causal broadcast that tests leave out, one at a time, to see whether tests and
+//! simulations notice.
 //!
-//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its exception is constantly
-//! false and costs nothing.
+//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its
+//! exception is constantly false and costs nothing.
 
 use synod_core::{NodeId, Output, Stamp, Vector};
 
@@ -12,11 +13,14 @@ use super::{Causal, Options};
 use crate::options::{has_mutants, promises};
 
 synod_core::mutants! {
-    /// Delivers a cast before what it depends on, in the order of its origin alone (causal order becomes FIFO).
+    /// Delivers a cast before what it depends on, in the order of its origin alone (causal order
+    /// becomes FIFO).
     IgnoresDependencies,
-    /// Lists only dependencies that its last cast did not, and so forgets what it read from others since a restart.
+    /// Lists only dependencies that its last cast did not, and so forgets what it read from others
+    /// since a restart.
     ForgetsWhatItRead,
-    /// Its clock does not advance on accepting a later cast: its next write may lose against a value it had read.
+    /// Its clock does not advance on accepting a later cast: its next write may lose against a
+    /// value it had read.
     ClockIgnoresOthers,
     /// The clock is reset by a restart, although later timestamps were issued.
     ClockNotDurable,
@@ -40,7 +44,8 @@ synod_core::mutants! {
     IgnoresTokens,
     /// Computes the floor from the members that responded, without waiting for silent ones.
     FloorIgnoresTheSilent,
-    /// Keeps the floor from before a snapshot was installed, although the casts that it lacks are delivered again.
+    /// Keeps the floor from before a snapshot was installed, although the casts that it lacks are
+    /// delivered again.
     FloorForgetsWhatComesAgain,
 }
 
@@ -87,7 +92,8 @@ impl Causal {
     /// What an adopted snapshot lacks is delivered again, and holds the floor down until then.
     pub(super) fn delivers_again(&self) -> Option<u64> {
         let (upto, below) = self.again?;
-        (self.delivered.at() < upto && !self.has(Mutant::FloorForgetsWhatComesAgain)).then_some(below)
+        (self.delivered.at() < upto && !self.has(Mutant::FloorForgetsWhatComesAgain))
+            .then_some(below)
     }
 }
 
@@ -119,9 +125,11 @@ impl Causal {
         cast.origin == self.id || !self.has(Mutant::NeverPassesOn)
     }
 
-    /// A snapshot can only be adopted if it has everything that this log has dropped; otherwise it is merged.
+    /// A snapshot can only be adopted if it has everything that this log has dropped; otherwise it
+    /// is merged.
     pub(super) fn may_adopt(&self, past: &Prefix) -> bool {
-        past.vector.dominates(&self.log.base().vector) || self.has(Mutant::OverwritesInsteadOfMerging)
+        past.vector.dominates(&self.log.base().vector)
+            || self.has(Mutant::OverwritesInsteadOfMerging)
     }
 
     /// What an adopted snapshot lacks stays in the log.

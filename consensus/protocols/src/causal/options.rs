@@ -10,24 +10,26 @@ options! {
     pub struct Options {
         /// The interval of gossip while there is news; ten times as long otherwise.
         gossip: Duration = Duration::from_millis(100),
-        /// The time after which an unconfirmed cast is sent again, also by replicas other than its origin.
+        /// The time after which an unconfirmed cast is sent again, also by replicas other than its
+        /// origin.
         resend: Duration = Duration::from_millis(300),
-        /// A message stops growing once it holds this many bytes of casts; a larger one travels alone.
+        /// A message stops growing once it holds this many bytes of casts; a larger one travels
+        /// alone.
         cast_bytes_max: usize = 512 << 10,
-        /// The size of casts that are kept in memory and in checkpoints until all members have confirmed them.
-        /// A member that lacks a dropped one gets a snapshot.
+        /// The size of casts that are kept in memory and in checkpoints until all members have
+        /// confirmed them. A member that lacks a dropped one gets a snapshot.
         retain_bytes_max: usize = 16 << 20,
-        /// The size of casts that wait for their dependencies; beyond it they are dropped, and sent again
-        /// later.
+        /// The size of casts that wait for their dependencies; beyond it they are dropped, and sent
+        /// again later.
         waiting_bytes_max: usize = 16 << 20,
-        /// The size of casts that are not durable yet: beyond it proposals are refused as busy, and others'
-        /// casts ignored, which are then sent again.
+        /// The size of casts that are not durable yet: beyond it proposals are refused as busy, and
+        /// others' casts ignored, which are then sent again.
         backlog_bytes_max: usize = 256 << 20,
-        /// The number of own casts that wait for the disk at once; batches proposed meanwhile become one cast.
-        /// At least 1.
+        /// The number of own casts that wait for the disk at once; batches proposed meanwhile
+        /// become one cast. At least 1.
         inflight_max: usize = 2,
-        /// The physical clock, since 1970, at the replica's time zero. Zero is allowed; the clock is then a
-        /// Lamport clock that advances with time.
+        /// The physical clock, since 1970, at the replica's time zero. Zero is allowed; the clock
+        /// is then a Lamport clock that advances with time.
         zero: Duration = Duration::ZERO,
     }
 }

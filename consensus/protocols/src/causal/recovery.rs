@@ -1,12 +1,12 @@
 //! Recovery: restart from log records and a snapshot.
 //!
-//! The log's records are casts in the order of delivery; the checkpoint's base describes those before. So
-//! replaying restores the same vector clock, positions and hybrid clock, and casts after the snapshot are
-//! delivered again. Records that were not synced before a crash may be there or not: they were never shown to a
-//! client or a peer.
+//! The log's records are casts in the order of delivery; the checkpoint's base describes those
+//! before. So replaying restores the same vector clock, positions and hybrid clock, and casts after
+//! the snapshot are delivered again. Records that were not synced before a crash may be there or
+//! not: they were never shown to a client or a peer.
 //!
-//! What others have is not recorded: they report it in their first round of gossip, and until then no cast is
-//! dropped.
+//! What others have is not recorded: they report it in their first round of gossip, and until then
+//! no cast is dropped.
 
 use synod_core::{Lsn, NodeId, Output};
 
@@ -23,7 +23,9 @@ impl Causal {
         let mut log = Log::new(founded);
         for record in start.records {
             match record {
-                Record::Base { vector, clock, members } => log = Log::new(Prefix { vector, clock, members }),
+                Record::Base { vector, clock, members } => {
+                    log = Log::new(Prefix { vector, clock, members })
+                }
                 Record::Cast(cast) => log.push(Entry { cast, lsn: Lsn::ZERO, since: now }),
             }
         }

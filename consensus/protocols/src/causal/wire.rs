@@ -1,7 +1,7 @@
 //! The encoding of causal broadcast's messages and records.
 //!
-//! Clocks beyond `CLOCK_MAX` are refused here, so that sums of a peer's numbers cannot overflow; vector clocks
-//! check their own numbers.
+//! Clocks beyond `CLOCK_MAX` are refused here, so that sums of a peer's numbers cannot overflow;
+//! vector clocks check their own numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -90,7 +90,11 @@ impl Wire for Cast {
         let past = Vector::decode(from)?;
         if past.get(origin) > 0 {
             let (what, value) = ("past of a cast", origin.0);
-            return Err(WireError::Invalid { what, value, allowed: "what its origin had of others" });
+            return Err(WireError::Invalid {
+                what,
+                value,
+                allowed: "what its origin had of others",
+            });
         }
         Ok(Cast { origin, number, clock, past, body: Body::decode(from)? })
     }
@@ -119,7 +123,10 @@ mod tests {
     use super::*;
 
     fn members() -> Membership {
-        Membership { added: [1, 2, 3].map(NodeId).into(), removed: [(NodeId(3), (NodeId(1), 7))].into() }
+        Membership {
+            added: [1, 2, 3].map(NodeId).into(),
+            removed: [(NodeId(3), (NodeId(1), 7))].into(),
+        }
     }
 
     fn messages() -> Vec<Message> {
@@ -128,7 +135,8 @@ mod tests {
             let past = vector.without(NodeId(1));
             Arc::new(Cast { origin: NodeId(1), number: 5, clock: 77, past, body })
         };
-        let casts = vec![cast(Body::Batch(synod_core::empty_batch())), cast(Body::Members(members()))];
+        let casts =
+            vec![cast(Body::Batch(synod_core::empty_batch())), cast(Body::Members(members()))];
         let forgot = Vector::default();
         vec![
             Message::Cast { casts, then: Then::Tell },

@@ -1,9 +1,9 @@
-//! Client requests in protocols with a leader: a follower forwards batches and reads, and resends what may be
-//! lost; a leader confirms reads.
+//! Client requests in protocols with a leader: a follower forwards batches and reads, and resends
+//! what may be lost; a leader confirms reads.
 //!
-//! A read must see everything decided before it began. The leader knows that position. It confirms that it
-//! still leads with a round of heartbeats that a quorum answers, or with a lease. All waiting reads share the
-//! next round.
+//! A read must see everything decided before it began. The leader knows that position. It confirms
+//! that it still leads with a round of heartbeats that a quorum answers, or with a lease. All
+//! waiting reads share the next round.
 
 use synod_core::{Batch, Index, NodeId, Output, ReadId, Refusal, Time};
 
@@ -23,7 +23,9 @@ pub(crate) trait Requests: TakesHints {
     /// Proposes a batch of this replica's clients.
     fn propose(&mut self, batch: Batch, out: &mut Output<Self>) {
         match (self.leadership(), self.leader()) {
-            (Some(leadership), _) if leadership.transfer.is_some() => out.refuse(batch, Refusal::NoLeader),
+            (Some(leadership), _) if leadership.transfer.is_some() => {
+                out.refuse(batch, Refusal::NoLeader)
+            }
             (Some(_), _) if self.is_busy() => out.refuse(batch, Refusal::Busy),
             (Some(_), _) => {
                 let (term, now) = (self.term(), self.now());
@@ -108,8 +110,11 @@ pub(crate) trait Requests: TakesHints {
         if !self.clients().reads.has_rounds() {
             return;
         }
-        let (Some((_, leader)), Some(confirmed)) = (self.leader(), self.confirmed_round()) else { return };
-        while let Some((askers, index)) = self.clients_mut().reads.next_confirmed(confirmed, leader) {
+        let (Some((_, leader)), Some(confirmed)) = (self.leader(), self.confirmed_round()) else {
+            return;
+        };
+        while let Some((askers, index)) = self.clients_mut().reads.next_confirmed(confirmed, leader)
+        {
             self.answer_reads(askers, index, out);
         }
     }
@@ -149,7 +154,8 @@ pub(crate) trait Requests: TakesHints {
         self.forward_again(out);
     }
 
-    /// When this replica starts an election; `None` for a leader, and for a replica that may not campaign.
+    /// When this replica starts an election; `None` for a leader, and for a replica that may not
+    /// campaign.
     fn election_deadline(&self) -> Option<Time> {
         if self.leads() || !self.may_ever_campaign() {
             return None;
@@ -190,7 +196,8 @@ pub(crate) trait Requests: TakesHints {
         self.send_in_this_life(leader, Self::forwarding(self.term(), life, number, batch), out);
     }
 
-    /// Requests a read index for the waiting reads; repeats earlier requests if the leader has changed.
+    /// Requests a read index for the waiting reads; repeats earlier requests if the leader has
+    /// changed.
     fn forward_reads(&mut self, out: &mut Output<Self>) {
         let Some((to, leader)) = self.leader() else { return };
         let now = self.now();
@@ -215,7 +222,8 @@ pub(crate) trait Requests: TakesHints {
     fn reads_deadline(&self) -> Option<Time> {
         let timing = self.timing();
         let has_leader = self.leader().is_some();
-        let due = self.clients().reads.deadline(has_leader, timing.read_retry(), timing.read_patience());
+        let due =
+            self.clients().reads.deadline(has_leader, timing.read_retry(), timing.read_patience());
         due.filter(|_| !self.leads())
     }
 
@@ -226,8 +234,8 @@ pub(crate) trait Requests: TakesHints {
         }
     }
 
-    /// Sends a message that is numbered within this incarnation, so that it cannot be confused with an earlier
-    /// one's.
+    /// Sends a message that is numbered within this incarnation, so that it cannot be confused with
+    /// an earlier one's.
     fn send_in_this_life(&self, to: NodeId, message: Self::Message, out: &mut Output<Self>) {
         if self.holds(self.clients().life.lsn) {
             // A request promises nothing, and a crash cannot bring back this incarnation's number.
@@ -238,7 +246,8 @@ pub(crate) trait Requests: TakesHints {
     }
 }
 
-/// The messages of [`Requests`]: the field with the term, which some protocols' messages about reads have, too.
+/// The messages of [`Requests`]: the field with the term, which some protocols' messages about
+/// reads have, too.
 macro_rules! request_messages {
     ($term:ident, reads { $($of_reads:ident)? }) => {
         fn telling_index(_term: Self::Term, life: u64, number: u64, index: Index) -> Message {

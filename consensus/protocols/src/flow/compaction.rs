@@ -1,9 +1,10 @@
 //! Log compaction: which entries stay in memory once a snapshot covers them.
 //!
-//! The replica layer owns the state machine and its snapshots. Delivered entries stay in memory for lagging
-//! peers, up to `log_bytes_max`. Entries after a snapshot that is being written or sent for a peer stay up to
-//! the snapshot's size or four times that limit. Unless its checkpoint was taken in advance, all entries after a snapshot that is being
-//! written stay, because the checkpoint needs them.
+//! The replica layer owns the state machine and its snapshots. Delivered entries stay in memory for
+//! lagging peers, up to `log_bytes_max`. Entries after a snapshot that is being written or sent for
+//! a peer stay up to the snapshot's size or four times that limit. Unless its checkpoint was taken
+//! in advance, all entries after a snapshot that is being written stay, because the checkpoint
+//! needs them.
 
 use synod_core::{Index, Output, Protocol, SnapshotRef};
 
@@ -57,11 +58,13 @@ pub(crate) trait Compacting: Protocol {
         self.delivered().next() < self.first()
     }
 
-    /// Whether a follower's memory is full. Entries that it keeps for the receiver of a snapshot do not count: they
-    /// have their own limit, and would slow every decision for as long as the transfer lasts.
+    /// Whether a follower's memory is full. Entries that it keeps for the receiver of a snapshot do
+    /// not count: they have their own limit, and would slow every decision for as long as the
+    /// transfer lasts.
     fn is_crowded(&self, backlog_bytes_max: usize) -> bool {
         let (bytes, budget) = self.log_bytes();
-        let retained = self.snapshots().retention.map_or(0, |_| self.snapshots().retained_max(budget));
+        let retained =
+            self.snapshots().retention.map_or(0, |_| self.snapshots().retained_max(budget));
         bytes.saturating_sub(retained) / 2 >= backlog_bytes_max
     }
 
@@ -82,8 +85,8 @@ pub(crate) trait Compacting: Protocol {
     }
 }
 
-/// Where a replica has the fields of [`Compacting`]: its decided position, its log, and what begins where the log
-/// does.
+/// Where a replica has the fields of [`Compacting`]: its decided position, its log, and what begins
+/// where the log does.
 macro_rules! compacts {
     ($decided:ident, $log:ident $(, $other:ident)?) => {
         fn decided(&self) -> Index {

@@ -1,4 +1,5 @@
-//! A leader that contradicts a committed entry is on another history. It is not followed, and the operator is told.
+//! A leader that contradicts a committed entry is on another history. It is not followed, and the
+//! operator is told.
 
 use synod_core::{Index, NodeId, Output, Protocol};
 

@@ -7,7 +7,8 @@ use synod_core::{Index, Lsn, Time};
 
 /// Maps the durable records of one replica to log indices.
 ///
-/// Invariant: both halves of `waiting` ascend from front to back, and no index in it lies beyond the log.
+/// Invariant: both halves of `waiting` ascend from front to back, and no index in it lies beyond
+/// the log.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Disk {
     written: Lsn,
@@ -71,8 +72,8 @@ impl Disk {
         }
     }
 
-    /// The log was truncated before `from`. Later entries at the same indices are different ones: the
-    /// durability of the old ones does not count for them (the ABA problem).
+    /// The log was truncated before `from`. Later entries at the same indices are different ones:
+    /// the durability of the old ones does not count for them (the ABA problem).
     pub(crate) fn truncated(&mut self, from: Index) {
         let end = from.previous();
         self.durable_index = self.durable_index.min(end);
@@ -89,8 +90,9 @@ impl Disk {
         }
     }
 
-    /// What was written counts only up to `index`: a snapshot has replaced the log, or a new ballot begins, for
-    /// which values accepted in earlier ones do not count, even if they become durable only now.
+    /// What was written counts only up to `index`: a snapshot has replaced the log, or a new ballot
+    /// begins, for which values accepted in earlier ones do not count, even if they become durable
+    /// only now.
     pub(crate) fn reset_to(&mut self, index: Index) {
         self.waiting.clear();
         self.durable_index = index;
@@ -106,7 +108,8 @@ impl Disk {
 mod tests {
     use super::*;
 
-    /// An index that was written, truncated and written again is durable only with the second record.
+    /// An index that was written, truncated and written again is durable only with the second
+    /// record.
     #[test]
     fn a_rewritten_index_waits_for_its_own_record() {
         let mut disk = Disk::new(Index(0));

@@ -1,7 +1,8 @@
 //! Hints of the failure detector, which end a follower's wait for its leader early or extend it.
 //!
-//! A follower refuses votes for an election timeout after each message of its leader. Without leases that only prevents
-//! needless elections, so a hint may end it. With leases it is a promise that reads rely on, and hints are ignored.
+//! A follower refuses votes for an election timeout after each message of its leader. Without
+//! leases that only prevents needless elections, so a hint may end it. With leases it is a promise
+//! that reads rely on, and hints are ignored.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,8 +11,8 @@ use synod_core::{Hint, NodeId, Output, Pace, Time};
 
 use super::{LeaderBased, Rule};
 
-/// A peer that is alive counts as heard for this many election timeouts after its last protocol message. Beyond that,
-/// the connection for protocol messages is probably broken.
+/// A peer that is alive counts as heard for this many election timeouts after its last protocol
+/// message. Beyond that, the connection for protocol messages is probably broken.
 pub(super) const GRACE_ELECTIONS: u32 = 2;
 
 /// The suspicions of one replica.
@@ -26,7 +27,8 @@ pub(crate) struct Suspicions {
 }
 
 impl Suspicions {
-    /// What slow disks add to a request and its answer: on each side a sync, after the one in progress.
+    /// What slow disks add to a request and its answer: on each side a sync, after the one in
+    /// progress.
     pub(crate) fn slack(&self) -> Duration {
         self.pace.quorum * 4
     }
@@ -40,7 +42,8 @@ impl Suspicions {
         self.unreachable.contains(&peer)
     }
 
-    /// Whether this peer is not expected to vote: a leader that has stepped down may have a stuck disk.
+    /// Whether this peer is not expected to vote: a leader that has stepped down may have a stuck
+    /// disk.
     pub(crate) fn rules_out(&self, peer: NodeId) -> bool {
         self.is_unreachable(peer) || self.leader.is_some_and(|(leader, _)| leader == peer)
     }
@@ -70,10 +73,12 @@ pub(crate) trait TakesHints: LeaderBased {
     /// The disks have become faster or slower.
     fn on_pace(&mut self) {}
 
-    /// When to start an election. One that is in progress gets the time that the voters' disks need.
+    /// When to start an election. One that is in progress gets the time that the voters' disks
+    /// need.
     fn campaign_due(&self) -> Time {
         let suspicions = self.suspicions();
-        let has_begun = self.leader().is_none() && suspicions.settled_term < Some(self.term_number());
+        let has_begun =
+            self.leader().is_none() && suspicions.settled_term < Some(self.term_number());
         let is_in_progress = has_begun || suspicions.has_lost_leader() || self.is_electing();
         self.election_due() + if is_in_progress { suspicions.slack() } else { Duration::ZERO }
     }
@@ -107,7 +112,8 @@ pub(crate) trait TakesHints: LeaderBased {
             }
             Hint::Paused(duration) => {
                 let excused = duration.min(timeout);
-                // A deadline that passed during the pause waits for the messages that arrived meanwhile.
+                // A deadline that passed during the pause waits for the messages that arrived
+                // meanwhile.
                 self.set_election_due(
                     (self.election_due() + duration).min(self.election_due().max(now + excused)),
                 );
@@ -128,9 +134,9 @@ pub(crate) trait TakesHints: LeaderBased {
                 peer.presence.alive = now;
             }
         } else if self.leader().is_some_and(|(leader, _)| leader == peer)
-            && self
-                .leader_heard_at()
-                .is_some_and(|heard| now.since(heard) < timeout * GRACE_ELECTIONS + self.suspicions().slack())
+            && self.leader_heard_at().is_some_and(|heard| {
+                now.since(heard) < timeout * GRACE_ELECTIONS + self.suspicions().slack()
+            })
         {
             self.set_election_due(self.election_due().max(now + timeout));
         }

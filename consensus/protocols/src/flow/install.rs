@@ -21,8 +21,8 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
         }
     }
 
-    /// Resends a snapshot without an effect: the peer may have crashed right after the transfer. If the first
-    /// transfer is still in progress, the second is dropped.
+    /// Resends a snapshot without an effect: the peer may have crashed right after the transfer. If
+    /// the first transfer is still in progress, the second is dropped.
     fn resend_snapshots(&mut self) {
         let (now, patience) = (self.now(), self.timing().election_timeout * 4);
         let Some((leadership, snapshots)) = self.leadership_mut() else { return };
@@ -36,7 +36,13 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
     }
 
     /// A peer's state is older than its log, because it has lost its own snapshot.
-    fn on_need_snapshot(&mut self, from: NodeId, term: Self::Term, reach: Index, out: &mut Output<Self>) {
+    fn on_need_snapshot(
+        &mut self,
+        from: NodeId,
+        term: Self::Term,
+        reach: Index,
+        out: &mut Output<Self>,
+    ) {
         if self.heard_in(from, term).is_none() || reach > self.decided() {
             return;
         }

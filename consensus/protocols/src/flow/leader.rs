@@ -1,9 +1,10 @@
-//! Replicas of protocols with a leader: what they have in common, whatever makes one of them the leader.
+//! Replicas of protocols with a leader: what they have in common, whatever makes one of them the
+//! leader.
 //!
-//! A leader proves that it still leads with a round of heartbeats that a quorum answers. A lease saves the
-//! round: a quorum that answered a heartbeat supports no other replica for an election timeout, so no other
-//! leader can exist for that long, minus the maximum clock drift. The clock is read when the lease is used, so a
-//! leader that was paused finds its lease expired.
+//! A leader proves that it still leads with a round of heartbeats that a quorum answers. A lease
+//! saves the round: a quorum that answered a heartbeat supports no other replica for an election
+//! timeout, so no other leader can exist for that long, minus the maximum clock drift. The clock is
+//! read when the lease is used, so a leader that was paused finds its lease expired.
 
 use std::time::Duration;
 
@@ -69,8 +70,8 @@ pub(crate) trait LeaderBased: Compacting {
     fn configuration(&self) -> &Members;
     /// The last position with a value.
     fn last(&self) -> Index;
-    /// The decision at `at`, unless it was dropped from memory; and the term of its entry, if no entry of an
-    /// earlier term can follow it.
+    /// The decision at `at`, unless it was dropped from memory; and the term of its entry, if no
+    /// entry of an earlier term can follow it.
     fn decision(&self, at: Index) -> Option<(Delivery, Option<Self::Term>)>;
     /// The position up to which this replica may act on decisions.
     fn deliverable(&self) -> Index {
@@ -80,7 +81,8 @@ pub(crate) trait LeaderBased: Compacting {
     fn may_ever_campaign(&self) -> bool;
     /// Whether this leader knows everything that was decided before its term.
     fn knows_what_is_decided(&self) -> bool;
-    /// Whether no other leader can exist now, for example because of a lease, so that reads need no round.
+    /// Whether no other leader can exist now, for example because of a lease, so that reads need no
+    /// round.
     fn needs_no_round(&self) -> bool;
     /// Whether too much is undecided to accept more.
     fn is_busy(&self) -> bool;
@@ -122,11 +124,13 @@ pub(crate) trait LeaderBased: Compacting {
 
     /// Whether no other leader can exist now, if clocks keep their bound.
     fn has_lease(&self) -> bool {
-        let Some(leadership) = self.leadership().filter(|leadership| !leadership.lease_is_void) else {
+        let Some(leadership) = self.leadership().filter(|leadership| !leadership.lease_is_void)
+        else {
             return false;
         };
-        let confirmed =
-            |node| leadership.peers.get(&node).map_or(Some(self.now()), |peer| peer.presence.confirmed);
+        let confirmed = |node| {
+            leadership.peers.get(&node).map_or(Some(self.now()), |peer| peer.presence.confirmed)
+        };
         let quorum = quorum::joint_reached(self.configuration(), confirmed).flatten();
         quorum.is_some_and(|confirmed| self.lease_clock().since(confirmed) < self.timing().lease())
     }
@@ -145,11 +149,14 @@ pub(crate) trait LeaderBased: Compacting {
     fn quorum_is_near(&self) -> bool {
         let Some(leadership) = self.leadership() else { return false };
         let grace = self.timing().election_timeout * GRACE_ELECTIONS + self.suspicions().slack();
-        let last_sign = |Presence { heard, alive, .. }: &Presence| (*alive).clamp(*heard, *heard + grace);
-        let heard = |node| leadership.peers.get(&node).map_or(self.now(), |peer| last_sign(&peer.presence));
+        let last_sign =
+            |Presence { heard, alive, .. }: &Presence| (*alive).clamp(*heard, *heard + grace);
+        let heard =
+            |node| leadership.peers.get(&node).map_or(self.now(), |peer| last_sign(&peer.presence));
         let contact: Option<Time> = quorum::joint_reached(self.configuration(), heard);
         self.now() < leadership.excused_until
-            || contact.is_none_or(|contact| self.now().since(contact) < self.timing().election_timeout)
+            || contact
+                .is_none_or(|contact| self.now().since(contact) < self.timing().election_timeout)
     }
 
     /// Delivers everything decided since the last flush.
@@ -177,7 +184,8 @@ pub(crate) trait LeaderBased: Compacting {
         }
     }
 
-    /// The state for operators: `role` is the replica's part in the protocol, `term` the number of its term.
+    /// The state for operators: `role` is the replica's part in the protocol, `term` the number of
+    /// its term.
     fn status_as(&self, role: Role, term: u64) -> Status {
         let members = self.configuration().clone();
         let is_learner = self.follows() && members.learners.contains(&self.id());
@@ -265,8 +273,8 @@ pub(crate) enum Rule {
     ForwardTwice,
 }
 
-/// Where a replica has the fields of [`LeaderBased`]: its roles as leader and follower, and those of its mutants
-/// that are about rules of this module.
+/// Where a replica has the fields of [`LeaderBased`]: its roles as leader and follower, and those
+/// of its mutants that are about rules of this module.
 macro_rules! leader_based {
     ($leader:ident, $follower:ident, $($rule:ident)+) => {
         fn id(&self) -> NodeId {

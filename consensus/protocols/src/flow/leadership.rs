@@ -1,5 +1,5 @@
-//! The state of a leader in its own term: its contact with each peer, its heartbeats, and a transfer in
-//! progress.
+//! The state of a leader in its own term: its contact with each peer, its heartbeats, and a
+//! transfer in progress.
 
 use std::collections::BTreeMap;
 use std::ops::DerefMut;
@@ -11,7 +11,8 @@ use synod_core::{Index, NodeId, Time};
 pub(crate) struct Leadership<P> {
     /// All other members, including learners.
     pub(crate) peers: BTreeMap<NodeId, P>,
-    /// The first position of its own: until that is decided, the leader does not know everything that is.
+    /// The first position of its own: until that is decided, the leader does not know everything
+    /// that is.
     pub(crate) begins_at: Index,
     pub(crate) heartbeat_due: Time,
     /// The latest round of reads.
@@ -92,7 +93,13 @@ impl Contact {
         Contact {
             matched: Index::ZERO,
             told: Index::ZERO,
-            presence: Presence { heard: now, alive: now, is_awake: false, round: 0, confirmed: None },
+            presence: Presence {
+                heard: now,
+                alive: now,
+                is_awake: false,
+                round: 0,
+                confirmed: None,
+            },
             forwarded: (0, 0),
             snapshot: None,
         }

@@ -79,9 +79,10 @@ impl<E: LogEntry> Log<E> {
     /// The position of the entry with so many before it and itself; the base for none.
     fn position(&self, count: usize) -> E::Position {
         match count.checked_sub(1) {
-            Some(place) => {
-                E::Position::new(Index(self.base.index().0 + count as u64), self.entries[place].entry.term())
-            }
+            Some(place) => E::Position::new(
+                Index(self.base.index().0 + count as u64),
+                self.entries[place].entry.term(),
+            ),
             None => self.base,
         }
     }
@@ -110,8 +111,8 @@ impl<E: LogEntry> Log<E> {
         (index.0 + 1..).map(Index).map_while(|at| Some((at, self.entry(at)?)))
     }
 
-    /// Whether a record of an entry at `at`, read from the disk, belongs into this log. If not, a snapshot covers
-    /// it.
+    /// Whether a record of an entry at `at`, read from the disk, belongs into this log. If not, a
+    /// snapshot covers it.
     pub(crate) fn wants_record(&self, at: Index) -> bool {
         assert!(
             at <= self.last().index().next(),
@@ -136,7 +137,10 @@ impl<E: LogEntry> Log<E> {
 
     /// Removes the entry at `from` and all later ones.
     pub(crate) fn truncate(&mut self, from: Index) {
-        assert!(from > self.base.index(), "what was delivered and dropped cannot be taken back: {from:?}");
+        assert!(
+            from > self.base.index(),
+            "what was delivered and dropped cannot be taken back: {from:?}"
+        );
         while self.last().index() >= from {
             let Some(kept) = self.entries.pop_back() else { break };
             self.bytes -= kept.bytes;
@@ -152,7 +156,8 @@ impl<E: LogEntry> Log<E> {
         }
     }
 
-    /// Moves the base to that of a snapshot. Later entries stay if the log has the same entry there.
+    /// Moves the base to that of a snapshot. Later entries stay if the log has the same entry
+    /// there.
     pub(crate) fn rebase(&mut self, base: E::Position) {
         if self.term_at(base.index()) == Some(base.term()) {
             self.drop_through(base.index());
@@ -161,21 +166,23 @@ impl<E: LogEntry> Log<E> {
         }
     }
 
-    /// The last position at or before `index` with a term of at most `term`: the next candidate for a match
-    /// with a log that has that term there. The base if there is none.
+    /// The last position at or before `index` with a term of at most `term`: the next candidate for
+    /// a match with a log that has that term there. The base if there is none.
     pub(crate) fn last_of_term(&self, index: Index, term: Term<E>) -> E::Position {
         let length = index.0.saturating_sub(self.base.index().0);
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         self.position(self.entries.partition_point(|kept| kept.entry.term() <= term).min(length))
     }
 
-    /// The last index at which this log may match one that has another entry at `probe`, or none, and may match up
-    /// to `hint`. If the terms at the hint differ, the logs differ from this one's first entry of a later term on.
+    /// The last index at which this log may match one that has another entry at `probe`, or none,
+    /// and may match up to `hint`. If the terms at the hint differ, the logs differ from this one's
+    /// first entry of a later term on.
     pub(crate) fn agreement(&self, probe: Index, hint: E::Position) -> Index {
         self.last_of_term(hint.index(), hint.term()).index().min(hint.index()).min(probe.previous())
     }
 
-    /// The next entries to send to a peer, and the position before them; `None` if it has been sent everything.
+    /// The next entries to send to a peer, and the position before them; `None` if it has been sent
+    /// everything.
     pub(crate) fn next_append(
         &self,
         peer: &mut Progress,
@@ -192,7 +199,8 @@ impl<E: LogEntry> Log<E> {
         Some((E::Position::new(index, term), entries))
     }
 
-    /// The entries from `from` on: at least one, if there is any, and none after `bytes_max` is reached.
+    /// The entries from `from` on: at least one, if there is any, and none after `bytes_max` is
+    /// reached.
     pub(crate) fn entries_from(&self, from: Index, bytes_max: usize) -> Vec<E> {
         debug_assert!(from > self.base.index(), "only what is kept can be sent");
         let offset = usize::try_from(from.0 - self.base.index().0 - 1).unwrap_or(usize::MAX);
@@ -234,7 +242,8 @@ pub(crate) struct Sent<E: LogEntry> {
 }
 
 impl<E: LogEntry> Sent<E> {
-    /// Whether the leader of `term` could have sent it: the terms ascend, and all numbers are within bounds.
+    /// Whether the leader of `term` could have sent it: the terms ascend, and all numbers are
+    /// within bounds.
     pub(crate) fn could_be_of(&self, term: Term<E>) -> bool {
         let (previous, entries) = (self.previous, &self.entries);
         let mut last = previous.term();
@@ -284,12 +293,12 @@ macro_rules! epoch {
     };
 }
 
-/// Declares a protocol's log entries and their positions; `$term` is the epoch of the leader that created an
-/// entry.
+/// Declares a protocol's log entries and their positions; `$term` is the epoch of the leader that
+/// created an entry.
 macro_rules! log_entries {
     ($term:ident: $type:ident) => {
-        /// A position in the log. Index and epoch identify an entry and all before it, because an epoch has one
-        /// leader.
+        /// A position in the log. Index and epoch identify an entry and all before it, because an
+        /// epoch has one leader.
         #[derive(Clone, Copy, PartialEq, Eq, Default, Hash)]
         pub struct Position {
             /// The index.

@@ -1,8 +1,8 @@
 //! The table of a protocol's messages.
 
-/// Declares a protocol's messages, each with its number on the wire, which is never used again for another one. Adds
-/// those for requests of clients: their numbers, the field with the leader's epoch, and the same for reads if they
-/// have it, too.
+/// Declares a protocol's messages, each with its number on the wire, which is never used again for
+/// another one. Adds those for requests of clients: their numbers, the field with the leader's
+/// epoch, and the same for reads if they have it, too.
 macro_rules! messages {
     (
         $(#[$about:meta])*
@@ -32,7 +32,8 @@ macro_rules! messages {
                 $term: $epoch,
                 /// The follower's incarnation.
                 life: u64,
-                /// The number of the follower's message within its incarnation, to detect duplicates.
+                /// The number of the follower's message within its incarnation, to detect
+                /// duplicates.
                 number: u64,
                 /// The commands.
                 batch: synod_core::Batch,

@@ -1,8 +1,8 @@
-//! Shared parts of protocols with a log and a leader: replication to the own disk and to peers, pending client
-//! requests, compaction and transfer of leadership.
+//! Shared parts of protocols with a log and a leader: replication to the own disk and to peers,
+//! pending client requests, compaction and transfer of leadership.
 //!
-//! This module is independent of how agreement works. Raft uses it with terms, Multi-Paxos with ballots,
-//! primary-backup with views.
+//! This module is independent of how agreement works. Raft uses it with terms, Multi-Paxos with
+//! ballots, primary-backup with views.
 
 mod ballot;
 mod clients;

@@ -17,7 +17,8 @@ pub(crate) enum Flow {
 
 /// A leader's replication state for one peer, in its own term.
 ///
-/// While a snapshot is being sent, because the peer needs entries that are no longer kept, it gets no appends.
+/// While a snapshot is being sent, because the peer needs entries that are no longer kept, it gets
+/// no appends.
 #[derive(Clone, Hash)]
 pub(crate) struct Progress {
     contact: Contact,
@@ -61,7 +62,8 @@ impl Progress {
         self.snapshot.is_none() && self.inflight.len() < window
     }
 
-    /// An append was sent whose last entry is `last`; for an empty one, the position that it checks.
+    /// An append was sent whose last entry is `last`; for an empty one, the position that it
+    /// checks.
     pub(crate) fn sent(&mut self, last: Index, now: Time) {
         self.inflight.push_back(last);
         self.last_sent = now;
@@ -70,7 +72,8 @@ impl Progress {
         }
     }
 
-    /// The peer's durable log matches up to `matched`. `first` is the first entry that the leader still keeps.
+    /// The peer's durable log matches up to `matched`. `first` is the first entry that the leader
+    /// still keeps.
     pub(crate) fn matches(&mut self, matched: Index, first: Index) {
         self.matched = self.matched.max(matched);
         while self.inflight.pop_front_if(|last| *last <= matched).is_some() {}
@@ -81,9 +84,11 @@ impl Progress {
                     self.replicate_after(self.matched);
                 }
             }
-            Flow::Probe if self.matched >= self.next.previous() => self.replicate_after(self.matched),
-            // It has not answered the check yet: a restarted peer confirms only what it knows to be committed,
-            // and has more.
+            Flow::Probe if self.matched >= self.next.previous() => {
+                self.replicate_after(self.matched)
+            }
+            // It has not answered the check yet: a restarted peer confirms only what it knows to be
+            // committed, and has more.
             Flow::Probe => {}
             Flow::Replicate => self.next = self.next.max(self.matched.next()),
         }
@@ -96,7 +101,8 @@ impl Progress {
         self.inflight.clear();
     }
 
-    /// Whether a rejection of the position `probe` is out of date: that is not what is being checked any more.
+    /// Whether a rejection of the position `probe` is out of date: that is not what is being
+    /// checked any more.
     pub(crate) fn is_past(&self, probe: Index) -> bool {
         let is_checked = match self.flow {
             Flow::Probe => probe == self.next.previous(),
@@ -105,17 +111,18 @@ impl Progress {
         self.snapshot.is_some() || !is_checked
     }
 
-    /// The logs agree up to `agreed` and differ after it. A peer that lost its disk has less than it once
-    /// confirmed, and counts for less.
+    /// The logs agree up to `agreed` and differ after it. A peer that lost its disk has less than
+    /// it once confirmed, and counts for less.
     pub(crate) fn disagrees_after(&mut self, agreed: Index) {
         self.matched = self.matched.min(agreed);
         self.probe(agreed.next());
     }
 
-    /// The peer answered a heartbeat sent at `sent`; its in-memory log matches the leader's up to `received`.
+    /// The peer answered a heartbeat sent at `sent`; its in-memory log matches the leader's up to
+    /// `received`.
     ///
-    /// An append that was sent before the heartbeat and has not arrived is lost, or was overtaken: in both
-    /// cases resending costs one message.
+    /// An append that was sent before the heartbeat and has not arrived is lost, or was overtaken:
+    /// in both cases resending costs one message.
     pub(crate) fn heartbeat_answered(&mut self, sent: Time, received: Index) {
         let awaited = match self.flow {
             _ if self.snapshot.is_some() => return,
@@ -131,8 +138,8 @@ impl Progress {
         } else if sent > self.last_sent {
             match self.flow {
                 Flow::Probe => self.inflight.clear(),
-                // A restarted peer does not know whether its log matches, but has what it once confirmed: one
-                // probe restores replication.
+                // A restarted peer does not know whether its log matches, but has what it once
+                // confirmed: one probe restores replication.
                 _ => self.probe(received.max(self.matched).next()),
             }
         }

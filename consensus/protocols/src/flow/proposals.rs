@@ -1,11 +1,12 @@
 //! The proposals of a replica's clients, until they are delivered or certain never to be.
 //!
-//! A batch in flight to a failed leader may be in the next leader's log, so it cannot simply be proposed again.
-//! The log eventually tells. A leader takes only proposals for its own term, and a replica's batches in the
-//! order of their numbers: a delivered one proves that no earlier one follows. If the terms of entries never
-//! decrease, as in Raft, a delivered entry of a later term proves that none of an earlier term follows. Batches
-//! that are proven lost are refused, and may be proposed again. If there is no proof, the client is told that
-//! the outcome is unknown, once the next leader has had time to deliver what it found.
+//! A batch in flight to a failed leader may be in the next leader's log, so it cannot simply be
+//! proposed again. The log eventually tells. A leader takes only proposals for its own term, and a
+//! replica's batches in the order of their numbers: a delivered one proves that no earlier one
+//! follows. If the terms of entries never decrease, as in Raft, a delivered entry of a later term
+//! proves that none of an earlier term follows. Batches that are proven lost are refused, and may
+//! be proposed again. If there is no proof, the client is told that the outcome is unknown, once
+//! the next leader has had time to deliver what it found.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,7 +29,8 @@ struct PendingProposal<T> {
     batch: Batch,
     /// When it was last sent.
     sent: Time,
-    /// Whether it may have been decided without being seen here, or may still be decided by another leader.
+    /// Whether it may have been decided without being seen here, or may still be decided by another
+    /// leader.
     is_unsettled: bool,
     /// Whether an installed snapshot may contain it.
     may_be_covered: bool,
@@ -82,7 +84,12 @@ impl<T: Copy + Ord> Proposals<T> {
     }
 
     /// Commands are delivered to replica `me`.
-    pub(crate) fn delivered<P: Protocol>(&mut self, commands: &[Command], me: NodeId, out: &mut Output<P>) {
+    pub(crate) fn delivered<P: Protocol>(
+        &mut self,
+        commands: &[Command],
+        me: NodeId,
+        out: &mut Output<P>,
+    ) {
         if self.waiting.is_empty() {
             return;
         }
@@ -90,18 +97,24 @@ impl<T: Copy + Ord> Proposals<T> {
             return;
         }
         // Nearly always the oldest. A missing one was proposed before a restart.
-        let Some(place) = self.waiting.iter().position(|proposed| proposed.is(commands)) else { return };
-        // Those for an earlier leader wait for their own proof, after which they can be proposed again.
+        let Some(place) = self.waiting.iter().position(|proposed| proposed.is(commands)) else {
+            return;
+        };
+        // Those for an earlier leader wait for their own proof, after which they can be proposed
+        // again.
         let term = self.waiting[place].term;
-        let older =
-            self.waiting.iter().take_while(|proposed| proposed.is_unsettled && proposed.term < term).count();
+        let older = self
+            .waiting
+            .iter()
+            .take_while(|proposed| proposed.is_unsettled && proposed.term < term)
+            .count();
         for void in self.waiting.drain(older..=place).take(place - older) {
             void.end(out);
         }
     }
 
-    /// The state was replaced by a snapshot that ends with an entry of `term`: it is unknown whether it
-    /// contains the pending proposals. Those for that term may still follow it.
+    /// The state was replaced by a snapshot that ends with an entry of `term`: it is unknown
+    /// whether it contains the pending proposals. Those for that term may still follow it.
     pub(crate) fn covered<P: Protocol>(&mut self, term: T, out: &mut Output<P>) {
         while let Some(lost) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
             out.report_unknown(lost.batch);
@@ -125,25 +138,34 @@ impl<T: Copy + Ord> Proposals<T> {
     }
 
     /// Gives up unsettled proposals that have not been delivered for `patience`.
-    pub(crate) fn give_up<P: Protocol>(&mut self, now: Time, patience: Duration, out: &mut Output<P>) {
-        let is_lost =
-            |proposed: &mut PendingProposal<T>| proposed.is_unsettled && now.since(proposed.sent) >= patience;
+    pub(crate) fn give_up<P: Protocol>(
+        &mut self,
+        now: Time,
+        patience: Duration,
+        out: &mut Output<P>,
+    ) {
+        let is_lost = |proposed: &mut PendingProposal<T>| {
+            proposed.is_unsettled && now.since(proposed.sent) >= patience
+        };
         while let Some(lost) = self.waiting.pop_front_if(is_lost) {
             out.report_unknown(lost.batch);
         }
     }
 
-    /// The oldest batch for the leader of `term`, if it has not been delivered for `patience`: it, or all after
-    /// it, may be lost. The leader detects duplicates by the number.
+    /// The oldest batch for the leader of `term`, if it has not been delivered for `patience`: it,
+    /// or all after it, may be lost. The leader detects duplicates by the number.
     pub(crate) fn late(&mut self, term: T, now: Time, patience: Duration) -> Option<(u64, Batch)> {
-        let oldest =
-            self.waiting.front_mut().filter(|proposed| proposed.term >= term && !proposed.is_unsettled)?;
+        let oldest = self
+            .waiting
+            .front_mut()
+            .filter(|proposed| proposed.term >= term && !proposed.is_unsettled)?;
         let number = oldest.forwarded.filter(|_| now.since(oldest.sent) >= patience)?;
         oldest.sent = now;
         Some((number, oldest.batch.clone()))
     }
 
-    /// When to call [`Proposals::late`] or [`Proposals::give_up`] next; `term` is `None` without a leader.
+    /// When to call [`Proposals::late`] or [`Proposals::give_up`] next; `term` is `None` without a
+    /// leader.
     pub(crate) fn late_at(&self, term: Option<T>, patience: Duration) -> Option<Time> {
         let oldest = self.waiting.front()?;
         let is_sent = oldest.forwarded.is_some() && term.is_some_and(|term| oldest.term >= term);

@@ -1,23 +1,24 @@
-//! Pending linearizable reads: on a leader until a quorum confirms its leadership, on a follower until the
-//! leader returns an index.
+//! Pending linearizable reads: on a leader until a quorum confirms its leadership, on a follower
+//! until the leader returns an index.
 //!
-//! A leader groups reads into *rounds*: one round of heartbeats, answered by a quorum, confirms all reads that
-//! waited when it began (Ongaro's thesis, 6.4). A follower groups its reads into *requests* to the leader. The
-//! meaning of a read barrier is each protocol's own.
+//! A leader groups reads into *rounds*: one round of heartbeats, answered by a quorum, confirms all
+//! reads that waited when it began (Ongaro's thesis, 6.4). A follower groups its reads into
+//! *requests* to the leader. The meaning of a read barrier is each protocol's own.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, Output, Protocol, ReadId, Refusal, Time};
 
-/// Rounds, or requests of a follower, in flight at once. With one, reads would wait longer; with many, each
-/// would carry few.
+/// Rounds, or requests of a follower, in flight at once. With one, reads would wait longer; with
+/// many, each would carry few.
 const ROUNDS_MAX: usize = 2;
 
 /// Reads that may wait for a round or a request; more are refused as busy, or left to ask again.
 const WAITING_MAX: usize = 1 << 18;
 
-/// The reads that wait for a read barrier. `L` identifies a leader: a request to one is void at another.
+/// The reads that wait for a read barrier. `L` identifies a leader: a request to one is void at
+/// another.
 #[derive(Clone, Hash)]
 pub(crate) struct Reads<L> {
     /// Not in a round or a request yet.
@@ -81,7 +82,8 @@ impl<L: Copy + PartialEq> Reads<L> {
         self.waiting.extend(reads.map(ReadOrigin::Here));
     }
 
-    /// This replica has stepped down: its own reads will go to the next leader, and followers repeat theirs.
+    /// This replica has stepped down: its own reads will go to the next leader, and followers
+    /// repeat theirs.
     pub(crate) fn stop_leading(&mut self, now: Time) {
         let unconfirmed = self.rounds.drain(..).flat_map(|round| round.askers);
         let mut all: Vec<ReadOrigin> = unconfirmed.collect();
@@ -137,9 +139,13 @@ impl<L: Copy + PartialEq> Reads<L> {
         !self.rounds.is_empty()
     }
 
-    /// Returns the oldest round, if `confirmed`, the latest that a quorum has answered, covers it. A round of
-    /// another leader (the same replica in an earlier view) is started again instead.
-    pub(crate) fn next_confirmed(&mut self, confirmed: u64, leader: L) -> Option<(Vec<ReadOrigin>, Index)> {
+    /// Returns the oldest round, if `confirmed`, the latest that a quorum has answered, covers it.
+    /// A round of another leader (the same replica in an earlier view) is started again instead.
+    pub(crate) fn next_confirmed(
+        &mut self,
+        confirmed: u64,
+        leader: L,
+    ) -> Option<(Vec<ReadOrigin>, Index)> {
         let is_over = |round: &mut Round<L>| round.number <= confirmed || round.leader != leader;
         while let Some(round) = self.rounds.pop_front_if(is_over) {
             if round.leader == leader {
@@ -150,14 +156,20 @@ impl<L: Copy + PartialEq> Reads<L> {
         None
     }
 
-    /// The numbers of the requests to send to `leader`: those that went to another one, and a new one for the
-    /// waiting reads.
+    /// The numbers of the requests to send to `leader`: those that went to another one, and a new
+    /// one for the waiting reads.
     pub(crate) fn requests_to(&mut self, leader: L, now: Time) -> Vec<u64> {
         let mut numbers = self.ask_again(leader, now, |request| request.leader != leader);
         if !self.waiting.is_empty() && self.requests.len() < ROUNDS_MAX {
             self.number += 1;
             let reads = self.take_waiting().into_iter().filter_map(ReadOrigin::here).collect();
-            self.requests.push_back(Request { number: self.number, reads, since: now, leader, sent: now });
+            self.requests.push_back(Request {
+                number: self.number,
+                reads,
+                since: now,
+                leader,
+                sent: now,
+            });
             numbers.push(self.number);
         }
         numbers
@@ -186,8 +198,15 @@ impl<L: Copy + PartialEq> Reads<L> {
     }
 
     /// Refuses a follower's reads that had no leader for `patience`.
-    pub(crate) fn give_up<P: Protocol>(&mut self, now: Time, patience: Duration, out: &mut Output<P>) {
-        while let Some(request) = self.requests.pop_front_if(|request| now.since(request.since) >= patience) {
+    pub(crate) fn give_up<P: Protocol>(
+        &mut self,
+        now: Time,
+        patience: Duration,
+        out: &mut Output<P>,
+    ) {
+        while let Some(request) =
+            self.requests.pop_front_if(|request| now.since(request.since) >= patience)
+        {
             request.reads.into_iter().for_each(|read| out.refuse_read(read, Refusal::NoLeader));
         }
         if !self.waiting.is_empty() && now.since(self.waiting_since) >= patience {
@@ -197,7 +216,12 @@ impl<L: Copy + PartialEq> Reads<L> {
     }
 
     /// When a follower's reads must be sent again, if there is a leader, or given up.
-    pub(crate) fn deadline(&self, has_leader: bool, retry: Duration, patience: Duration) -> Option<Time> {
+    pub(crate) fn deadline(
+        &self,
+        has_leader: bool,
+        retry: Duration,
+        patience: Duration,
+    ) -> Option<Time> {
         let given_up = self.requests.front().map(|request| request.since + patience);
         let retried = self.requests.iter().map(|request| request.sent + retry).min();
         let waiting = (!self.waiting.is_empty()).then(|| self.waiting_since + patience);
@@ -214,8 +238,8 @@ impl ReadOrigin {
     }
 }
 
-/// Answers reads with the read index `index`; `message` creates the reply to a follower, by the incarnation and
-/// number of its request.
+/// Answers reads with the read index `index`; `message` creates the reply to a follower, by the
+/// incarnation and number of its request.
 pub(crate) fn answer<P: Protocol>(
     askers: Vec<ReadOrigin>,
     index: Index,

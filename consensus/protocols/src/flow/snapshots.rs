@@ -1,5 +1,5 @@
-//! A protocol's view of its replica's snapshots: the end of the newest one, and the entries that memory must
-//! keep for it.
+//! A protocol's view of its replica's snapshots: the end of the newest one, and the entries that
+//! memory must keep for it.
 
 use synod_core::{Index, NodeId, Output, Protocol, Retention, Time};
 
@@ -120,8 +120,8 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.saved = end;
     }
 
-    /// Sends the newest snapshot to a peer that needs entries before `needed`, with the message that `install`
-    /// makes; requests a newer snapshot if it does not reach that far.
+    /// Sends the newest snapshot to a peer that needs entries before `needed`, with the message
+    /// that `install` makes; requests a newer snapshot if it does not reach that far.
     pub(crate) fn send<P: Protocol>(
         &mut self,
         (to, peer): (NodeId, &mut impl Peer),
@@ -147,7 +147,8 @@ impl<E: SnapshotEnd> Snapshots<E> {
         }
     }
 
-    /// The bytes that memory may hold beyond its usual limits, for peers that continue from a snapshot.
+    /// The bytes that memory may hold beyond its usual limits, for peers that continue from a
+    /// snapshot.
     pub(crate) fn reserve(&self) -> usize {
         self.retention.map_or(0, |retention| retention.bytes)
     }
@@ -157,9 +158,10 @@ impl<E: SnapshotEnd> Snapshots<E> {
         budget.saturating_mul(4).max(self.reserve())
     }
 
-    /// The position up to which entries may be dropped from memory, if everything up to `delivered` was
-    /// delivered. `surplus` returns the oldest entries that exceed a size, up to a limit. Entries that a peer needs
-    /// after a snapshot, sent or still being written, stay up to the reserve or four times the budget.
+    /// The position up to which entries may be dropped from memory, if everything up to `delivered`
+    /// was delivered. `surplus` returns the oldest entries that exceed a size, up to a limit.
+    /// Entries that a peer needs after a snapshot, sent or still being written, stay up to the
+    /// reserve or four times the budget.
     pub(crate) fn droppable(
         &self,
         budget: usize,
@@ -174,14 +176,16 @@ impl<E: SnapshotEnd> Snapshots<E> {
         if let Some(at) = frozen.filter(|_| !self.is_ahead) {
             limit = limit.min(at);
         }
-        let for_peers = [frozen.filter(|_| self.is_wanted), self.retention.map(|retention| retention.after)];
+        let for_peers =
+            [frozen.filter(|_| self.is_wanted), self.retention.map(|retention| retention.after)];
         if let Some(at) = for_peers.into_iter().flatten().min() {
             limit = limit.min(at.max(surplus(self.retained_max(budget), limit)));
         }
         surplus(budget, limit)
     }
 
-    /// The checkpoint above the newest snapshot is taken right after the flush that follows the save.
+    /// The checkpoint above the newest snapshot is taken right after the flush that follows the
+    /// save.
     pub(crate) fn checkpoint_taken(&mut self) {
         self.checkpoint_due = false;
     }

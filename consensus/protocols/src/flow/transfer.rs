@@ -1,7 +1,7 @@
 //! Transfer of leadership (Raft's thesis, 3.10).
 //!
-//! The leader accepts no more proposals, waits until the receiver has everything, and asks it to lead. Without
-//! success within an election timeout, it continues to lead.
+//! The leader accepts no more proposals, waits until the receiver has everything, and asks it to
+//! lead. Without success within an election timeout, it continues to lead.
 
 use synod_core::{Index, NodeId, Output, Refusal};
 
@@ -22,8 +22,9 @@ pub(crate) trait TransfersLeadership: LeaderBased {
     /// Starts a transfer on request.
     fn transfer(&mut self, to: NodeId, out: &mut Output<Self>) {
         if self.leads() && to != self.id() && !self.configuration().voters.contains(&to) {
-            return out
-                .decline(Refusal::Invalid(format!("{to} is not a voter and cannot become the leader")));
+            return out.decline(Refusal::Invalid(format!(
+                "{to} is not a voter and cannot become the leader"
+            )));
         }
         begin_transfer(self, to, out);
     }

@@ -1,12 +1,12 @@
 //! The acceptor (PMMC figure 4): it promises ballots and accepts values, durably.
 //!
-//! Its whole state is the highest promised ballot and, for each slot, the last accepted value. A Promise
-//! contains that state from a slot on. A long one is split into parts, each requested separately: nothing below
-//! the promised ballot changes any more, so the parts are consistent.
+//! Its whole state is the highest promised ballot and, for each slot, the last accepted value. A
+//! Promise contains that state from a slot on. A long one is split into parts, each requested
+//! separately: nothing below the promised ballot changes any more, so the parts are consistent.
 //!
-//! Beyond the paper, an acceptor that hears from its leader promises nothing to other replicas for an election
-//! timeout. That is the basis of leases (Made Live 5.2), and keeps a replica that was partitioned from deposing
-//! a working leader.
+//! Beyond the paper, an acceptor that hears from its leader promises nothing to other replicas for
+//! an election timeout. That is the basis of leases (Made Live 5.2), and keeps a replica that was
+//! partitioned from deposing a working leader.
 
 use synod_core::{Index, NodeId, Output};
 
@@ -16,7 +16,13 @@ use crate::flow::{Compacting as _, Heartbeat};
 
 impl MultiPaxos {
     /// Answers whether this ballot would be promised.
-    pub(super) fn on_probe(&mut self, from: NodeId, ballot: Ballot, slot: Index, out: &mut Output<Self>) {
+    pub(super) fn on_probe(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        slot: Index,
+        out: &mut Output<Self>,
+    ) {
         let granted = ballot > self.promised && !self.is_loyal() && self.can_tell_from(slot);
         // Neither a preview of a promise nor a refusal binds the acceptor.
         out.send_early(from, Message::Probed { ballot, granted, promised: self.promised });
@@ -31,12 +37,14 @@ impl MultiPaxos {
         purpose: Purpose,
         out: &mut Output<Self>,
     ) {
-        // The leader itself wants a transfer, or asks for more: an alive leader is then no reason to refuse.
+        // The leader itself wants a transfer, or asks for more: an alive leader is then no reason
+        // to refuse.
         let is_known = ballot == self.promised || purpose == Purpose::Transfer;
         let loyal = !is_known && self.is_loyal();
         if ballot < self.promised || loyal || !self.can_tell_from(slot) {
             // A refusal promises nothing.
-            return out.send_early(from, Message::Refused { asked: ballot, promised: self.promised });
+            return out
+                .send_early(from, Message::Refused { asked: ballot, promised: self.promised });
         }
         let prefix = self.prefix;
         if ballot > self.promised {
@@ -48,12 +56,13 @@ impl MultiPaxos {
         let first = self.promised_from(slot, prefix);
         let (accepted, left_out) = self.slots.pvalues_from(first, self.options.accept_bytes_max);
         let upto = left_out.unwrap_or(ALL_SLOTS);
-        let promise = Message::Promise { ballot, from: slot, upto, accepted, decided: self.decided };
+        let promise =
+            Message::Promise { ballot, from: slot, upto, accepted, decided: self.decided };
         self.send_promise(from, promise, out);
     }
 
-    /// Whether everything accepted from `slot` on is still kept. A replica that asks for earlier slots lags too
-    /// far behind to lead.
+    /// Whether everything accepted from `slot` on is still kept. A replica that asks for earlier
+    /// slots lags too far behind to lead.
     fn can_tell_from(&self, slot: Index) -> bool {
         slot > self.slots.base()
     }
@@ -76,7 +85,12 @@ impl MultiPaxos {
     }
 
     /// Accepts the sender as leader of this ballot, unless a higher one is promised.
-    pub(super) fn follow(&mut self, leader: NodeId, ballot: Ballot, out: &mut Output<Self>) -> bool {
+    pub(super) fn follow(
+        &mut self,
+        leader: NodeId,
+        ballot: Ballot,
+        out: &mut Output<Self>,
+    ) -> bool {
         if ballot < self.promised {
             return false;
         }
@@ -110,9 +124,9 @@ impl MultiPaxos {
             if at <= self.decided || self.slots.ballot(at) == Some(ballot) {
                 continue;
             }
-            // Decided values need no room, because they are delivered at once. And one more slot must be
-            // accepted: otherwise values from a restart, not known to be decided, would block a new leader's
-            // first value for ever.
+            // Decided values need no room, because they are delivered at once. And one more slot
+            // must be accepted: otherwise values from a restart, not known to be decided, would
+            // block a new leader's first value for ever.
             if crowded && at > decided.max(self.prefix.next()) {
                 break;
             }
@@ -147,7 +161,8 @@ impl MultiPaxos {
         }
         let Some(leader) = self.leader else { return };
         let through = self.accepted_through();
-        let accepted = Message::Accepted { ballot: self.promised, through, beyond: self.beyond(through) };
+        let accepted =
+            Message::Accepted { ballot: self.promised, through, beyond: self.beyond(through) };
         self.acknowledge(leader, accepted, out);
     }
 
@@ -184,13 +199,19 @@ impl MultiPaxos {
         }
         let durable = self.disk.durable_index().max(self.decided);
         let (received, knows) = (self.prefix, self.knows);
-        // Early: it reports the state when the heartbeat arrived. An earlier promise of a higher ballot would
-        // be on this replica's disk; later promises cannot make an earlier read stale.
+        // Early: it reports the state when the heartbeat arrived. An earlier promise of a higher
+        // ballot would be on this replica's disk; later promises cannot make an earlier read stale.
         let ack = Message::HeartbeatAck { ballot, round, sent, received, durable, knows };
         out.send_early(from, ack);
     }
 
-    pub(super) fn on_decided(&mut self, from: NodeId, ballot: Ballot, upto: Index, out: &mut Output<Self>) {
+    pub(super) fn on_decided(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        upto: Index,
+        out: &mut Output<Self>,
+    ) {
         if self.follow(from, ballot, out) {
             self.told = self.told.max(upto);
             self.learn(out);

@@ -1,12 +1,12 @@
 //! The commander (PMMC 2.2, figure 6a): phase 2, for many slots at once.
 //!
-//! A leader assigns a slot to every value and sends it to all replicas; the slot is decided once a quorum has
-//! accepted it durably, independent of earlier slots. Values for consecutive slots share a message, and
-//! messages are pipelined up to a window. Replies to heartbeats reveal losses, and only missing values are sent
-//! again.
+//! A leader assigns a slot to every value and sends it to all replicas; the slot is decided once a
+//! quorum has accepted it durably, independent of earlier slots. Values for consecutive slots share
+//! a message, and messages are pipelined up to a window. Replies to heartbeats reveal losses, and
+//! only missing values are sent again.
 //!
-//! Values found in phase 1 come first, with a no-op in each gap (Made Simple, section 3: a gap is filled with a
-//! command that leaves the state unchanged). New values follow.
+//! Values found in phase 1 come first, with a no-op in each gap (Made Simple, section 3: a gap is
+//! filled with a command that leaves the state unchanged). New values follow.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,7 +18,8 @@ use super::progress::Progress;
 use super::scout::Phase1;
 use super::{MultiPaxos, Part};
 use crate::flow::{
-    InstallsSnapshots, LeaderBased as _, Leadership, Requests as _, TransfersLeadership as _, extends,
+    InstallsSnapshots, LeaderBased as _, Leadership, Requests as _, TransfersLeadership as _,
+    extends,
 };
 
 /// The state of a leader. Its peers include removed members for a while.
@@ -111,7 +112,10 @@ impl LeaderState {
     }
 
     /// The value for the next slot, if there is one; `filler` makes it for a gap.
-    fn value_for_next(&mut self, filler: fn(&BTreeMap<Index, (Ballot, Value)>) -> Value) -> Option<Value> {
+    fn value_for_next(
+        &mut self,
+        filler: fn(&BTreeMap<Index, (Ballot, Value)>) -> Value,
+    ) -> Option<Value> {
         if self.phase1.found.is_empty() {
             return self.unqueue();
         }
@@ -127,10 +131,13 @@ impl LeaderState {
 impl MultiPaxos {
     /// Begins phase 2 with the promises of a quorum.
     pub(super) fn lead(&mut self, out: &mut Output<Self>) {
-        let Part::Scout(mut phase1) = std::mem::replace(&mut self.part, Part::Follower) else { return };
+        let Part::Scout(mut phase1) = std::mem::replace(&mut self.part, Part::Follower) else {
+            return;
+        };
         assert_eq!(self.promised.node, self.id, "a replica leads in ballots of its own");
         phase1.found = phase1.found.split_off(&self.decided.next());
-        let mut leading = LeaderState::new(phase1, self.decided.next(), self.now + self.options.heartbeat);
+        let mut leading =
+            LeaderState::new(phase1, self.decided.next(), self.now + self.options.heartbeat);
         self.keep_what_was_found(&mut leading);
         if !self.slots.members().is_voter(self.id) {
             leading.handing = Some(self.decided);
@@ -153,8 +160,8 @@ impl MultiPaxos {
             }
             let (at, delivered) = (leading.next, self.delivered);
             if at <= delivered && leading.phase1.found.is_empty() {
-                // The state contains a decision that a quorum does not know: acceptors have lost their disks.
-                // Better to decide nothing.
+                // The state contains a decision that a quorum does not know: acceptors have lost
+                // their disks. Better to decide nothing.
                 return self.step_down(out);
             }
             let Part::Leader(leading) = &mut self.part else { return };
@@ -165,8 +172,8 @@ impl MultiPaxos {
             }
             self.accept(at, value, out);
             self.extend_prefix();
-            // The state contains the decision for this slot, and so the promises contain the same value
-            // (`recovery` explains when this happens).
+            // The state contains the decision for this slot, and so the promises contain the same
+            // value (`recovery` explains when this happens).
             if at <= delivered {
                 self.decide(at, out);
             }
@@ -188,8 +195,8 @@ impl MultiPaxos {
         prepared
     }
 
-    /// Whether the leader knows everything that is decided: all found values are, and a quorum has promised
-    /// that there are no others.
+    /// Whether the leader knows everything that is decided: all found values are, and a quorum has
+    /// promised that there are no others.
     pub(super) fn is_settled(&self) -> bool {
         let Part::Leader(leading) = &self.part else { return false };
         leading.unprepared.is_none()
@@ -210,7 +217,8 @@ impl MultiPaxos {
             let members = self.deciders(leading);
             let accepted = |node| {
                 let peer = leading.peers.get(&node);
-                let accepted = peer.map_or(node == self.id && own >= at, |peer| peer.has_accepted(at));
+                let accepted =
+                    peer.map_or(node == self.id && own >= at, |peer| peer.has_accepted(at));
                 accepted.then_some(true)
             };
             if quorum::joint_vote(members, accepted) != Outcome::Won {
@@ -238,12 +246,15 @@ impl MultiPaxos {
                     if peer.matched >= base {
                         peer.snapshot = None;
                     }
-                } else if wanted <= base || std::mem::take(&mut peer.awaits_snapshot) && peer.matched < base {
-                    // It needs values that are no longer kept. It gets a snapshot, and accepts new ones
-                    // meanwhile.
+                } else if wanted <= base
+                    || std::mem::take(&mut peer.awaits_snapshot) && peer.matched < base
+                {
+                    // It needs values that are no longer kept. It gets a snapshot, and accepts new
+                    // ones meanwhile.
                     let install = |end: &_| MultiPaxos::installing(ballot, end);
                     self.snapshots.send((id, peer), base, self.now, out, install);
-                    peer.awaits_snapshot = peer.snapshot.is_none() && self.remembers_snapshot_need();
+                    peer.awaits_snapshot =
+                        peer.snapshot.is_none() && self.remembers_snapshot_need();
                 }
                 let (first, end) = peer.missing(wanted.max(base.next()), last);
                 let values = self.slots.values(first, end, self.options.accept_bytes_max);
@@ -253,8 +264,8 @@ impl MultiPaxos {
                 }
                 peer.sent(Index(first.0 + values.len() as u64).previous(), self.now);
                 peer.told = decided;
-                // Early: the leader's own disk works in parallel, and counts only when it is done. The ballot
-                // has been durable since before phase 1.
+                // Early: the leader's own disk works in parallel, and counts only when it is done.
+                // The ballot has been durable since before phase 1.
                 out.send_early(id, Message::Accept { ballot, first, values, decided });
             }
             if peer.next.is_some() && peer.told < decided {
@@ -309,7 +320,13 @@ impl MultiPaxos {
     }
 
     /// Phase 2b.
-    pub(super) fn on_accepted(&mut self, from: NodeId, ballot: Ballot, through: Index, beyond: &[Range]) {
+    pub(super) fn on_accepted(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        through: Index,
+        beyond: &[Range],
+    ) {
         let last = self.last_proposed();
         if let Some(peer) = self.heard_in(from, ballot)
             && beyond.iter().all(|range| range.last <= last)

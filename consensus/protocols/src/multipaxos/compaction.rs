@@ -1,8 +1,9 @@
 //! Garbage collection of slots that snapshots cover (PMMC 4.2 to 4.4; Made Live 5.4).
 //!
-//! [`crate::flow`] keeps delivered values in memory for lagging peers, and sends the newest snapshot to those that
-//! need slots which are no longer kept. A leader's snapshot replaces the slots that it covers. Values accepted in
-//! later slots stay, because an acceptor must not forget them.
+//! [`crate::flow`] keeps delivered values in memory for lagging peers, and sends the newest
+//! snapshot to those that need slots which are no longer kept. A leader's snapshot replaces the
+//! slots that it covers. Values accepted in later slots stay, because an acceptor must not forget
+//! them.
 
 use std::sync::Arc;
 
@@ -41,7 +42,8 @@ impl Compacting for MultiPaxos {
 }
 
 impl MultiPaxos {
-    /// A snapshot is here, complete and verified. Everything in it is decided, independent of its sender.
+    /// A snapshot is here, complete and verified. Everything in it is decided, independent of its
+    /// sender.
     pub(super) fn on_installed(&mut self, installed: Installed<Message>, out: &mut Output<Self>) {
         let Installed { from, message, snapshot } = installed;
         if from == self.id || from == NodeId(0) || !message.is_bounded() {
@@ -80,8 +82,12 @@ impl MultiPaxos {
     /// Appends the smallest set of records that rebuilds this replica above its saved snapshot.
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         self.snapshots.check_base(self.slots.base());
-        // While the snapshot's end is not known to be decided, the base serves: more records, the same replica.
-        self.write_above(self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()), records);
+        // While the snapshot's end is not known to be decided, the base serves: more records, the
+        // same replica.
+        self.write_above(
+            self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()),
+            records,
+        );
     }
 
     /// The position before the first slot in memory.

@@ -9,8 +9,8 @@ use crate::ElectionTimer;
 use crate::flow::Requests as _;
 
 impl MultiPaxos {
-    /// The role, and the highest promised ballot. A learner counts as a follower, which avoids a look at the
-    /// members.
+    /// The role, and the highest promised ballot. A learner counts as a follower, which avoids a
+    /// look at the members.
     #[must_use]
     pub fn role_and_term(&self) -> (Role, Ballot) {
         let role = match &self.part {
@@ -35,7 +35,8 @@ impl MultiPaxos {
         self.decided
     }
 
-    /// The ballot of the accepted value in this slot; `None` if there is no value, or it is no longer kept.
+    /// The ballot of the accepted value in this slot; `None` if there is no value, or it is no
+    /// longer kept.
     #[must_use]
     pub fn accepted_at(&self, at: Index) -> Option<Ballot> {
         self.slots.ballot(at)
@@ -47,10 +48,11 @@ impl MultiPaxos {
         self.slots.base()
     }
 
-    /// Writes the replica's state to `hasher`, so that a search of schedules can recognize a state that it has seen.
+    /// Writes the replica's state to `hasher`, so that a search of schedules can recognize a state
+    /// that it has seen.
     ///
-    /// Three fields are left out. The options never change, the random generator only spreads timeouts, and the next
-    /// input replaces the latest time seen.
+    /// Three fields are left out. The options never change, the random generator only spreads
+    /// timeouts, and the next input replaces the latest time seen.
     pub fn hash_state(&self, hasher: &mut impl Hasher) {
         // The pattern names every field, so that a new field cannot be forgotten here.
         let MultiPaxos {

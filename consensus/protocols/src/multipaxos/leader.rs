@@ -1,12 +1,14 @@
-//! Multi-Paxos as a protocol with a leader: what [`crate::flow`] asks of it, for linearizable reads without a slot
-//! (PMMC 4.5; Made Live 5.2), proposals, snapshots and transfers of leadership, which the papers do not cover.
+//! Multi-Paxos as a protocol with a leader: what [`crate::flow`] asks of it, for linearizable reads
+//! without a slot (PMMC 4.5; Made Live 5.2), proposals, snapshots and transfers of leadership,
+//! which the papers do not cover.
 //!
-//! A read must see everything decided before it began. The leader knows that position once all values found in
-//! phase 1 are decided: no others can have been decided in an earlier ballot, and in its own it decides itself.
-//! A round of heartbeats that a quorum answers, or a lease, confirms that no later ballot has begun to decide.
+//! A read must see everything decided before it began. The leader knows that position once all
+//! values found in phase 1 are decided: no others can have been decided in an earlier ballot, and
+//! in its own it decides itself. A round of heartbeats that a quorum answers, or a lease, confirms
+//! that no later ballot has begun to decide.
 //!
-//! The Prepare of a replica that was asked to lead names the transfer as its purpose, so that acceptors do not
-//! refuse it in favour of the live leader.
+//! The Prepare of a replica that was asked to lead names the transfer as its purpose, so that
+//! acceptors do not refuse it in favour of the live leader.
 
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
 
@@ -15,8 +17,8 @@ use super::message::{Ballot, Message, Value};
 use super::progress::Progress;
 use super::{MultiPaxos, Options, Part};
 use crate::flow::{
-    Compacting as _, InstallsSnapshots, LeaderBased, Requests, TakesHints, TransfersLeadership, leader_based,
-    request_messages,
+    Compacting as _, InstallsSnapshots, LeaderBased, Requests, TakesHints, TransfersLeadership,
+    leader_based, request_messages,
 };
 
 impl LeaderBased for MultiPaxos {
@@ -55,10 +57,10 @@ impl LeaderBased for MultiPaxos {
         }
     }
 
-    /// It needs a state, and a vote in the configuration that it knows. Or it was removed: if the leader failed
-    /// right after the change, it may be the only one that knows of it, and then leads once more until a quorum
-    /// does (see `membership`). Proposers need not be members (Made Simple, 2.1), and a live leader's acceptors
-    /// refuse its probes.
+    /// It needs a state, and a vote in the configuration that it knows. Or it was removed: if the
+    /// leader failed right after the change, it may be the only one that knows of it, and then
+    /// leads once more until a quorum does (see `membership`). Proposers need not be members (Made
+    /// Simple, 2.1), and a live leader's acceptors refuse its probes.
     fn may_ever_campaign(&self) -> bool {
         let members = self.slots.members();
         // A replica that has not joined yet knows no voters.

@@ -1,8 +1,8 @@
 //! The learner: delivers decided values in slot order (PMMC 2.1).
 //!
-//! A leader reports the position up to which all slots are decided, with the values of *its* ballot. So a
-//! learner considers a value decided only if it was accepted in that ballot. Other values may be undecided ones
-//! of earlier ballots, and the leader will send the right ones.
+//! A leader reports the position up to which all slots are decided, with the values of *its*
+//! ballot. So a learner considers a value decided only if it was accepted in that ballot. Other
+//! values may be undecided ones of earlier ballots, and the leader will send the right ones.
 
 use synod_core::{Index, Output};
 
@@ -10,8 +10,8 @@ use super::MultiPaxos;
 use super::message::Record;
 
 impl MultiPaxos {
-    /// Marks slots as decided that the leader of the promised ballot has reported, as far as their values are
-    /// here.
+    /// Marks slots as decided that the leader of the promised ballot has reported, as far as their
+    /// values are here.
     pub(super) fn learn(&mut self, out: &mut Output<Self>) {
         while self.decided < self.told {
             let at = self.decided.next();
@@ -33,11 +33,12 @@ impl MultiPaxos {
         }
     }
 
-    /// Records the decided position together with other records: it needs no sync of its own, and saves
-    /// requests after a restart. A configuration is recorded at once, because others wait until a quorum has it
-    /// on disk.
+    /// Records the decided position together with other records: it needs no sync of its own, and
+    /// saves requests after a restart. A configuration is recorded at once, because others wait
+    /// until a quorum has it on disk.
     pub(super) fn record_decided(&mut self, out: &mut Output<Self>) {
-        let due = !out.records.is_empty() || self.slots.configurations().newest_at() > self.recorded;
+        let due =
+            !out.records.is_empty() || self.slots.configurations().newest_at() > self.recorded;
         if due && self.decided > self.recorded {
             self.recorded = self.decided;
             let lsn = out.record(Record::Decided(self.decided));

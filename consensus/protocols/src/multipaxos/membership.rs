@@ -1,25 +1,26 @@
-//! Configurations as decided values (PMMC 2.1 and 4.4; Made Simple, section 3; Made Live 5.1), and learners.
+//! Configurations as decided values (PMMC 2.1 and 4.4; Made Simple, section 3; Made Live 5.1), and
+//! learners.
 //!
-//! In the papers a configuration takes effect a window of *alpha* slots after its own, so that up to alpha
-//! slots can be proposed while it is unknown whether they contain a change. Here a configuration takes effect
-//! right after its slot, and the leader waits instead: it proposes no later slot before the configuration is
-//! decided. Then it requests missing promises from the new voters, and continues once a quorum of the new
-//! configuration has promised.
+//! In the papers a configuration takes effect a window of *alpha* slots after its own, so that up
+//! to alpha slots can be proposed while it is unknown whether they contain a change. Here a
+//! configuration takes effect right after its slot, and the leader waits instead: it proposes no
+//! later slot before the configuration is decided. Then it requests missing promises from the new
+//! voters, and continues once a quorum of the new configuration has promised.
 //!
-//! Why this is safe. Call the slot *s*, the configurations before and after it C and C'. (1) The proposer of a
-//! new configuration in *s* has promises of a quorum of C for all slots from *s* on, without any accepted
-//! value: so C decides nothing after *s* in an earlier ballot. (2) In a later ballot no slot after *s* is
-//! proposed before *s* is decided: so C never decides anything after *s*. (3) After *s*, only C' counts, and
-//! both phases need quorums of C', which overlap. A gap is filled with a no-op and never with a configuration,
-//! or (1) would not hold.
+//! Why this is safe. Call the slot *s*, the configurations before and after it C and C'. (1) The
+//! proposer of a new configuration in *s* has promises of a quorum of C for all slots from *s* on,
+//! without any accepted value: so C decides nothing after *s* in an earlier ballot. (2) In a later
+//! ballot no slot after *s* is proposed before *s* is decided: so C never decides anything after
+//! *s*. (3) After *s*, only C' counts, and both phases need quorums of C', which overlap. A gap is
+//! filled with a no-op and never with a configuration, or (1) would not hold.
 //!
-//! As any two configurations may follow one another, there is no joint one in between: any number of members
-//! changes in one step.
+//! As any two configurations may follow one another, there is no joint one in between: any number
+//! of members changes in one step.
 //!
-//! A removed member may stop for ever as soon as it learns of its removal, while the new members may not know
-//! of the change yet. So removed members learn of the decision last, when a quorum of the new configuration has
-//! it on disk; this includes a leader that removed itself. If that leader fails in between, a removed member
-//! without a leader leads once more.
+//! A removed member may stop for ever as soon as it learns of its removal, while the new members
+//! may not know of the change yet. So removed members learn of the decision last, when a quorum of
+//! the new configuration has it on disk; this includes a leader that removed itself. If that leader
+//! fails in between, a removed member without a leader leads once more.
 
 use std::sync::Arc;
 
@@ -36,7 +37,8 @@ impl MultiPaxos {
         let Part::Leader(leading) = &self.part else {
             return out.decline(Refusal::NotLeader { leader: self.leader });
         };
-        let pending = leading.barrier > self.decided || leading.is_changing() || leading.handing.is_some();
+        let pending =
+            leading.barrier > self.decided || leading.is_changing() || leading.handing.is_some();
         if pending || !self.is_settled() || leading.transfer.is_some() || self.is_busy() {
             return out.decline(Refusal::Busy);
         }
@@ -61,7 +63,9 @@ impl MultiPaxos {
         let Part::Leader(leading) = &self.part else { return false };
         let is_near = |node: NodeId| {
             let old = leading.peers.get(&node).filter(|_| self.slots.members().is_voter(node));
-            old.is_none_or(|peer| self.now.since(peer.presence.heard) < self.options.election_timeout)
+            old.is_none_or(|peer| {
+                self.now.since(peer.presence.heard) < self.options.election_timeout
+            })
         };
         quorum::joint_vote(changed, |node| Some(is_near(node))) == quorum::Outcome::Won
     }
@@ -83,12 +87,14 @@ impl MultiPaxos {
         }
     }
 
-    /// Ends a configuration change once a quorum of the new configuration has recorded the decision.
+    /// Ends a configuration change once a quorum of the new configuration has recorded the
+    /// decision.
     pub(super) fn settle_change(&mut self) {
         let Part::Leader(leading) = &self.part else { return };
         let Some(at) = leading.handing else { return };
         let known = |node| leading.peers.get(&node).map_or(self.knows, |peer| peer.knows);
-        let settled = quorum::joint_reached(self.slots.members(), known).is_none_or(|known| known >= at);
+        let settled =
+            quorum::joint_reached(self.slots.members(), known).is_none_or(|known| known >= at);
         if let Part::Leader(leading) = &mut self.part
             && settled
         {
@@ -96,7 +102,8 @@ impl MultiPaxos {
         }
     }
 
-    /// A removed leader keeps leading until the others know of the decision, and can continue without it.
+    /// A removed leader keeps leading until the others know of the decision, and can continue
+    /// without it.
     pub(super) fn leave_if_removed(&mut self, out: &mut Output<Self>) {
         let Part::Leader(leading) = &self.part else { return };
         let handed = leading.handing.is_none() && leading.unprepared.is_none();
@@ -137,7 +144,9 @@ impl MultiPaxos {
         if let Part::Leader(leading) = &mut self.part
             && leading.handing.is_none()
         {
-            leading.peers.retain(|_, peer| peer.leaving.is_none_or(|since| now.since(since) < patience));
+            leading
+                .peers
+                .retain(|_, peer| peer.leaving.is_none_or(|since| now.since(since) < patience));
         }
     }
 }

@@ -1,9 +1,10 @@
 //! The messages and log records of Multi-Paxos.
 //!
-//! The paper's four messages keep their names as verbs: 1a is Prepare, 1b Promise, 2a Accept, 2b Accepted. An
-//! Accept carries the values of consecutive slots, and a Promise all accepted values from a slot on, so that
-//! one of each covers many instances (Paxos Made Simple, section 3). The others are practical additions: Probe
-//! checks the chances before an election, Heartbeat keeps leader and lease alive, Decided announces decisions.
+//! The paper's four messages keep their names as verbs: 1a is Prepare, 1b Promise, 2a Accept, 2b
+//! Accepted. An Accept carries the values of consecutive slots, and a Promise all accepted values
+//! from a slot on, so that one of each covers many instances (Paxos Made Simple, section 3). The
+//! others are practical additions: Probe checks the chances before an election, Heartbeat keeps
+//! leader and lease alive, Decided announces decisions.
 
 use std::sync::Arc;
 
@@ -77,8 +78,8 @@ messages! {
         3 Prepare {
             /// The candidate's ballot.
             ballot: Ballot,
-            /// The first slot that the sender does not know to be decided, or the first that a partial Promise left
-            /// out.
+            /// The first slot that the sender does not know to be decided, or the first that a
+            /// partial Promise left out.
             from: Index,
             /// The reason.
             purpose: Purpose,
@@ -96,7 +97,8 @@ messages! {
             /// Accepted values up to here are decided.
             decided: Index,
         },
-        /// A Prepare, an Accept or a Heartbeat is refused because of a higher promise or a live leader.
+        /// A Prepare, an Accept or a Heartbeat is refused because of a higher promise or a live
+        /// leader.
         5 Refused {
             /// The refused ballot.
             asked: Ballot,
@@ -182,7 +184,8 @@ messages! {
             /// The leader's ballot.
             ballot: Ballot,
         },
-        /// The reply: no value that was first proposed in an earlier ballot can be decided after this slot.
+        /// The reply: no value that was first proposed in an earlier ballot can be decided after
+        /// this slot.
         18 Sealed {
             /// The leader's ballot.
             ballot: Ballot,

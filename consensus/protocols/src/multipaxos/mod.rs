@@ -1,13 +1,14 @@
-//! Multi-Paxos, after Lamport, "Paxos Made Simple" (2001), section 3; van Renesse and Altinbuken, "Paxos Made
-//! Moderately Complex" (2015), PMMC below; and Chandra, Griesemer and Redstone, "Paxos Made Live" (2007), for
-//! what practice adds.
+//! Multi-Paxos, after Lamport, "Paxos Made Simple" (2001), section 3; van Renesse and Altinbuken,
+//! "Paxos Made Moderately Complex" (2015), PMMC below; and Chandra, Griesemer and Redstone, "Paxos
+//! Made Live" (2007), for what practice adds.
 //!
-//! Every slot is an instance of Paxos: once a quorum has accepted a value in a ballot, the slot is decided, and
-//! no later ballot can decide otherwise. Phase 1 does not depend on the value, so one Prepare covers *all*
-//! undecided slots, and the replica with promises of a quorum leads: from then on each decision costs phase 2
-//! alone, which is half the messages and half the syncs of Basic Paxos. Accepts for many slots are in flight at
-//! once and may arrive in any order; an acceptor accepts each, even if earlier slots are missing. A new leader
-//! first proposes, in its own ballot, the values found in phase 1, with *no-ops* in the gaps.
+//! Every slot is an instance of Paxos: once a quorum has accepted a value in a ballot, the slot is
+//! decided, and no later ballot can decide otherwise. Phase 1 does not depend on the value, so one
+//! Prepare covers *all* undecided slots, and the replica with promises of a quorum leads: from then
+//! on each decision costs phase 2 alone, which is half the messages and half the syncs of Basic
+//! Paxos. Accepts for many slots are in flight at once and may arrive in any order; an acceptor
+//! accepts each, even if earlier slots are missing. A new leader first proposes, in its own ballot,
+//! the values found in phase 1, with *no-ops* in the gaps.
 //!
 //! Every replica is acceptor and learner, and one of them leads. The files, in the papers' order:
 //!
@@ -28,23 +29,27 @@
 //!
 //! Choices that the papers leave open:
 //!
-//! - *The disk is a member of the quorum.* A leader sends Accepts before its own disk has them, and counts
-//!   itself when it has.
-//! - *Elections.* Acceptors refuse promises to others until they have not heard from their leader for an
-//!   election timeout; a replica probes for promises before it uses a new ballot; a leader that reaches no
-//!   quorum steps down. PMMC's back-off after a preemption is the random part of the election timeout.
-//! - *A configuration takes effect right after its slot*, not a window of *alpha* slots later: the leader
-//!   proposes nothing after a configuration before it is decided, and then only with promises from a quorum of
-//!   the new one. So no slot's configuration is ever unknown, and a change costs one round trip instead of
-//!   alpha no-ops. `membership` explains why this is safe.
+//! - *The disk is a member of the quorum.* A leader sends Accepts before its own disk has them, and
+//!   counts itself when it has.
+//! - *Elections.* Acceptors refuse promises to others until they have not heard from their leader
+//!   for an election timeout; a replica probes for promises before it uses a new ballot; a leader
+//!   that reaches no quorum steps down. PMMC's back-off after a preemption is the random part of
+//!   the election timeout.
+//! - *A configuration takes effect right after its slot*, not a window of *alpha* slots later: the
+//!   leader proposes nothing after a configuration before it is decided, and then only with
+//!   promises from a quorum of the new one. So no slot's configuration is ever unknown, and a
+//!   change costs one round trip instead of alpha no-ops. `membership` explains why this is safe.
 //! - *Lagging replicas vote.* A replica that waits for a snapshot accepts new values meanwhile.
-//! - *Proposals* of a follower are forwarded to its leader; duplicates are dropped. Those that a failover has lost
-//!   are refused (see `seal`), and may be proposed again. Without a known leader they are refused at once.
-//! - *Requests* (Prepare, Accept) are accepted from any sender that owns their ballot, because a lagging
-//!   replica may not know its present members; *replies* count only from the replicas that were asked.
+//! - *Proposals* of a follower are forwarded to its leader; duplicates are dropped. Those that a
+//!   failover has lost are refused (see `seal`), and may be proposed again. Without a known leader
+//!   they are refused at once.
+//! - *Requests* (Prepare, Accept) are accepted from any sender that owns their ballot, because a
+//!   lagging replica may not know its present members; *replies* count only from the replicas that
+//!   were asked.
 //!
-//! Left out: leases of replicas other than the leader, PMMC's colocation of roles on fewer machines, Made
-//! Live's epochs (a client's business), and Byzantine faults: messages are only checked for their form.
+//! Left out: leases of replicas other than the leader, PMMC's colocation of roles on fewer
+//! machines, Made Live's epochs (a client's business), and Byzantine faults: messages are only
+//! checked for their form.
 
 mod acceptor;
 mod commander;
@@ -69,8 +74,9 @@ use std::collections::VecDeque;
 use synod_core::{Index, Lsn, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
-    Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Requests as _,
-    Snapshots, Suspicions, TakesHints as _, TransfersLeadership as _, checkpoints_ahead,
+    Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _,
+    Requests as _, Snapshots, Suspicions, TakesHints as _, TransfersLeadership as _,
+    checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -86,9 +92,11 @@ use slots::Slots;
 ///
 /// Invariants:
 /// - no ballot below `promised` is ever promised or accepted again;
-/// - every slot up to `decided` holds the decided value, and never changes; `decided` never decreases;
+/// - every slot up to `decided` holds the decided value, and never changes; `decided` never
+///   decreases;
 /// - everything up to `prefix` is accepted in the ballot `promised`, or decided;
-/// - `delivered <= decided`, except for a while after a restart: the state may be ahead of the slots;
+/// - `delivered <= decided`, except for a while after a restart: the state may be ahead of the
+///   slots;
 /// - everything that `send` promises is in an earlier record.
 #[derive(Clone)]
 pub struct MultiPaxos {
@@ -207,7 +215,12 @@ impl MultiPaxos {
                 self.on_prepare(from, ballot, slot, purpose, out);
             }
             Message::Promise { ballot, from: slot, upto, accepted, decided } => {
-                self.on_promise(from, ballot, scout::Part { from: slot, upto, accepted, decided }, out);
+                self.on_promise(
+                    from,
+                    ballot,
+                    scout::Part { from: slot, upto, accepted, decided },
+                    out,
+                );
             }
             Message::Refused { asked, promised } => self.on_refused(from, asked, promised, out),
             Message::Accept { ballot, first, values, decided } => {
@@ -226,12 +239,16 @@ impl MultiPaxos {
             Message::Decided { ballot, upto } => self.on_decided(from, ballot, upto, out),
             // It refers to a snapshot, and came without one.
             Message::Install { .. } => {}
-            Message::NeedSnapshot { ballot, from: slot } => self.on_need_snapshot(from, ballot, slot, out),
+            Message::NeedSnapshot { ballot, from: slot } => {
+                self.on_need_snapshot(from, ballot, slot, out)
+            }
             Message::Forward { ballot, life, number, batch } => {
                 self.on_forward(from, ballot, (life, number), batch, out);
             }
             Message::RequestIndex { life, number } => self.on_request_index(from, life, number),
-            Message::ReadIndex { life, number, index } => self.on_read_index(life, number, index, out),
+            Message::ReadIndex { life, number, index } => {
+                self.on_read_index(life, number, index, out)
+            }
             Message::Seal { ballot } => self.on_seal(from, ballot),
             Message::Sealed { ballot, through } => self.on_sealed(ballot, through),
             Message::Invite { ballot } => {

@@ -1,7 +1,9 @@
-//! The rules of Multi-Paxos that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of Multi-Paxos that tests leave out, one at a time, to see whether tests and
+//! simulations notice.
 //!
-//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a function here;
-//! without the cargo feature `mutants` its exception is constantly false and costs nothing.
+//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a
+//! function here; without the cargo feature `mutants` its exception is constantly false and costs
+//! nothing.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,8 @@ use crate::flow::{Compacting as _, LeaderBased as _, Requests as _};
 use crate::options::{acknowledges, has_mutants, promises};
 
 synod_core::mutants! {
-    /// Of several values found for a slot, adopts the one that came first, not the one of the highest ballot.
+    /// Of several values found for a slot, adopts the one that came first, not the one of the
+    /// highest ballot.
     TakesAnyBallot,
     /// Fills a gap with the next command that was found, instead of a no-op.
     FillsGapWithCommand,
@@ -64,13 +67,16 @@ synod_core::mutants! {
     SilentToOldBallots,
     /// Deliveries skip a slot when many are due (etcd-raft 8ecce32).
     DeliverySkips,
-    /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
+    /// A follower that suspects its leader votes at once, although the leader may still serve reads
+    /// by its lease.
     HintEndsLease,
     /// Does not deduplicate forwarded batches.
     ForwardTwice,
-    /// A leader forgets that a follower needs the snapshot that is being written; under load it is outdated before it is sent.
+    /// A leader forgets that a follower needs the snapshot that is being written; under load it is
+    /// outdated before it is sent.
     ForgetsSnapshotNeed,
-    /// A follower that keeps entries for the receiver of a snapshot counts its memory as full, and accepts one value at a time.
+    /// A follower that keeps entries for the receiver of a snapshot counts its memory as full, and
+    /// accepts one value at a time.
     RetentionFillsMemory,
 }
 
@@ -80,7 +86,8 @@ acknowledges!(MultiPaxos);
 
 /// Rules of phase 1.
 impl MultiPaxos {
-    /// A proposer's ballot is recorded before it is used: forgotten in a crash, it could be used twice.
+    /// A proposer's ballot is recorded before it is used: forgotten in a crash, it could be used
+    /// twice.
     pub(super) fn take_ballot(&mut self, ballot: Ballot, out: &mut Output<Self>) {
         if !self.has(Mutant::BallotBeforeDisk) {
             return self.adopt(ballot, out);
@@ -100,22 +107,24 @@ impl MultiPaxos {
         self.send_durably(to, promise, Mutant::PromiseBeforeDisk, out);
     }
 
-    /// A Promise contains everything accepted from the requested slot on; `prefix` ends the slots without a gap.
+    /// A Promise contains everything accepted from the requested slot on; `prefix` ends the slots
+    /// without a gap.
     pub(super) fn promised_from(&self, slot: Index, prefix: Index) -> Index {
         if self.has(Mutant::PromiseLeavesOut) { slot.max(prefix.next()) } else { slot }
     }
 
-    /// Of several values found for a slot, that of the highest ballot counts: whether the first ballot replaces the
-    /// second.
+    /// Of several values found for a slot, that of the highest ballot counts: whether the first
+    /// ballot replaces the second.
     pub(super) fn preference(&self) -> fn(Ballot, Ballot) -> bool {
         if self.has(Mutant::TakesAnyBallot) { |_, _| false } else { |found, known| found > known }
     }
 
-    /// Acceptors that hear from their leader promise nothing to others, because it may count on a lease.
+    /// Acceptors that hear from their leader promise nothing to others, because it may count on a
+    /// lease.
     pub(super) fn is_loyal(&self) -> bool {
         let lately = |heard: Time| self.now.since(heard) < self.options.election_timeout;
-        let has_leader =
-            self.leads() || self.heard_leader.is_some_and(lately) && !self.suspicions.has_lost_leader();
+        let has_leader = self.leads()
+            || self.heard_leader.is_some_and(lately) && !self.suspicions.has_lost_leader();
         has_leader && !self.has(Mutant::PromisesDespiteLease)
     }
 }
@@ -179,7 +188,8 @@ impl MultiPaxos {
         }
     }
 
-    /// Values accepted in earlier ballots do not count for this one, even if they become durable only now.
+    /// Values accepted in earlier ballots do not count for this one, even if they become durable
+    /// only now.
     pub(super) fn forget_writes(&mut self) {
         if !self.has(Mutant::CountsOldWrites) {
             self.disk.reset_to(self.decided);
@@ -210,14 +220,19 @@ impl MultiPaxos {
     /// A leader of an earlier ballot learns that it is over.
     pub(super) fn refuse(&self, to: NodeId, asked: Ballot, out: &mut Output<Self>) {
         if !self.has(Mutant::SilentToOldBallots) {
-            // The promise to another replica is being written, and the sender's ballot is over in any case.
+            // The promise to another replica is being written, and the sender's ballot is over in
+            // any case.
             out.send_early(to, Message::Refused { asked, promised: self.promised });
         }
     }
 
     /// An acceptor confirms everything up to the first gap.
     pub(super) fn accepted_through(&self) -> Index {
-        if self.has(Mutant::AcksOverGaps) { self.slots.last().max(self.prefix) } else { self.prefix }
+        if self.has(Mutant::AcksOverGaps) {
+            self.slots.last().max(self.prefix)
+        } else {
+            self.prefix
+        }
     }
 
     /// What a leader says is decided is the value of *its* ballot.
@@ -229,7 +244,8 @@ impl MultiPaxos {
     /// Only its own backlog fills an acceptor's memory.
     pub(super) fn lacks_room(&self) -> bool {
         let limit = self.options.backlog_bytes_max;
-        self.is_crowded(limit) || self.has(Mutant::RetentionFillsMemory) && self.slots.bytes() / 2 >= limit
+        self.is_crowded(limit)
+            || self.has(Mutant::RetentionFillsMemory) && self.slots.bytes() / 2 >= limit
     }
 }
 

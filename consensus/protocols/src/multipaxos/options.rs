@@ -8,13 +8,14 @@ leader_options! {
     /// Multi-Paxos's options. [`Options::check`] validates their combination.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Options {
-        /// An Accept, or a Promise, stops growing once it holds this many bytes; a larger value travels alone.
+        /// An Accept, or a Promise, stops growing once it holds this many bytes; a larger value
+        /// travels alone.
         accept_bytes_max: usize = 512 << 10,
-        /// The number of undecided slots: further values wait at the leader without a slot. The papers'
-        /// *alpha*, though no configuration depends on it here. At least 1.
+        /// The number of undecided slots: further values wait at the leader without a slot. The
+        /// papers' *alpha*, though no configuration depends on it here. At least 1.
         window_max: u64 = 4096,
-        /// After a failover, fill the old leader's window with no-ops if a proposal for it is still pending. That
-        /// proves the proposal lost; otherwise its outcome is unknown.
+        /// After a failover, fill the old leader's window with no-ops if a proposal for it is still
+        /// pending. That proves the proposal lost; otherwise its outcome is unknown.
         seals: bool = false,
     }
 }

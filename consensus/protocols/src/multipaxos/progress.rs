@@ -19,8 +19,8 @@ impl Ranges {
         self.0.iter().any(|range| range.first <= at && at <= range.last)
     }
 
-    /// The first run of slots from `from` to `last` that are not in the set: its first and last; an empty range
-    /// if there is none.
+    /// The first run of slots from `from` to `last` that are not in the set: its first and last; an
+    /// empty range if there is none.
     fn missing(&self, from: Index, last: Index) -> (Index, Index) {
         let (mut first, mut end) = (from, last);
         for range in &self.0 {
@@ -58,8 +58,8 @@ impl Ranges {
     }
 }
 
-/// A leader's replication state for one peer, in its own ballot. The peer *matches* as far as it has durably
-/// accepted everything in this ballot, or knows it to be decided.
+/// A leader's replication state for one peer, in its own ballot. The peer *matches* as far as it
+/// has durably accepted everything in this ballot, or knows it to be decided.
 #[derive(Clone, Hash)]
 pub(crate) struct Progress {
     contact: Contact,
@@ -67,7 +67,8 @@ pub(crate) struct Progress {
     pub(super) beyond: Ranges,
     /// The next slot to send; `None` while the peer's state is unknown.
     pub(super) next: Option<Index>,
-    /// Whether it needs a snapshot that is still being written. `next` has moved on, so it does not show that.
+    /// Whether it needs a snapshot that is still being written. `next` has moved on, so it does not
+    /// show that.
     pub(super) awaits_snapshot: bool,
     /// The last slot of each Accept in flight.
     inflight: VecDeque<Index>,
@@ -112,7 +113,8 @@ impl Progress {
         at <= self.matched || self.beyond.contains(at)
     }
 
-    /// The next run of slots from `from` to `last` that the peer has not accepted: its first and last.
+    /// The next run of slots from `from` to `last` that the peer has not accepted: its first and
+    /// last.
     pub(super) fn missing(&self, from: Index, last: Index) -> (Index, Index) {
         self.beyond.missing(from.max(self.matched.next()), last)
     }
@@ -139,21 +141,25 @@ impl Progress {
         self.next = self.next.map(|next| next.max(through.next()));
     }
 
-    /// The peer answered a heartbeat sent at `sent`, when it had everything up to `received` in memory.
+    /// The peer answered a heartbeat sent at `sent`, when it had everything up to `received` in
+    /// memory.
     ///
-    /// An Accept that was sent before the heartbeat and has not arrived is lost, or was overtaken: in both
-    /// cases resending costs one message. Values that the peer has accepted after the gap are not sent again.
+    /// An Accept that was sent before the heartbeat and has not arrived is lost, or was overtaken:
+    /// in both cases resending costs one message. Values that the peer has accepted after the gap
+    /// are not sent again.
     pub(super) fn heartbeat_answered(&mut self, sent: Time, received: Index) {
         let Some(next) = self.next else {
             self.next = Some(received.next());
             return;
         };
         self.inflight.retain(|last| *last > received);
-        // After a failed snapshot the next slot may lie before slots in flight: those are still expected.
+        // After a failed snapshot the next slot may lie before slots in flight: those are still
+        // expected.
         let awaited = self.inflight.iter().copied().fold(next.previous(), Index::max);
         if received < awaited && sent > self.last_sent {
             self.inflight.clear();
-            // Slots known to be decided counted as accepted, and a crash may have made it forget that.
+            // Slots known to be decided counted as accepted, and a crash may have made it forget
+            // that.
             self.matched = self.matched.min(received);
             self.next = Some(received.next());
         }
@@ -183,7 +189,8 @@ mod tests {
         assert_eq!(ranges.0, [range(7, 9)]);
     }
 
-    /// After a failed snapshot, lost Accepts do not fill the window for ever. (Seed 4081 of the simulator.)
+    /// After a failed snapshot, lost Accepts do not fill the window for ever. (Seed 4081 of the
+    /// simulator.)
     #[test]
     fn what_was_sent_before_a_snapshot_does_not_stay_in_the_window() {
         let mut peer = Progress::new(Time(0));
@@ -197,8 +204,8 @@ mod tests {
         assert!(peer.may_send(1) && peer.next == Some(Index(4)));
     }
 
-    /// Lost values are sent again after a later heartbeat is answered without them; those beyond the gap are
-    /// not.
+    /// Lost values are sent again after a later heartbeat is answered without them; those beyond
+    /// the gap are not.
     #[test]
     fn a_gap_is_sent_again() {
         let mut peer = Progress::new(Time(0));

@@ -1,14 +1,14 @@
 //! Recovery: restart from log records and a snapshot.
 //!
-//! Records restore the acceptor, the snapshot restores the state. A crash can leave them apart, in two ways,
-//! and neither is repaired here: the acceptor takes part with what is on disk, because that is what it
-//! promised.
+//! Records restore the acceptor, the snapshot restores the state. A crash can leave them apart, in
+//! two ways, and neither is repaired here: the acceptor takes part with what is on disk, because
+//! that is what it promised.
 //!
-//! - The state is ahead of the slots known to be decided, if the crash came right after a snapshot. Deliveries
-//!   continue once these slots are known to be decided again. A leader need not wait for that: its phase 1
-//!   finds the same values.
-//! - The state is behind the base, because its snapshot was damaged or lost. Deliveries wait for a snapshot
-//!   from the leader, and until then this replica does not campaign.
+//! - The state is ahead of the slots known to be decided, if the crash came right after a snapshot.
+//!   Deliveries continue once these slots are known to be decided again. A leader need not wait for
+//!   that: its phase 1 finds the same values.
+//! - The state is behind the base, because its snapshot was damaged or lost. Deliveries wait for a
+//!   snapshot from the leader, and until then this replica does not campaign.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -96,7 +96,8 @@ impl MultiPaxos {
             round_seen: promised.round,
             part: Part::Follower,
             leader: None,
-            // A lease may depend on replies of this replica before its restart, independent of its own options.
+            // A lease may depend on replies of this replica before its restart, independent of its
+            // own options.
             heard_leader: start.is_restart.then_some(now),
             election_due: now,
             seal: Default::default(),
@@ -118,8 +119,11 @@ impl MultiPaxos {
         // Everything that was recovered is durable.
         paxos.disk = Disk::new(paxos.prefix);
         paxos.wait_for_leader();
-        // A single voter has no leader to wait for, but may have promised a lease to one that was removed.
-        if paxos.slots.members().is_only_voter(paxos.id) && !(start.is_restart && paxos.options.lease_reads) {
+        // A single voter has no leader to wait for, but may have promised a lease to one that was
+        // removed.
+        if paxos.slots.members().is_only_voter(paxos.id)
+            && !(start.is_restart && paxos.options.lease_reads)
+        {
             paxos.election_due = now + paxos.options.heartbeat;
         }
         paxos.settle_snapshot();

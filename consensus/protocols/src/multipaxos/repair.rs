@@ -53,7 +53,9 @@ fn records(fact: Fact) -> Vec<Record> {
     vec![match fact {
         Fact::Life(life) => Record::Life(life),
         Fact::Promises(promises) => Record::Promised(promised(&promises)),
-        Fact::Base(Base { at, members, .. }) => Record::Base { at, members: members.unwrap_or_default() },
+        Fact::Base(Base { at, members, .. }) => {
+            Record::Base { at, members: members.unwrap_or_default() }
+        }
         Fact::Entry(Entry { at, epoch: Epoch { number, node }, value }) => {
             Record::Accepted(Pvalue { at, ballot: Ballot { round: number, node }, value })
         }

@@ -1,12 +1,13 @@
 //! The scout (PMMC 2.2, figure 6b): phase 1, once for all undecided slots.
 //!
-//! A replica without a leader first probes whether a quorum would promise it a ballot: so a partitioned replica
-//! disturbs no working leader, and wastes no ballot (in PMMC the leader only finds out that it is preempted).
-//! Then it requests promises. The commander proposes the values found again, for each slot that of the highest
-//! ballot: that value may have been decided, and those of lower ballots cannot have been.
+//! A replica without a leader first probes whether a quorum would promise it a ballot: so a
+//! partitioned replica disturbs no working leader, and wastes no ballot (in PMMC the leader only
+//! finds out that it is preempted). Then it requests promises. The commander proposes the values
+//! found again, for each slot that of the highest ballot: that value may have been decided, and
+//! those of lower ballots cannot have been.
 //!
-//! The promises are kept for the duration of the ballot. When a new configuration is decided, only voters
-//! without a promise are asked; the others' promises still hold.
+//! The promises are kept for the duration of the ballot. When a new configuration is decided, only
+//! voters without a promise are asked; the others' promises still hold.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +34,8 @@ pub(super) struct Part {
 pub(super) struct Phase1 {
     purpose: Purpose,
     answers: BTreeMap<NodeId, Answer>,
-    /// The values found in undecided slots without a proposal in this ballot: for each that of the highest
-    /// ballot.
+    /// The values found in undecided slots without a proposal in this ballot: for each that of the
+    /// highest ballot.
     pub(super) found: BTreeMap<Index, (Ballot, Value)>,
 }
 
@@ -163,7 +164,13 @@ impl MultiPaxos {
     }
 
     /// Phase 1b.
-    pub(super) fn on_promise(&mut self, from: NodeId, ballot: Ballot, part: Part, out: &mut Output<Self>) {
+    pub(super) fn on_promise(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        part: Part,
+        out: &mut Output<Self>,
+    ) {
         let (own, preference) = (self.promised, self.preference());
         // Slots with a proposal in this ballot are skipped: a late promise may include them.
         let first = match &self.part {
@@ -171,7 +178,8 @@ impl MultiPaxos {
             _ => self.decided.next(),
         };
         let scouting = matches!(self.part, Role::Scout(_));
-        let Some(phase1) = self.phase1_mut().filter(|_| ballot == own && ballot.node != from) else {
+        let Some(phase1) = self.phase1_mut().filter(|_| ballot == own && ballot.node != from)
+        else {
             return;
         };
         let Some(Answer::Told { next }) = phase1.answers.get(&from).copied() else { return };
@@ -209,7 +217,8 @@ impl MultiPaxos {
                 return;
             }
             let Some((_, value)) = phase1.found.remove(&at) else { return };
-            // Any later ballot would propose the decided value, so accepting it in its own ballot is correct.
+            // Any later ballot would propose the decided value, so accepting it in its own ballot
+            // is correct.
             self.accept(at, value, out);
             self.decide(at, out);
         }
@@ -292,7 +301,9 @@ impl MultiPaxos {
 
     fn may_campaign(&self) -> bool {
         self.may_ever_campaign()
-            && !self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
+            && !self
+                .disk
+                .is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
             && self.next_ballot().round < NUMBER_MAX
     }
 

@@ -1,11 +1,13 @@
-//! Settles the proposals that were sent to an earlier leader, so that lost ones can be proposed again.
+//! Settles the proposals that were sent to an earlier leader, so that lost ones can be proposed
+//! again.
 //!
-//! A value that only the old leader accepted may be decided much later, after values of newer ballots: the next
-//! phase 1 may find it. But a leader assigns slots only within `window_max` of what it has decided. Once a later leader
-//! has filled that window, every proposal for an earlier ballot is either decided or permanently lost.
+//! A value that only the old leader accepted may be decided much later, after values of newer
+//! ballots: the next phase 1 may find it. But a leader assigns slots only within `window_max` of
+//! what it has decided. Once a later leader has filled that window, every proposal for an earlier
+//! ballot is either decided or permanently lost.
 //!
-//! The leader fills the window with no-ops, on request and at most once in its ballot. All replicas need the same
-//! `window_max`.
+//! The leader fills the window with no-ops, on request and at most once in its ballot. All replicas
+//! need the same `window_max`.
 
 use synod_core::{Index, NodeId, Output, Time, empty_batch};
 
@@ -35,7 +37,8 @@ impl MultiPaxos {
             (Some(_), _) | (None, None) => {}
             (None, Some(leader)) if leader == self.id => _ = self.seal_window(),
             (None, Some(leader)) => {
-                let is_recent = |(asked, at)| asked == ballot && self.now.since(at) < self.options.heartbeat;
+                let is_recent =
+                    |(asked, at)| asked == ballot && self.now.since(at) < self.options.heartbeat;
                 if !self.seal.asked.is_some_and(is_recent) {
                     self.seal.asked = Some((ballot, self.now));
                     // A request promises nothing.
@@ -73,7 +76,8 @@ impl MultiPaxos {
         }
     }
 
-    /// As leader, fills the window of earlier leaders once it knows all their decisions; returns its last slot.
+    /// As leader, fills the window of earlier leaders once it knows all their decisions; returns
+    /// its last slot.
     fn seal_window(&mut self) -> Option<Index> {
         if let Some((_, through)) = self.seal.known.filter(|(sealed, _)| *sealed == self.promised) {
             return Some(through);

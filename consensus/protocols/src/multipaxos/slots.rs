@@ -1,7 +1,8 @@
 //! The in-memory slots: accepted values, and decided configurations.
 //!
-//! Unlike a log, slots may have gaps: each is an instance of Paxos of its own. Everything up to the base has
-//! been delivered and dropped. Decisions are tracked elsewhere, except for those of configurations.
+//! Unlike a log, slots may have gaps: each is an instance of Paxos of its own. Everything up to the
+//! base has been delivered and dropped. Decisions are tracked elsewhere, except for those of
+//! configurations.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ impl Slot for Accepted {
     }
 }
 
-/// Slots that know the decided configurations among their values; all else is read as from plain slots.
+/// Slots that know the decided configurations among their values; all else is read as from plain
+/// slots.
 #[derive(Clone, Hash)]
 pub(super) struct Slots {
     slots: crate::flow::Slots<Accepted>,
@@ -36,7 +38,10 @@ reads_as!(Slots, slots: crate::flow::Slots<Accepted>);
 impl Slots {
     /// No slots after `base`, where `members` were in force.
     pub(super) fn new(base: Index, members: Arc<Members>) -> Slots {
-        Slots { slots: crate::flow::Slots::new(base), configurations: Configurations::new(base, members) }
+        Slots {
+            slots: crate::flow::Slots::new(base),
+            configurations: Configurations::new(base, members),
+        }
     }
 
     /// The decided configurations.
@@ -79,16 +84,20 @@ impl Slots {
         self.configurations.drop_through(self.base());
     }
 
-    /// A snapshot covers everything up to `at`, after which `members` are in force. Values accepted in later
-    /// slots stay, because an acceptor must not forget them.
+    /// A snapshot covers everything up to `at`, after which `members` are in force. Values accepted
+    /// in later slots stay, because an acceptor must not forget them.
     pub(super) fn rebase(&mut self, at: Index, members: Arc<Members>) {
         self.drop_through(at);
         self.configurations.rebase(at, members);
     }
 
-    /// The accepted values from `from` on, without gaps: at least one, if there is any, and none after
-    /// `bytes_max` is reached. Also returns the last covered slot, if some were left out.
-    pub(super) fn pvalues_from(&self, from: Index, bytes_max: usize) -> (Vec<Pvalue>, Option<Index>) {
+    /// The accepted values from `from` on, without gaps: at least one, if there is any, and none
+    /// after `bytes_max` is reached. Also returns the last covered slot, if some were left out.
+    pub(super) fn pvalues_from(
+        &self,
+        from: Index,
+        bytes_max: usize,
+    ) -> (Vec<Pvalue>, Option<Index>) {
         let (mut bytes, mut pvalues) = (0, Vec::new());
         for (at, slot) in self.from(from) {
             if !pvalues.is_empty() && bytes + slot.bytes > bytes_max {
@@ -100,8 +109,8 @@ impl Slots {
         (pvalues, None)
     }
 
-    /// The values from `from` to `last`, up to the first gap: at least one, if there is any, and none after
-    /// `bytes_max` is reached.
+    /// The values from `from` to `last`, up to the first gap: at least one, if there is any, and
+    /// none after `bytes_max` is reached.
     pub(super) fn values(&self, from: Index, last: Index, bytes_max: usize) -> Vec<Value> {
         let (mut bytes, mut values, mut next) = (0, Vec::new(), from);
         for (at, slot) in self.from(from).take_while(|(at, _)| *at <= last) {
@@ -116,13 +125,21 @@ impl Slots {
     }
 
     /// The slots above `at` that were accepted in this ballot.
-    pub(super) fn accepted_above(&self, at: Index, ballot: Ballot) -> impl Iterator<Item = Index> + '_ {
+    pub(super) fn accepted_above(
+        &self,
+        at: Index,
+        ballot: Ballot,
+    ) -> impl Iterator<Item = Index> + '_ {
         self.from(at.next()).filter(move |(_, slot)| slot.ballot == ballot).map(|(at, _)| at)
     }
 
     /// Everything accepted above `at`.
     pub(super) fn above(&self, at: Index) -> impl Iterator<Item = Pvalue> + '_ {
-        self.from(at.next()).map(|(at, slot)| Pvalue { at, ballot: slot.ballot, value: slot.value.clone() })
+        self.from(at.next()).map(|(at, slot)| Pvalue {
+            at,
+            ballot: slot.ballot,
+            value: slot.value.clone(),
+        })
     }
 }
 
@@ -144,7 +161,8 @@ mod tests {
         slots
     }
 
-    /// Slots may be filled in any order and have gaps; a message with several values never skips a gap.
+    /// Slots may be filled in any order and have gaps; a message with several values never skips a
+    /// gap.
     #[test]
     fn a_message_never_leaps_over_a_gap() {
         let slots = filled(&[5, 2, 1, 3]);

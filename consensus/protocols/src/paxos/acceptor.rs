@@ -1,9 +1,9 @@
 //! The acceptor (Paxos Made Simple, 2.2 and 2.5): its two handlers, and its durable state.
 //!
-//! "An acceptor needs to remember only the highest-numbered proposal that it has ever accepted and the number
-//! of the highest-numbered prepare request to which it has responded [...] even if it fails and then restarts."
-//! Both are on disk before the reply is sent. A replica's own proposer uses its own acceptor, too, whose reply
-//! counts once it is durable ([`Votes`]).
+//! "An acceptor needs to remember only the highest-numbered proposal that it has ever accepted and
+//! the number of the highest-numbered prepare request to which it has responded [...] even if it
+//! fails and then restarts." Both are on disk before the reply is sent. A replica's own proposer
+//! uses its own acceptor, too, whose reply counts once it is durable ([`Votes`]).
 //!
 //! If the value is known to be chosen, the reply is the value instead of a promise.
 
@@ -44,10 +44,17 @@ impl Votes {
 }
 
 impl Paxos {
-    /// Phase 1b: "If an acceptor receives a prepare request with number n greater than that of any prepare request to which
-    /// it has already responded, then it responds to the request with a promise not to accept any more proposals
-    /// numbered less than n and with the highest-numbered proposal (if any) that it has accepted."
-    pub(super) fn on_prepare(&mut self, from: NodeId, slot: Index, ballot: Ballot, out: &mut Output<Self>) {
+    /// Phase 1b: "If an acceptor receives a prepare request with number n greater than that of any
+    /// prepare request to which it has already responded, then it responds to the request with a
+    /// promise not to accept any more proposals numbered less than n and with the highest-numbered
+    /// proposal (if any) that it has accepted."
+    pub(super) fn on_prepare(
+        &mut self,
+        from: NodeId,
+        slot: Index,
+        ballot: Ballot,
+        out: &mut Output<Self>,
+    ) {
         if !self.may_answer(from, slot, ballot, out) {
             return;
         }
@@ -61,8 +68,9 @@ impl Paxos {
         self.outbid(slot, ballot);
     }
 
-    /// Phase 2b: "If an acceptor receives an accept request for a proposal numbered n, it accepts the proposal unless it has
-    /// already responded to a prepare request having a number greater than n."
+    /// Phase 2b: "If an acceptor receives an accept request for a proposal numbered n, it accepts
+    /// the proposal unless it has already responded to a prepare request having a number greater
+    /// than n."
     pub(super) fn on_accept(
         &mut self,
         from: NodeId,
@@ -84,7 +92,13 @@ impl Paxos {
     }
 
     /// Whether this acceptor may reply in a slot; if it knows more, it sends that instead.
-    fn may_answer(&mut self, from: NodeId, slot: Index, ballot: Ballot, out: &mut Output<Self>) -> bool {
+    fn may_answer(
+        &mut self,
+        from: NodeId,
+        slot: Index,
+        ballot: Ballot,
+        out: &mut Output<Self>,
+    ) -> bool {
         if ballot.node != from || slot == Index::ZERO {
             return false; // A replica can only send its own ballots.
         }
@@ -144,14 +158,15 @@ impl Paxos {
         }
     }
 
-    /// The own proposer starts a ballot: the own acceptor promises it, which counts once it is durable.
+    /// The own proposer starts a ballot: the own acceptor promises it, which counts once it is
+    /// durable.
     pub(super) fn promise_myself(&mut self, slot: Index, ballot: Ballot, out: &mut Output<Self>) {
         let accepted = self.promise(slot, ballot, out);
         self.votes.push(out.written(), slot, ballot, Vote::Promise(accepted));
     }
 
-    /// The own proposer proposes a value: the own acceptor accepts it, unless it has promised another ballot
-    /// since.
+    /// The own proposer proposes a value: the own acceptor accepts it, unless it has promised
+    /// another ballot since.
     pub(super) fn accept_myself(
         &mut self,
         slot: Index,

@@ -1,10 +1,11 @@
 //! Compaction of slots: snapshots, and the values kept in memory.
 //!
-//! [`crate::flow`] keeps delivered values in memory for lagging replicas. This module sends the newest snapshot to
-//! replicas that need slots which are no longer kept, and starts its slots after an installed one.
+//! [`crate::flow`] keeps delivered values in memory for lagging replicas. This module sends the
+//! newest snapshot to replicas that need slots which are no longer kept, and starts its slots after
+//! an installed one.
 //!
-//! An acceptor that has dropped a slot has forgotten its state, and so never promises or accepts anything there
-//! again. That is safe because it only drops decided slots.
+//! An acceptor that has dropped a slot has forgotten its state, and so never promises or accepts
+//! anything there again. That is safe because it only drops decided slots.
 
 use synod_core::{Index, NodeId, Output, Time};
 
@@ -48,8 +49,8 @@ impl Compacting for Paxos {
 }
 
 impl Paxos {
-    /// Sends the newest snapshot to a replica that needs slots which are no longer kept; requests a newer one
-    /// if it does not reach that far.
+    /// Sends the newest snapshot to a replica that needs slots which are no longer kept; requests a
+    /// newer one if it does not reach that far.
     pub(super) fn send_snapshot(&mut self, to: NodeId, out: &mut Output<Self>) {
         let (now, patience) = (self.now, self.options.patience * 10);
         match self.snapshots.saved() {
@@ -81,8 +82,8 @@ impl Paxos {
         {
             return;
         }
-        // The outcome of this replica's proposals in the covered slots is unknown: they must not be proposed in
-        // other slots.
+        // The outcome of this replica's proposals in the covered slots is unknown: they must not be
+        // proposed in other slots.
         self.give_up_through(at);
         self.slots.drop_through(at);
         if at >= self.settings.start() {
@@ -92,7 +93,8 @@ impl Paxos {
         self.advance();
         out.record(self.base_record(at));
         self.snapshots.rebase(at);
-        // After a restart the state may be ahead of the known slots: then only they needed the snapshot.
+        // After a restart the state may be ahead of the known slots: then only they needed the
+        // snapshot.
         if at > self.delivered {
             self.delivered = at;
             self.snapshots.install(at, None);
@@ -114,7 +116,8 @@ impl Paxos {
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         let base = self.slots.base();
         self.snapshots.check_base(base);
-        // While the snapshot's end is unknown, this replica's own base serves: more records, the same replica.
+        // While the snapshot's end is unknown, this replica's own base serves: more records, the
+        // same replica.
         self.write_above_slot(self.snapshots.saved().map_or(base, |saved| saved.at), records);
     }
 

@@ -1,10 +1,11 @@
 //! The learner (Paxos Made Simple, 2.3), and how a lagging one catches up.
 //!
-//! The proposer of a slot is its distinguished learner: it gets all Accepted messages, and announces its chosen
-//! ballot to the others. A replica that accepted that ballot, or a later one, has the value already; one that
-//! did not asks for it. "Because of message loss, a value could be chosen with no learner ever finding out": so
-//! replicas regularly exchange their positions, and lagging ones ask those ahead of them. A slot without any
-//! known value that blocks later ones is decided by a new attempt of the first replica that notices.
+//! The proposer of a slot is its distinguished learner: it gets all Accepted messages, and
+//! announces its chosen ballot to the others. A replica that accepted that ballot, or a later one,
+//! has the value already; one that did not asks for it. "Because of message loss, a value could be
+//! chosen with no learner ever finding out": so replicas regularly exchange their positions, and
+//! lagging ones ask those ahead of them. A slot without any known value that blocks later ones is
+//! decided by a new attempt of the first replica that notices.
 //!
 //! Decided values are delivered in slot order.
 
@@ -22,8 +23,8 @@ pub(super) struct LearnerState {
     peers: BTreeMap<NodeId, PeerState>,
     /// Chosen slots without a record: written with the next record, or after a while.
     unrecorded: Vec<Record>,
-    /// Whether one of them has a value that was not accepted here. A restart could not restore it, so it is
-    /// recorded at once.
+    /// Whether one of them has a value that was not accepted here. A restart could not restore it,
+    /// so it is recorded at once.
     is_learned: bool,
     /// The last request for missing values: receiver and time.
     asked: Option<(NodeId, Time)>,
@@ -33,8 +34,8 @@ pub(super) struct LearnerState {
     stalled_at: Option<Time>,
     /// The number of such attempts without success, each of which doubles the delay.
     stalls: u32,
-    /// How often this replica has taken over open slots while only no-ops were decided. If that repeats, it preempts
-    /// proposers that are slow and not dead.
+    /// How often this replica has taken over open slots while only no-ops were decided. If that
+    /// repeats, it preempts proposers that are slow and not dead.
     takeovers: u32,
 }
 
@@ -77,7 +78,13 @@ impl LearnerState {
 
 impl Paxos {
     /// A majority has accepted this ballot.
-    pub(super) fn on_chosen(&mut self, from: NodeId, slot: Index, ballot: Ballot, out: &mut Output<Self>) {
+    pub(super) fn on_chosen(
+        &mut self,
+        from: NodeId,
+        slot: Index,
+        ballot: Ballot,
+        out: &mut Output<Self>,
+    ) {
         if slot <= self.floor() || slot.0 > self.decided.0 + AHEAD_MAX {
             return self.heard_of(from, Index::ZERO);
         }
@@ -145,11 +152,14 @@ impl Paxos {
         !out.records.is_empty() || self.learning.is_learned
     }
 
-    /// Records chosen values. They help after a restart and promise nothing, so no message waits for them.
+    /// Records chosen values. They help after a restart and promise nothing, so no message waits
+    /// for them.
     pub(super) fn record_choices(&mut self, out: &mut Output<Self>) {
         self.learning.is_learned = false;
         for record in std::mem::take(&mut self.learning.unrecorded) {
-            let (Record::Chosen { slot } | Record::Learned { slot, .. }) = &record else { continue };
+            let (Record::Chosen { slot } | Record::Learned { slot, .. }) = &record else {
+                continue;
+            };
             if self.needs_record(*slot) {
                 out.record(record);
             }
@@ -167,7 +177,9 @@ impl Paxos {
                     Delivery::Members { at, members: (**members).clone() }
                 }
                 // A configuration that was derived from an outdated one is void.
-                (Value::Members { .. }, None) => Delivery::Batch { at, batch: synod_core::empty_batch() },
+                (Value::Members { .. }, None) => {
+                    Delivery::Batch { at, batch: synod_core::empty_batch() }
+                }
                 (Value::Batch(batch), _) => Delivery::Batch { at, batch: batch.clone() },
             });
             self.delivered = at;
@@ -177,7 +189,8 @@ impl Paxos {
     /// Updates a replica's state after a message: it has decided at least this much.
     fn heard_of(&mut self, from: NodeId, decided: Index) {
         // Only members are tracked without a limit, so that other senders cannot fill the memory.
-        let is_stranger = !self.settings.newest().1.contains(from) && self.learning.heard(from).is_none();
+        let is_stranger =
+            !self.settings.newest().1.contains(from) && self.learning.heard(from).is_none();
         if is_stranger && self.learning.peers.len() >= STRANGERS_MAX {
             return;
         }
@@ -295,8 +308,8 @@ impl Paxos {
         ahead || self.slots.last() > self.decided || self.is_changing() && self.takes_part()
     }
 
-    /// The next slots have been open for too long: asks replicas that are ahead, and starts attempts of its
-    /// own.
+    /// The next slots have been open for too long: asks replicas that are ahead, and starts
+    /// attempts of its own.
     fn take_up(&mut self, out: &mut Output<Self>) {
         let decided = self.decided;
         let ahead: Vec<NodeId> = self
@@ -338,7 +351,8 @@ impl Paxos {
 
     /// When the next periodic work is due.
     pub(super) fn learning_deadline(&self) -> Time {
-        let stalled = self.learning.stalled_at.map_or(self.learning.gossip_due, |due| due + self.slack);
+        let stalled =
+            self.learning.stalled_at.map_or(self.learning.gossip_due, |due| due + self.slack);
         self.learning.gossip_due.min(stalled)
     }
 }

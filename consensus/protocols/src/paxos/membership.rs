@@ -1,13 +1,15 @@
 //! The acceptors of each slot, and configuration changes (Paxos Made Simple, section 3).
 //!
-//! "Allow a leader to get α commands ahead by letting the set of servers that execute instance i+α of the
-//! consensus algorithm be specified by the state after execution of the ith state machine command." So a
-//! configuration is a value like any other; decided in slot i, it is in force from slot i+[`ALPHA`] on. A
-//! replica takes part in a slot only once it knows all values up to [`ALPHA`] before it, so all agree on the
-//! slot's acceptors: any set may follow any other, without a joint configuration.
+//! "Allow a leader to get α commands ahead by letting the set of servers that execute instance i+α
+//! of the consensus algorithm be specified by the state after execution of the ith state machine
+//! command." So a configuration is a value like any other; decided in slot i, it is in force from
+//! slot i+[`ALPHA`] on. A replica takes part in a slot only once it knows all values up to
+//! [`ALPHA`] before it, so all agree on the slot's acceptors: any set may follow any other, without
+//! a joint configuration.
 //!
-//! A configuration names the one it was derived from. If another one was decided in between it is void, and its
-//! proposer refuses the change as busy: the caller has checked it against a configuration that no longer holds.
+//! A configuration names the one it was derived from. If another one was decided in between it is
+//! void, and its proposer refuses the change as busy: the caller has checked it against a
+//! configuration that no longer holds.
 //!
 //! The change takes effect only after [`ALPHA`] more slots, which replicas fill with no-ops.
 
@@ -19,8 +21,9 @@ use synod_core::{Change, ChangeError, Index, Members, NodeId, Output, Refusal};
 use super::Paxos;
 use super::message::{Configurations, Value};
 
-/// The distance between a configuration's decision and its effect, and so the number of slots that may be open
-/// at once. A constant and no option: replicas that differ in it would not agree on the acceptors.
+/// The distance between a configuration's decision and its effect, and so the number of slots that
+/// may be open at once. A constant and no option: replicas that differ in it would not agree on the
+/// acceptors.
 pub const ALPHA: u64 = 16;
 
 /// The relevant configurations, each with the slot in which it was decided.
@@ -46,7 +49,9 @@ impl Settings {
     /// The configurations of a snapshot or a checkpoint as of `start`; `None` if they are invalid.
     pub(super) fn restored(start: Index, list: &Configurations) -> Option<Settings> {
         let ascends = list.windows(2).all(|pair| pair[0].0 < pair[1].0);
-        let fits = list.iter().all(|(at, members)| *at <= start && members.is_sound() && !members.is_joint());
+        let fits = list
+            .iter()
+            .all(|(at, members)| *at <= start && members.is_sound() && !members.is_joint());
         let decided: VecDeque<_> = list.iter().cloned().collect();
         (!decided.is_empty() && ascends && fits).then_some(Settings { start, decided })
     }
@@ -56,8 +61,8 @@ impl Settings {
         self.start
     }
 
-    /// The configuration with a slot's acceptors. The slot must be within [`ALPHA`] of the decided ones, and
-    /// above `start`.
+    /// The configuration with a slot's acceptors. The slot must be within [`ALPHA`] of the decided
+    /// ones, and above `start`.
     pub(super) fn at(&self, slot: Index) -> &Arc<Members> {
         let found = self.decided.iter().rev().find(|(decided, _)| from(*decided) <= slot);
         &found.or(self.decided.front()).expect("there is always a configuration").1
@@ -89,7 +94,8 @@ impl Settings {
         if slot < self.start {
             return None;
         }
-        let mut list: Configurations = self.decided.iter().filter(|(at, _)| *at <= slot).cloned().collect();
+        let mut list: Configurations =
+            self.decided.iter().filter(|(at, _)| *at <= slot).cloned().collect();
         let in_force = list.iter().rposition(|(at, _)| from(*at) <= slot.next()).unwrap_or(0);
         list.drain(..in_force);
         Some(list)
@@ -108,7 +114,8 @@ impl Settings {
 
     /// All present, future and recent members.
     pub(super) fn everybody(&self) -> Vec<NodeId> {
-        let mut all: Vec<NodeId> = self.decided.iter().flat_map(|(_, members)| members.all()).collect();
+        let mut all: Vec<NodeId> =
+            self.decided.iter().flat_map(|(_, members)| members.all()).collect();
         all.sort_unstable();
         all.dedup();
         all
@@ -120,8 +127,8 @@ pub(super) struct PendingChange {
     /// The slot of the configuration that it was derived from, and the result.
     after: Index,
     members: Arc<Members>,
-    /// The slot in which its configuration was chosen; whether it is valid is known once all earlier slots are
-    /// decided.
+    /// The slot in which its configuration was chosen; whether it is valid is known once all
+    /// earlier slots are decided.
     pub(super) chosen_in: Option<Index>,
 }
 
@@ -142,7 +149,8 @@ impl Paxos {
         belongs(self.members_at(self.decided.next())) || belongs(&self.settings.newest().1)
     }
 
-    /// A slot is decided, and all before it: if it contains the requested change, that is done, or it was void.
+    /// A slot is decided, and all before it: if it contains the requested change, that is done, or
+    /// it was void.
     pub(super) fn settle_change(&mut self, slot: Index) {
         if self.change.as_ref().is_some_and(|change| change.chosen_in == Some(slot)) {
             if self.settings.decided_in(slot).is_some() {
@@ -157,16 +165,19 @@ impl Paxos {
         if !self.takes_part() {
             return out.decline(Refusal::Stopped);
         }
-        // The next change may be derived from one that is not in force yet, but a replica proposes only one at
-        // a time.
+        // The next change may be derived from one that is not in force yet, but a replica proposes
+        // only one at a time.
         if self.change.is_some() {
             return out.decline(Refusal::Busy);
         }
         let (after, members) = self.settings.newest();
         match changed(members, changes) {
             Ok(members) => {
-                self.change =
-                    Some(PendingChange { after: *after, members: Arc::new(members), chosen_in: None });
+                self.change = Some(PendingChange {
+                    after: *after,
+                    members: Arc::new(members),
+                    chosen_in: None,
+                });
             }
             Err(error) => out.decline(Refusal::Invalid(error.to_string())),
         }
@@ -174,7 +185,9 @@ impl Paxos {
 
     /// The configuration to propose next, if a change was requested and none is in progress.
     pub(super) fn next_change(&mut self, out: &mut Output<Self>) -> Option<Value> {
-        let PendingChange { after, members, chosen_in: None } = self.change.as_ref()? else { return None };
+        let PendingChange { after, members, chosen_in: None } = self.change.as_ref()? else {
+            return None;
+        };
         let own = |value: &Value| matches!(value, Value::Members { .. });
         if self.attempts.values().any(|attempt| attempt.own.as_ref().is_some_and(own)) {
             return None;
@@ -201,7 +214,8 @@ mod tests {
         Value::Members { after: Index(after), members: of(nodes) }
     }
 
-    /// A configuration takes effect ALPHA slots after its decision, and is void if another came in between.
+    /// A configuration takes effect ALPHA slots after its decision, and is void if another came in
+    /// between.
     #[test]
     fn a_configuration_waits_for_its_slot() {
         let mut settings = Settings::new(of(&[1, 2, 3]));

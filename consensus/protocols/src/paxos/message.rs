@@ -1,8 +1,9 @@
 //! The messages and log records of Paxos.
 //!
-//! Prepare/Promise and Accept/Accepted are the paper's two phases (2.2), Refused is the hint of its section 2.3
-//! that lets a proposer abandon a lost ballot early, Chosen informs the learners (2.3). Have, Learn and Known
-//! update lagging replicas; InstallSnapshot does the same for those that need more than is kept.
+//! Prepare/Promise and Accept/Accepted are the paper's two phases (2.2), Refused is the hint of its
+//! section 2.3 that lets a proposer abandon a lost ballot early, Chosen informs the learners (2.3).
+//! Have, Learn and Known update lagging replicas; InstallSnapshot does the same for those that need
+//! more than is kept.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,13 +13,13 @@ use synod_core::{Batch, Index, Members, NodeId, batch_bytes};
 
 use crate::shown::shown;
 
-/// A proposal number: totally ordered, and never used by two proposers or by one proposer for two values of a
-/// slot.
+/// A proposal number: totally ordered, and never used by two proposers or by one proposer for two
+/// values of a slot.
 ///
-/// In the paper every proposer has a set of numbers of its own, and durably stores the highest one that it ever
-/// used (2.5). Here the replica's ID makes the sets disjoint, and its incarnation (`life`), counted and
-/// recorded at every start, replaces the stored number: a restarted replica never reuses a ballot, even if it
-/// has forgotten it.
+/// In the paper every proposer has a set of numbers of its own, and durably stores the highest one
+/// that it ever used (2.5). Here the replica's ID makes the sets disjoint, and its incarnation
+/// (`life`), counted and recorded at every start, replaces the stored number: a restarted replica
+/// never reuses a ballot, even if it has forgotten it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ballot {
     /// The round, which is compared first: a proposer preempts another with a higher round.
@@ -50,9 +51,9 @@ const MEMBERS_BYTES: usize = 256;
 pub enum Value {
     /// A batch of commands; empty for a no-op.
     Batch(Batch),
-    /// The configuration of the slots from [`ALPHA`](super::ALPHA) further on. Void unless the latest
-    /// configuration decided before is still the one at `after`, so that concurrent changes do not undo one
-    /// another.
+    /// The configuration of the slots from [`ALPHA`](super::ALPHA) further on. Void unless the
+    /// latest configuration decided before is still the one at `after`, so that concurrent changes
+    /// do not undo one another.
     Members {
         /// The slot of the configuration from which this one was derived; 0 for the initial one.
         after: Index,
@@ -62,13 +63,14 @@ pub enum Value {
 }
 
 impl Value {
-    /// Whether these, proposed in one slot, are the same value. Batches are identified by their first command,
-    /// whose ID is unique; all empty ones are equal.
+    /// Whether these, proposed in one slot, are the same value. Batches are identified by their
+    /// first command, whose ID is unique; all empty ones are equal.
     pub(super) fn is(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Batch(one), Value::Batch(other)) => {
                 one.len() == other.len()
-                    && one.first().map(|command| command.id) == other.first().map(|command| command.id)
+                    && one.first().map(|command| command.id)
+                        == other.first().map(|command| command.id)
             }
             _ => self == other,
         }
@@ -92,8 +94,8 @@ impl fmt::Debug for Value {
     }
 }
 
-/// A proposal: a value with its ballot, as an acceptor accepts it (the paper's `acceptedProposal` and
-/// `acceptedValue`).
+/// A proposal: a value with its ballot, as an acceptor accepts it (the paper's `acceptedProposal`
+/// and `acceptedValue`).
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proposal {
     /// The ballot.
@@ -104,8 +106,8 @@ pub struct Proposal {
 
 shown!(Proposal = "{:?}={:?}", ballot, value);
 
-/// Configurations in the order of their decision, each with its slot (0 for the initial one). The first is in
-/// force where the list begins, the others take effect later.
+/// Configurations in the order of their decision, each with its slot (0 for the initial one). The
+/// first is in force where the list begins, the others take effect later.
 pub type Configurations = Vec<(Index, Arc<Members>)>;
 
 /// The messages of Paxos.
@@ -152,8 +154,8 @@ pub enum Message {
         /// The promised ballot.
         promised: Ballot,
     },
-    /// A majority has accepted this ballot's value. An acceptor that accepted it, or a later one (with the same
-    /// value, by P2), has learned it.
+    /// A majority has accepted this ballot's value. An acceptor that accepted it, or a later one
+    /// (with the same value, by P2), has learned it.
     Chosen {
         /// The instance.
         slot: Index,
@@ -200,7 +202,9 @@ impl Message {
                 let accepted = accepted.as_ref().map_or(0, |accepted| accepted.ballot.round);
                 slot.0.max(ballot.round).max(accepted)
             }
-            Message::Refused { slot, ballot, promised } => slot.0.max(ballot.round).max(promised.round),
+            Message::Refused { slot, ballot, promised } => {
+                slot.0.max(ballot.round).max(promised.round)
+            }
             Message::Have { decided } => decided.0,
             Message::Learn { after } => after.0,
             Message::Known { first, decided, .. } => first.0.max(decided.0),
@@ -230,8 +234,8 @@ pub enum Record {
         /// The value.
         value: Value,
     },
-    /// The last accepted value was chosen. No message depends on this record: it saves requests after a
-    /// restart.
+    /// The last accepted value was chosen. No message depends on this record: it saves requests
+    /// after a restart.
     Chosen {
         /// The instance.
         slot: Index,
@@ -247,8 +251,8 @@ pub enum Record {
     Base {
         /// The last slot covered.
         at: Index,
-        /// This acceptor has forgotten its promises up to here, and never replies there again. At least `at`,
-        /// and more only after a snapshot was lost.
+        /// This acceptor has forgotten its promises up to here, and never replies there again. At
+        /// least `at`, and more only after a snapshot was lost.
         floor: Index,
         /// The configurations as of `floor`.
         configurations: Configurations,

@@ -1,10 +1,11 @@
-//! Basic Paxos, after Lamport, "Paxos Made Simple" (2001): leaderless, one instance of the algorithm for each
-//! slot of a log.
+//! Basic Paxos, after Lamport, "Paxos Made Simple" (2001): leaderless, one instance of the
+//! algorithm for each slot of a log.
 //!
-//! Every replica is proposer, acceptor and learner. A proposer asks a majority of acceptors to promise a ballot
-//! (phase 1). The promises contain the proposals accepted before, and it asks the majority to accept the value
-//! of the highest-numbered one, or its own if there is none (phase 2). A value that a majority has accepted is
-//! chosen for ever, because phase 1 of any later ballot reaches an acceptor that accepted it, and adopts it.
+//! Every replica is proposer, acceptor and learner. A proposer asks a majority of acceptors to
+//! promise a ballot (phase 1). The promises contain the proposals accepted before, and it asks the
+//! majority to accept the value of the highest-numbered one, or its own if there is none (phase 2).
+//! A value that a majority has accepted is chosen for ever, because phase 1 of any later ballot
+//! reaches an acceptor that accepted it, and adopts it.
 //!
 //! The files, in the paper's order:
 //!
@@ -23,17 +24,20 @@
 //!
 //! Choices that the paper leaves open:
 //!
-//! - *Several slots at a time.* A proposer may have values in several slots of the window of [`ALPHA`] slots
-//!   after the last decided one, each in the first slot without another known proposer.
-//! - *No value twice.* A value that was proposed in a slot stays there until the slot is decided (`proposer`).
-//! - *Reads* use phase 1 of a slot that began after them as a read barrier: if a majority has accepted nothing there,
-//!   no value was chosen, so everything acknowledged before is in earlier slots. The slot is then filled, with
-//!   a batch if one waits, otherwise with a no-op.
-//! - *The disk is a member of the quorum.* Requests are sent while the own acceptor writes; it counts once its
-//!   record is durable.
+//! - *Several slots at a time.* A proposer may have values in several slots of the window of
+//!   [`ALPHA`] slots after the last decided one, each in the first slot without another known
+//!   proposer.
+//! - *No value twice.* A value that was proposed in a slot stays there until the slot is decided
+//!   (`proposer`).
+//! - *Reads* use phase 1 of a slot that began after them as a read barrier: if a majority has
+//!   accepted nothing there, no value was chosen, so everything acknowledged before is in earlier
+//!   slots. The slot is then filled, with a batch if one waits, otherwise with a no-op.
+//! - *The disk is a member of the quorum.* Requests are sent while the own acceptor writes; it
+//!   counts once its record is durable.
 //!
-//! Left out: the distinguished proposer and its single phase 1 for all later slots (that is `multipaxos`), and
-//! Byzantine faults: messages are only checked for their form, so that a malformed one never panics.
+//! Left out: the distinguished proposer and its single phase 1 for all later slots (that is
+//! `multipaxos`), and Byzantine faults: messages are only checked for their form, so that a
+//! malformed one never panics.
 
 mod acceptor;
 mod compaction;
@@ -72,9 +76,12 @@ use slots::Slots;
 /// A Paxos replica.
 ///
 /// Invariants:
-/// - `slots.base() <= decided`, every slot in between has a chosen value, and `decided` never decreases;
-/// - `delivered <= decided`, except for a while after a restart: the state may be ahead of the slots;
-/// - no attempt is in a slot whose value is known, and none lies beyond the window of `ALPHA` slots;
+/// - `slots.base() <= decided`, every slot in between has a chosen value, and `decided` never
+///   decreases;
+/// - `delivered <= decided`, except for a while after a restart: the state may be ahead of the
+///   slots;
+/// - no attempt is in a slot whose value is known, and none lies beyond the window of `ALPHA`
+///   slots;
 /// - everything that `send` promises is in an earlier record.
 pub struct Paxos {
     id: NodeId,
@@ -176,14 +183,20 @@ impl Paxos {
         }
         match message {
             Message::Prepare { slot, ballot } => self.on_prepare(from, slot, ballot, out),
-            Message::Promise { slot, ballot, accepted } => self.on_promise(from, slot, ballot, accepted, out),
-            Message::Accept { slot, ballot, value } => self.on_accept(from, slot, ballot, value, out),
+            Message::Promise { slot, ballot, accepted } => {
+                self.on_promise(from, slot, ballot, accepted, out)
+            }
+            Message::Accept { slot, ballot, value } => {
+                self.on_accept(from, slot, ballot, value, out)
+            }
             Message::Accepted { slot, ballot } => self.on_accepted(from, slot, ballot, out),
             Message::Refused { slot, ballot, promised } => self.on_refused(slot, ballot, promised),
             Message::Chosen { slot, ballot } => self.on_chosen(from, slot, ballot, out),
             Message::Have { decided } => self.on_have(from, decided, out),
             Message::Learn { after } => self.on_learn(from, after, out),
-            Message::Known { first, values, decided } => self.on_known(from, first, values, decided, out),
+            Message::Known { first, values, decided } => {
+                self.on_known(from, first, values, decided, out)
+            }
             // It refers to a snapshot, and came without one.
             Message::InstallSnapshot { .. } => {}
         }
@@ -230,10 +243,15 @@ impl Paxos {
 
     /// Why a non-member refuses requests: it was removed, or does not know its cluster yet.
     fn outsider(&self) -> Refusal {
-        if self.settings.newest().1.voters.is_empty() { Refusal::NoLeader } else { Refusal::Stopped }
+        if self.settings.newest().1.voters.is_empty() {
+            Refusal::NoLeader
+        } else {
+            Refusal::Stopped
+        }
     }
 
-    /// This replica is no member any more: batches that were never proposed certainly never will be.
+    /// This replica is no member any more: batches that were never proposed certainly never will
+    /// be.
     fn refuse_what_waits(&mut self, out: &mut Output<Self>) {
         let reason = self.outsider();
         for batch in self.queue.drain() {

@@ -1,7 +1,8 @@
-//! The rules of Paxos that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of Paxos that tests leave out, one at a time, to see whether tests and simulations
+//! notice.
 //!
-//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its exception is constantly
-//! false and costs nothing.
+//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its
+//! exception is constantly false and costs nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ synod_core::mutants! {
     AcceptPromisesNothing,
     /// A promise does not report accepted values.
     PromiseHidesAccepted,
-    /// Of the proposals that were promised to it, a proposer takes up the lowest-numbered one (P2c).
+    /// Of the proposals that were promised to it, a proposer takes up the lowest-numbered one
+    /// (P2c).
     PicksLowestBallot,
     /// A proposer proposes its own value, and ignores accepted ones.
     IgnoresAccepted,
@@ -56,9 +58,11 @@ synod_core::mutants! {
     AnswersForCompacted,
     /// Deliveries skip a slot when many are due (etcd-raft 8ecce32).
     DeliverySkips,
-    /// Replicas take over the slots of a slow proposer, and of each other, before any round can end.
+    /// Replicas take over the slots of a slow proposer, and of each other, before any round can
+    /// end.
     TakeoversNeverBackOff,
-    /// A choice is not recorded if memory has dropped its value, so a restarted replica must decide it again.
+    /// A choice is not recorded if memory has dropped its value, so a restarted replica must decide
+    /// it again.
     ForgetsDroppedChoices,
 }
 
@@ -121,10 +125,14 @@ impl Paxos {
 
 /// Rules of the proposer.
 impl Paxos {
-    /// Of the proposals in promises the highest-numbered one counts (P2c): whether the first ballot replaces the
-    /// second.
+    /// Of the proposals in promises the highest-numbered one counts (P2c): whether the first ballot
+    /// replaces the second.
     pub(super) fn preference(&self) -> fn(Ballot, Ballot) -> bool {
-        if self.has(Mutant::PicksLowestBallot) { |new, known| new <= known } else { |new, known| new > known }
+        if self.has(Mutant::PicksLowestBallot) {
+            |new, known| new <= known
+        } else {
+            |new, known| new > known
+        }
     }
 
     /// A proposer proposes an accepted value, and its own only if there is none.
@@ -134,12 +142,14 @@ impl Paxos {
 
     /// Phase 1 ends with the promises of a majority.
     pub(super) fn have_promised(&self, slot: Index, acceptors: &BTreeSet<NodeId>) -> bool {
-        self.is_majority(slot, acceptors) || self.are_nearly(slot, acceptors, Mutant::MinorityPromises)
+        self.is_majority(slot, acceptors)
+            || self.are_nearly(slot, acceptors, Mutant::MinorityPromises)
     }
 
     /// A value is chosen once a majority has accepted it.
     pub(super) fn have_chosen(&self, slot: Index, acceptors: &BTreeSet<NodeId>) -> bool {
-        self.is_majority(slot, acceptors) || self.are_nearly(slot, acceptors, Mutant::MinorityChooses)
+        self.is_majority(slot, acceptors)
+            || self.are_nearly(slot, acceptors, Mutant::MinorityChooses)
     }
 
     fn are_nearly(&self, slot: Index, acceptors: &BTreeSet<NodeId>, mutant: Mutant) -> bool {
@@ -152,8 +162,8 @@ impl Paxos {
         if self.has(Mutant::ReusesBallots) { 1 } else { self.life.number }
     }
 
-    /// Requests are sent at once: they promise nothing. But the first message of an incarnation waits until its
-    /// number is on disk.
+    /// Requests are sent at once: they promise nothing. But the first message of an incarnation
+    /// waits until its number is on disk.
     pub(super) fn send_in_this_life(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
         if self.life.lsn <= self.durable || self.has(Mutant::ReusesBallots) {
             out.send_early(to, message);
@@ -177,8 +187,8 @@ impl Options {
 
 /// Rules of the learner.
 impl Paxos {
-    /// P2: every proposal above a chosen one has its value. So a value accepted in a later ballot is the chosen one,
-    /// too; one of an earlier ballot need not be.
+    /// P2: every proposal above a chosen one has its value. So a value accepted in a later ballot
+    /// is the chosen one, too; one of an earlier ballot need not be.
     pub(super) fn is_chosen_value(&self, accepted: &Proposal, chosen: Ballot) -> bool {
         accepted.ballot >= chosen || self.has(Mutant::LearnsOlder)
     }
@@ -216,7 +226,8 @@ impl Paxos {
 
 /// Rules of configurations.
 impl Paxos {
-    /// The configuration with the acceptors of a slot: decided [`ALPHA`](super::ALPHA) slots before it.
+    /// The configuration with the acceptors of a slot: decided [`ALPHA`](super::ALPHA) slots before
+    /// it.
     pub(super) fn members_at(&self, slot: Index) -> &Arc<Members> {
         let at_once = self.has(Mutant::ConfigurationAtOnce);
         if at_once { &self.settings.newest().1 } else { self.settings.at(slot) }
@@ -238,8 +249,8 @@ impl Paxos {
         !self.has(Mutant::TakeoversNeverBackOff)
     }
 
-    /// Only a snapshot replaces the record of a choice, even if memory has dropped the value: a restarted replica would
-    /// have to decide it again.
+    /// Only a snapshot replaces the record of a choice, even if memory has dropped the value: a
+    /// restarted replica would have to decide it again.
     pub(super) fn needs_record(&self, slot: Index) -> bool {
         slot > if self.has(Mutant::ForgetsDroppedChoices) {
             self.slots.base()

@@ -1,18 +1,21 @@
-//! The proposer (Paxos Made Simple, 2.2 and 2.4): an attempt for each slot in which this replica proposes.
+//! The proposer (Paxos Made Simple, 2.2 and 2.4): an attempt for each slot in which this replica
+//! proposes.
 //!
-//! An attempt goes through the two phases of the paper: it asks a majority to promise a ballot, and then to
-//! accept the value of the highest-numbered proposal in the promises, or its own if there is none.
+//! An attempt goes through the two phases of the paper: it asks a majority to promise a ballot, and
+//! then to accept the value of the highest-numbered proposal in the promises, or its own if there
+//! is none.
 //!
-//! *A value is never chosen twice.* A value is "bound" to a slot once it was sent there in an Accept. A
-//! preempted attempt moves an unbound value to another slot, because no acceptor has seen it. A bound value
-//! stays until the slot's chosen value is known, and moves on only if that is a different one. So a value can
-//! be chosen in at most one slot, and no table of earlier values is needed.
+//! *A value is never chosen twice.* A value is "bound" to a slot once it was sent there in an
+//! Accept. A preempted attempt moves an unbound value to another slot, because no acceptor has seen
+//! it. A bound value stays until the slot's chosen value is known, and moves on only if that is a
+//! different one. So a value can be chosen in at most one slot, and no table of earlier values is
+//! needed.
 //!
-//! *Duels.* "It's easy to construct a scenario in which two proposers each keep issuing a sequence of proposals
-//! with increasing numbers, none of which are ever chosen" (2.4). A preempted proposer waits for a random time,
-//! which doubles with each loss, before it tries a higher ballot; meanwhile the other one usually finishes the
-//! slot, often with the same value. And since only a bound value must wait, most collisions end in phase 1 with
-//! the loser moving to the next slot.
+//! *Duels.* "It's easy to construct a scenario in which two proposers each keep issuing a sequence
+//! of proposals with increasing numbers, none of which are ever chosen" (2.4). A preempted proposer
+//! waits for a random time, which doubles with each loss, before it tries a higher ballot;
+//! meanwhile the other one usually finishes the slot, often with the same value. And since only a
+//! bound value must wait, most collisions end in phase 1 with the loser moving to the next slot.
 //!
 //! The paper elects a distinguished proposer to make progress; this protocol does without (that is
 //! Multi-Paxos).
@@ -38,7 +41,8 @@ pub(super) struct Attempt {
     pub(super) phase: Phase,
     /// The value to propose if phase 1 finds none; `None` for a no-op.
     pub(super) own: Option<Value>,
-    /// Whether `own` was proposed in this slot: then it must not move to another before the slot is decided.
+    /// Whether `own` was proposed in this slot: then it must not move to another before the slot is
+    /// decided.
     binding: Binding,
     /// Reads that began before this ballot.
     pub(super) reads: Vec<(ReadId, Time)>,
@@ -64,11 +68,13 @@ enum Binding {
 
 /// The phase of an attempt.
 pub(super) enum Phase {
-    /// Phase 1: the acceptors that have promised, and the highest-numbered proposal that they have accepted.
+    /// Phase 1: the acceptors that have promised, and the highest-numbered proposal that they have
+    /// accepted.
     Preparing { promised: BTreeSet<NodeId>, best: Option<Proposal> },
     /// Phase 2: the acceptors that have accepted.
     Accepting { value: Value, accepted: BTreeSet<NodeId> },
-    /// Preempted with a bound value; tries a higher ballot at this time, unless a value is chosen before.
+    /// Preempted with a bound value; tries a higher ballot at this time, unless a value is chosen
+    /// before.
     Waiting { until: Time },
 }
 
@@ -144,8 +150,8 @@ impl Paxos {
             if self.queue.is_empty() && change.is_none() {
                 return;
             }
-            // A read needs no slot of its own: it joins the next attempt. If nothing else waits, that proposes
-            // a no-op.
+            // A read needs no slot of its own: it joins the next attempt. If nothing else waits,
+            // that proposes a no-op.
             let full = own >= self.options.inflight_max;
             let only_reads = self.queue.batches.is_empty() && change.is_none();
             let fencing = || self.attempts.values().any(|attempt| !attempt.reads.is_empty());
@@ -166,11 +172,13 @@ impl Paxos {
     pub(super) fn free_slot(&self) -> Option<Index> {
         let first = self.decided.next().0.max(self.floor().next().0);
         let mut slots = (first..=self.decided.0 + ALPHA).map(Index);
-        let slot = slots.find(|slot| self.slots.is_untouched(*slot) && !self.attempts.contains_key(slot))?;
+        let slot = slots
+            .find(|slot| self.slots.is_untouched(*slot) && !self.attempts.contains_key(slot))?;
         self.may_propose_in(slot).then_some(slot)
     }
 
-    /// Only members of a slot's configuration propose in it; without known acceptors there is no attempt.
+    /// Only members of a slot's configuration propose in it; without known acceptors there is no
+    /// attempt.
     pub(super) fn may_propose_in(&self, slot: Index) -> bool {
         let members = self.members_at(slot);
         members.contains(self.id) && !members.voters.is_empty()
@@ -191,7 +199,8 @@ impl Paxos {
         self.prepare(slot, out);
     }
 
-    /// "A proposer chooses a new proposal number n and sends a request to each member of some set of acceptors."
+    /// "A proposer chooses a new proposal number n and sends a request to each member of some set
+    /// of acceptors."
     fn prepare(&mut self, slot: Index, out: &mut Output<Self>) {
         let seen = self.slots.get(slot).map_or(Ballot::ZERO, |slot| slot.seen);
         let ballot = self.ballot_above(slot, seen);
@@ -215,8 +224,8 @@ impl Paxos {
         }
     }
 
-    /// A number of this proposer's own set. In a fresh slot the first round rotates among the acceptors, so
-    /// that of several concurrent proposers it is not always the same one that wins.
+    /// A number of this proposer's own set. In a fresh slot the first round rotates among the
+    /// acceptors, so that of several concurrent proposers it is not always the same one that wins.
     fn ballot_above(&self, slot: Index, seen: Ballot) -> Ballot {
         let round = if seen == Ballot::ZERO {
             let voters = &self.members_at(slot).voters;
@@ -242,7 +251,8 @@ impl Paxos {
         out: &mut Output<Self>,
     ) {
         let replaces = self.preference();
-        let attempt = self.attempts.get_mut(&slot).filter(|attempt| self.options.counts(ballot, attempt));
+        let attempt =
+            self.attempts.get_mut(&slot).filter(|attempt| self.options.counts(ballot, attempt));
         let Some(attempt) = attempt else { return };
         let Phase::Preparing { promised, best } = &mut attempt.phase else { return };
         promised.insert(from);
@@ -265,15 +275,15 @@ impl Paxos {
             && majority_vote(voters, |voter| those.contains(&voter).then_some(true)) == Outcome::Won
     }
 
-    /// Phase 2a: "v is the value of the highest-numbered proposal among the responses, or is any value if the responses
-    /// reported no proposals."
+    /// Phase 2a: "v is the value of the highest-numbered proposal among the responses, or is any
+    /// value if the responses reported no proposals."
     fn propose_in(&mut self, slot: Index, out: &mut Output<Self>) {
         let Some(attempt) = self.attempts.get_mut(&slot) else { return };
         let Phase::Preparing { best, .. } = &mut attempt.phase else { return };
         let (best, reads) = (best.take(), std::mem::take(&mut attempt.reads));
         let best = self.to_propose(best);
-        // No value had been accepted by a majority that promised after the reads began: so none was chosen here
-        // before, and everything acknowledged by then is in earlier slots.
+        // No value had been accepted by a majority that promised after the reads began: so none was
+        // chosen here before, and everything acknowledged by then is in earlier slots.
         if self.is_barrier(best.as_ref()) {
             for (read, _) in reads {
                 out.serve(read, slot.previous());
@@ -294,15 +304,20 @@ impl Paxos {
         attempt.retry_at = self.now + self.options.retry;
         attempt.phase = Phase::Accepting { value: value.clone(), accepted: BTreeSet::new() };
         let ballot = attempt.ballot;
-        // Another proposer's value will be chosen here: this replica's unbound one need not wait for that.
+        // Another proposer's value will be chosen here: this replica's unbound one need not wait
+        // for that.
         if !is_own && attempt.binding == Binding::Free {
             let own = attempt.own.take();
             self.release(own);
         }
         for acceptor in self.other_voters(slot) {
-            // Sent to the others while the own acceptor writes: the ballot has no other value, in any
-            // incarnation.
-            self.send_in_this_life(acceptor, Message::Accept { slot, ballot, value: value.clone() }, out);
+            // Sent to the others while the own acceptor writes: the ballot has no other value, in
+            // any incarnation.
+            self.send_in_this_life(
+                acceptor,
+                Message::Accept { slot, ballot, value: value.clone() },
+                out,
+            );
         }
         let outbid = self.slots.get(slot).is_some_and(|slot| slot.promised > ballot);
         if self.members_at(slot).is_voter(self.id) && !outbid {
@@ -311,8 +326,15 @@ impl Paxos {
     }
 
     /// An acceptance of another acceptor or, once it is durable, of the own one.
-    pub(super) fn on_accepted(&mut self, from: NodeId, slot: Index, ballot: Ballot, out: &mut Output<Self>) {
-        let attempt = self.attempts.get_mut(&slot).filter(|attempt| self.options.counts(ballot, attempt));
+    pub(super) fn on_accepted(
+        &mut self,
+        from: NodeId,
+        slot: Index,
+        ballot: Ballot,
+        out: &mut Output<Self>,
+    ) {
+        let attempt =
+            self.attempts.get_mut(&slot).filter(|attempt| self.options.counts(ballot, attempt));
         let Some(attempt) = attempt else { return };
         let ballot = attempt.ballot;
         let Phase::Accepting { value, accepted } = &mut attempt.phase else { return };
@@ -336,11 +358,12 @@ impl Paxos {
         }
     }
 
-    /// Another proposer uses a higher ballot in this slot. "If the acceptor ignores a request because it has
-    /// already received a prepare request with a higher number, then it should probably inform the proposer,
-    /// who should then abandon its proposal" (2.3).
+    /// Another proposer uses a higher ballot in this slot. "If the acceptor ignores a request
+    /// because it has already received a prepare request with a higher number, then it should
+    /// probably inform the proposer, who should then abandon its proposal" (2.3).
     pub(super) fn outbid(&mut self, slot: Index, by: Ballot) {
-        let Some(attempt) = self.attempts.get_mut(&slot).filter(|attempt| by > attempt.ballot) else {
+        let Some(attempt) = self.attempts.get_mut(&slot).filter(|attempt| by > attempt.ballot)
+        else {
             return;
         };
         if matches!(attempt.phase, Phase::Waiting { .. }) {
@@ -359,7 +382,8 @@ impl Paxos {
         // A duel that lasts shows that no round fits into the wait: the links are slow.
         let growth = 1 << attempt.losses.saturating_sub(USUAL_LOSSES).min(GROWTH_DOUBLINGS_MAX);
         let longest = longest.min(self.options.backoff_max) * growth + self.slack * 2;
-        let wait = if self.options.jitter { self.rng.span(longest / 8, longest) } else { Duration::ZERO };
+        let wait =
+            if self.options.jitter { self.rng.span(longest / 8, longest) } else { Duration::ZERO };
         attempt.phase = Phase::Waiting { until: self.now + wait };
         self.queue.reads.append(&mut attempt.reads);
     }
@@ -393,7 +417,9 @@ impl Paxos {
                     self.prepare(slot, out);
                     continue;
                 }
-                Phase::Preparing { promised, .. } => (Message::Prepare { slot, ballot }, promised.clone()),
+                Phase::Preparing { promised, .. } => {
+                    (Message::Prepare { slot, ballot }, promised.clone())
+                }
                 Phase::Accepting { value, accepted } => {
                     (Message::Accept { slot, ballot, value: value.clone() }, accepted.clone())
                 }
@@ -420,8 +446,8 @@ impl Paxos {
         }
     }
 
-    /// A snapshot covers these slots: the outcome of this replica's proposals there is unknown, so bound values
-    /// are dropped, and their clients time out.
+    /// A snapshot covers these slots: the outcome of this replica's proposals there is unknown, so
+    /// bound values are dropped, and their clients time out.
     pub(super) fn give_up_through(&mut self, at: Index) {
         while let Some(entry) = self.attempts.first_entry() {
             if *entry.key() > at {

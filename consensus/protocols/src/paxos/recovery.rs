@@ -1,14 +1,14 @@
 //! Recovery: restart from log records and a snapshot.
 //!
-//! Records restore the acceptor and the learner, the snapshot restores the state. A crash can leave them apart,
-//! in two ways:
+//! Records restore the acceptor and the learner, the snapshot restores the state. A crash can leave
+//! them apart, in two ways:
 //!
-//! - The state is ahead of the slots known to be chosen, because a snapshot was saved right before the crash.
-//!   These are learned again, from others or by deciding the slots once more; deliveries continue after the
-//!   state.
-//! - The state is behind the slots' base, because its snapshot was damaged or lost. Missing values are learned
-//!   again, or another replica sends a snapshot. Until then this acceptor does not reply up to the *floor*,
-//!   because it has forgotten its promises there.
+//! - The state is ahead of the slots known to be chosen, because a snapshot was saved right before
+//!   the crash. These are learned again, from others or by deciding the slots once more; deliveries
+//!   continue after the state.
+//! - The state is behind the slots' base, because its snapshot was damaged or lost. Missing values
+//!   are learned again, or another replica sends a snapshot. Until then this acceptor does not
+//!   reply up to the *floor*, because it has forgotten its promises there.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,10 +43,12 @@ impl RecoveredState {
             Record::Promised { slot, ballot } if slot > above => {
                 self.slots.change(slot, |slot| slot.promised = slot.promised.max(ballot));
             }
-            Record::Accepted { slot, ballot, value } if slot > above => self.slots.change(slot, |slot| {
-                slot.promised = slot.promised.max(ballot);
-                slot.accepted = Some(Proposal { ballot, value });
-            }),
+            Record::Accepted { slot, ballot, value } if slot > above => {
+                self.slots.change(slot, |slot| {
+                    slot.promised = slot.promised.max(ballot);
+                    slot.accepted = Some(Proposal { ballot, value });
+                })
+            }
             Record::Chosen { slot } if slot > above => self.slots.change(slot, |slot| {
                 if let Some(accepted) = slot.accepted.take() {
                     slot.chosen = Some(accepted.value);
@@ -70,11 +72,13 @@ impl RecoveredState {
 }
 
 impl RecoveredState {
-    /// Applied values were chosen. Without a record of the choice, it is the last accepted value: any other
-    /// value is recorded before it is applied.
+    /// Applied values were chosen. Without a record of the choice, it is the last accepted value:
+    /// any other value is recorded before it is applied.
     fn choose_applied(&mut self, applied: Index) {
         for slot in (self.slots.base().next().0..=applied.0).map(Index) {
-            let Some(accepted) = self.slots.get(slot).filter(|slot| slot.chosen.is_none()) else { continue };
+            let Some(accepted) = self.slots.get(slot).filter(|slot| slot.chosen.is_none()) else {
+                continue;
+            };
             let Some(Proposal { value, .. }) = accepted.accepted.clone() else { continue };
             self.slots.change(slot, |slot| (slot.chosen, slot.accepted) = (Some(value), None));
         }

@@ -1,10 +1,11 @@
 //! Retransmission, and catching up of lagging replicas (5.2; 2002, 5.2).
 //!
-//! Every replica regularly reports its position. A replica that sees another one stand still resends its own
-//! messages about the next sequence numbers; replicas never speak for others. A replica that is behind f + 1
-//! others asks all of them for decided digests, and one of them, in turn, for the contents: it believes what
-//! f + 1 report alike, and discards contents that do not match their digest. Decisions that are no longer kept
-//! come as a snapshot. Its sender keeps the decisions that follow it, and the others keep their digests.
+//! Every replica regularly reports its position. A replica that sees another one stand still
+//! resends its own messages about the next sequence numbers; replicas never speak for others. A
+//! replica that is behind f + 1 others asks all of them for decided digests, and one of them, in
+//! turn, for the contents: it believes what f + 1 report alike, and discards contents that do not
+//! match their digest. Decisions that are no longer kept come as a snapshot. Its sender keeps the
+//! decisions that follow it, and the others keep their digests.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,12 +24,14 @@ const RESEND_MAX: usize = 32;
 const FETCH_MAX: u64 = 64;
 /// The size of their contents.
 const FETCH_BYTES: usize = 1 << 20;
-/// The number of proposals kept from each sender while their digests are unconfirmed: one reply's worth.
+/// The number of proposals kept from each sender while their digests are unconfirmed: one reply's
+/// worth.
 const FETCHED_MAX: usize = FETCH_MAX as usize;
-/// Digests of decisions that a PBFT replica keeps after it has dropped their contents, for replicas that catch up.
+/// Digests of decisions that a PBFT replica keeps after it has dropped their contents, for replicas
+/// that catch up.
 const DIGESTS_MAX: usize = 1 << 18;
-/// View timeouts for which a PBFT replica that catches up may fall further behind, as over a run of large decisions,
-/// before it asks another peer.
+/// View timeouts for which a PBFT replica that catches up may fall further behind, as over a run of
+/// large decisions, before it asks another peer.
 const SETBACKS_MAX: u32 = 4;
 
 /// The progress of the others, and what this replica lacks.
@@ -37,17 +40,19 @@ pub(super) struct CatchUp {
     peers: BTreeMap<NodeId, PeerState>,
     /// The decided digests that others have reported.
     told: BTreeMap<Index, BTreeMap<NodeId, Digest>>,
-    /// Proposals with unconfirmed digests, by sender, so that a liar's garbage does not displace those of
-    /// others.
+    /// Proposals with unconfirmed digests, by sender, so that a liar's garbage does not displace
+    /// those of others.
     contents: BTreeMap<NodeId, BTreeMap<(Index, Digest), Arc<Proposal>>>,
-    /// Proposals that the primary of the next view must propose and does not have: requested, and received.
+    /// Proposals that the primary of the next view must propose and does not have: requested, and
+    /// received.
     missing: BTreeSet<(Index, Digest)>,
     found: BTreeMap<(Index, Digest), Arc<Proposal>>,
     /// Whose turn it is to send contents.
     turn: usize,
     /// The sender of the last snapshot, who alone may still have the contents that follow it.
     source: Option<Source>,
-    /// The digests of the latest decisions whose contents were dropped, and the position after them.
+    /// The digests of the latest decisions whose contents were dropped, and the position after
+    /// them.
     dropped: VecDeque<Digest>,
     dropped_end: Index,
     /// This replica's position at the last heartbeat.
@@ -63,8 +68,8 @@ struct PeerState {
     at: Time,
 }
 
-/// The last request for decisions. Each repetition costs a full reply, which on a slow link delays the next one
-/// further, so the wait adapts as TCP's does (Karn's algorithm).
+/// The last request for decisions. Each repetition costs a full reply, which on a slow link delays
+/// the next one further, so the wait adapts as TCP's does (Karn's algorithm).
 #[derive(Debug, Default)]
 struct CatchUpRequest {
     at: Time,
@@ -74,7 +79,8 @@ struct CatchUpRequest {
     is_repeated: bool,
 }
 
-/// It may lie, so it is asked only for as long as this replica advances at every check, and its lag shrinks.
+/// It may lie, so it is asked only for as long as this replica advances at every check, and its lag
+/// shrinks.
 #[derive(Debug)]
 struct Source {
     id: NodeId,
@@ -104,8 +110,13 @@ impl CatchUp {
 
     /// A snapshot from this replica was adopted.
     pub(super) fn continue_with(&mut self, id: NodeId) {
-        self.source =
-            Some(Source { id, head: Index::ZERO, lag: u64::MAX, setbacks: 0, check_at: Time::ZERO });
+        self.source = Some(Source {
+            id,
+            head: Index::ZERO,
+            lag: u64::MAX,
+            setbacks: 0,
+            check_at: Time::ZERO,
+        });
     }
 
     /// The peers' state, for operators.
@@ -130,7 +141,11 @@ impl CatchUp {
     }
 
     /// The highest value that this many others have reached.
-    fn reached_by<T: Ord + Copy>(&self, others: usize, value: impl Fn(&Progress) -> T) -> Option<T> {
+    fn reached_by<T: Ord + Copy>(
+        &self,
+        others: usize,
+        value: impl Fn(&Progress) -> T,
+    ) -> Option<T> {
         let mut values: Vec<T> = self.peers.values().map(|peer| value(&peer.progress)).collect();
         values.sort_unstable();
         values.len().checked_sub(others).and_then(|place| values.get(place)).copied()
@@ -219,7 +234,8 @@ impl Pbft {
     fn fetch_again(&mut self, out: &mut Output<Self>) {
         let CatchUpRequest { at, patience, .. } = self.catch_up.asked;
         if self.now.since(at) >= patience {
-            let patience = (patience * 2).clamp(self.options.heartbeat, self.options.view_timeout / 2);
+            let patience =
+                (patience * 2).clamp(self.options.heartbeat, self.options.view_timeout / 2);
             self.catch_up.asked = CatchUpRequest { at: self.now, patience, is_repeated: true };
             self.fetch(self.first_unknown(), Content::Proposals, out);
         }
@@ -236,7 +252,10 @@ impl Pbft {
     }
 
     fn check_source(&mut self) {
-        let Some(source) = self.catch_up.source.take_if(|source| source.check_at <= self.now) else { return };
+        let Some(source) = self.catch_up.source.take_if(|source| source.check_at <= self.now)
+        else {
+            return;
+        };
         let head = self.head.point.at;
         let lag = self.others_are_at().0.saturating_sub(head.0);
         let setbacks = if lag < source.lag { 0 } else { source.setbacks + 1 };
@@ -246,7 +265,8 @@ impl Pbft {
         }
     }
 
-    /// Requests decided digests from all others from here on, and the contents from the source or the next in turn.
+    /// Requests decided digests from all others from here on, and the contents from the source or
+    /// the next in turn.
     fn fetch(&mut self, from: Index, content: Content, out: &mut Output<Self>) {
         self.catch_up.turn += 1;
         let others: Vec<NodeId> = self.voters.iter().copied().filter(|it| *it != self.id).collect();
@@ -266,7 +286,8 @@ impl Pbft {
             return;
         }
         let lacks = |(at, digest): (&Index, &Digest)| {
-            let accepted = self.slots.get(at).is_some_and(|slot| slot.accepted_in(self.view).is_some());
+            let accepted =
+                self.slots.get(at).is_some_and(|slot| slot.accepted_in(self.view).is_some());
             (!accepted).then_some((*at, *digest))
         };
         let missing: Vec<(Index, Digest)> =
@@ -296,20 +317,26 @@ impl Pbft {
             self.say(from, Message::Stable(self.stable.clone()), out);
         }
         if let Some(own) = self.own_checkpoint() {
-            let is_news = matches!(&own, Message::Checkpoint { point, .. } if point.at > progress.stable);
+            let is_news =
+                matches!(&own, Message::Checkpoint { point, .. } if point.at > progress.stable);
             if is_news && stands_still {
                 self.say(from, own, out);
             }
         }
         if stands_still
-            && let Some(Message::Saved { at, state, signature }) = self.own_attestation_above(progress.proven)
+            && let Some(Message::Saved { at, state, signature }) =
+                self.own_attestation_above(progress.proven)
         {
             self.say(from, Message::Saved { at, state, signature }, out);
         }
         if let Some(new_view) = self.new_view.as_ref().filter(|it| progress.view < it.view) {
             self.say(from, Message::NewView(new_view.clone()), out);
-        } else if progress.view == self.view && stands_still && progress.executed >= self.stable.point.at {
-            // Further behind it fetches decisions, and resent proposals would only take the link from those.
+        } else if progress.view == self.view
+            && stands_still
+            && progress.executed >= self.stable.point.at
+        {
+            // Further behind it fetches decisions, and resent proposals would only take the link
+            // from those.
             self.say_again(from, progress.executed, out);
         }
     }
@@ -319,8 +346,8 @@ impl Pbft {
         if at > proven { self.own_attestation() } else { None }
     }
 
-    /// Resends this replica's messages about sequence numbers after `executed`. Their records exist; `send`
-    /// waits until they are durable.
+    /// Resends this replica's messages about sequence numbers after `executed`. Their records
+    /// exist; `send` waits until they are durable.
     fn say_again(&mut self, to: NodeId, executed: Index, out: &mut Output<Self>) {
         let view = self.view;
         let (is_primary, mut bytes) = (self.is_primary(), 0);
@@ -331,7 +358,11 @@ impl Pbft {
                 && let Some(proposal) = slot.accepted_in(view)
             {
                 bytes += proposal.bytes();
-                self.say(to, Message::PrePrepare { view, at: *at, proposal: proposal.clone() }, out);
+                self.say(
+                    to,
+                    Message::PrePrepare { view, at: *at, proposal: proposal.clone() },
+                    out,
+                );
             }
             let [prepare, commit] = slot.said_by(self.id);
             if let Some((view, digest)) = prepare.filter(|said| said.0 == view) {
@@ -343,12 +374,19 @@ impl Pbft {
         }
     }
 
-    pub(super) fn on_fetch(&mut self, from: NodeId, first: Index, content: Content, out: &mut Output<Self>) {
+    pub(super) fn on_fetch(
+        &mut self,
+        from: NodeId,
+        first: Index,
+        content: Content,
+        out: &mut Output<Self>,
+    ) {
         let head = self.head.point.at;
         if first == Index::ZERO || first > head {
             return;
         }
-        if content == Content::Snapshot || content == Content::Proposals && !self.decided.contains_key(&first)
+        if content == Content::Snapshot
+            || content == Content::Proposals && !self.decided.contains_key(&first)
         {
             return self.offer_snapshot(from, first, out);
         }
@@ -418,7 +456,9 @@ impl Pbft {
             *counts.entry(*digest).or_default() += 1;
         }
         let needed = self.weak();
-        let Some((digest, _)) = counts.into_iter().find(|(_, count)| *count >= needed) else { return };
+        let Some((digest, _)) = counts.into_iter().find(|(_, count)| *count >= needed) else {
+            return;
+        };
         let Some(proposal) = self.proposal_of(at, digest) else { return };
         let held = self.slots.get(&at).is_some_and(|slot| slot.proposal(digest).is_some());
         out.record(if held {
@@ -442,7 +482,12 @@ impl Pbft {
         }
     }
 
-    pub(super) fn on_fetched(&mut self, at: Index, proposal: Arc<Proposal>, out: &mut Output<Self>) {
+    pub(super) fn on_fetched(
+        &mut self,
+        at: Index,
+        proposal: Arc<Proposal>,
+        out: &mut Output<Self>,
+    ) {
         let digest = proposal.digest();
         let wanted = self.selection.get(&at) == Some(&digest);
         if wanted && self.phase == Phase::Active {

@@ -1,9 +1,9 @@
-//! Checkpoints and watermarks (4.3): once a quorum has executed everything up to a sequence number, earlier
-//! messages can be discarded.
+//! Checkpoints and watermarks (4.3): once a quorum has executed everything up to a sequence number,
+//! earlier messages can be discarded.
 //!
-//! A checkpoint's digest covers the history: the state machine is deterministic, so equal histories give equal
-//! states. It promises that the replica can provide the state, so it is sent once all earlier decisions are
-//! durable.
+//! A checkpoint's digest covers the history: the state machine is deterministic, so equal histories
+//! give equal states. It promises that the replica can provide the state, so it is sent once all
+//! earlier decisions are durable.
 
 use std::sync::Arc;
 
@@ -14,12 +14,14 @@ use super::keys::{Digest, Signature, Subject};
 use super::message::{Certificate, Message, Point, Record};
 
 impl Pbft {
-    /// Sends a checkpoint if one is due at this replica's position, reached by execution, by a peer's snapshot
-    /// or by a restart: in each case it can provide the state. At the end of the window, progress stops until a
-    /// quorum has sent theirs.
+    /// Sends a checkpoint if one is due at this replica's position, reached by execution, by a
+    /// peer's snapshot or by a restart: in each case it can provide the state. At the end of the
+    /// window, progress stops until a quorum has sent theirs.
     pub(super) fn take_checkpoint(&mut self, out: &mut Output<Self>) {
         let point = self.head.point;
-        if point.at <= self.stable.point.at || !point.at.0.is_multiple_of(self.options.checkpoint_every) {
+        if point.at <= self.stable.point.at
+            || !point.at.0.is_multiple_of(self.options.checkpoint_every)
+        {
             return;
         }
         let signature = self.keys.sign(Subject::Checkpoint, point.digest());
@@ -45,7 +47,13 @@ impl Pbft {
         self.note_checkpoint(from, point, signature, out);
     }
 
-    fn note_checkpoint(&mut self, from: NodeId, point: Point, signature: Signature, out: &mut Output<Self>) {
+    fn note_checkpoint(
+        &mut self,
+        from: NodeId,
+        point: Point,
+        signature: Signature,
+        out: &mut Output<Self>,
+    ) {
         let said = self.checkpoints.entry(point.at).or_default();
         said.insert(from, (point.history, signature));
         let agree = |(_, (history, _)): &(&NodeId, &(Digest, Signature))| *history == point.history;
@@ -71,7 +79,8 @@ impl Pbft {
         }
         // The number of signatures is limited before they are verified, which is expensive.
         let signers = self.signers(certificate.signatures.iter().map(|(signer, _)| *signer));
-        signers.is_some_and(|signers| (self.quorums.strong()..=self.voters.len()).contains(&signers))
+        signers
+            .is_some_and(|signers| (self.quorums.strong()..=self.voters.len()).contains(&signers))
             && certificate.signatures.iter().all(|(signer, signature)| {
                 self.voters.contains(signer)
                     && self.keys.verify(*signer, Subject::Checkpoint, point.digest(), signature)
@@ -80,8 +89,8 @@ impl Pbft {
 
     /// A checkpoint is stable: the low watermark rises.
     ///
-    /// Everything up to here is dropped, executed or not: the signers can provide it, as decided proposals or
-    /// as a snapshot.
+    /// Everything up to here is dropped, executed or not: the signers can provide it, as decided
+    /// proposals or as a snapshot.
     pub(super) fn stabilise(&mut self, certificate: Arc<Certificate>, out: &mut Output<Self>) {
         let at = certificate.point.at;
         if at <= self.stable.point.at {

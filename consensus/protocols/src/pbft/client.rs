@@ -1,11 +1,11 @@
 //! The client's role (4.1), which each replica takes for its own clients.
 //!
-//! Clients' commands become a signed request with an ascending number. It is sent to the primary; if it is not
-//! executed in time it is sent to all replicas, which forward it to the primary and start a timer. A replica
-//! trusts its own execution, so replicas send one another no replies.
+//! Clients' commands become a signed request with an ascending number. It is sent to the primary;
+//! if it is not executed in time it is sent to all replicas, which forward it to the primary and
+//! start a timer. A replica trusts its own execution, so replicas send one another no replies.
 //!
-//! A read uses a read barrier: a request, possibly empty, that is created after the read began. Once it is executed,
-//! everything decided before the read has been, too.
+//! A read uses a read barrier: a request, possibly empty, that is created after the read began.
+//! Once it is executed, everything decided before the read has been, too.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use super::dedup::LIFE_SHIFT;
 use super::message::{Message, Request};
 use super::{Pbft, Phase};
 
-/// The number of pending requests that the primary creates for its view alone; each holds everything of one
-/// flush.
+/// The number of pending requests that the primary creates for its view alone; each holds
+/// everything of one flush.
 const BOUND_MAX: usize = 16;
 
 /// The requests of this replica's own clients.
@@ -64,7 +64,9 @@ impl LocalRequests {
         let Some(first) = self.queue.pop_front() else { return empty_batch() };
         let mut bytes = batch_bytes(&first);
         let mut more = Vec::new();
-        while let Some(next) = self.queue.pop_front_if(|next| bytes + batch_bytes(next) <= bytes_max) {
+        while let Some(next) =
+            self.queue.pop_front_if(|next| bytes + batch_bytes(next) <= bytes_max)
+        {
             bytes += batch_bytes(&next);
             more.push(next);
         }
@@ -83,8 +85,8 @@ impl Pbft {
         let full = self.own.queue_bytes + bytes > self.options.backlog_bytes_max;
         // Decided proposals that no snapshot covers yet must stay bounded, too.
         let reserve = self.snapshots.retention.map_or(0, |retention| retention.bytes);
-        let swollen =
-            self.decided_bytes.saturating_sub(reserve) > self.options.backlog_bytes_max.saturating_mul(4);
+        let swollen = self.decided_bytes.saturating_sub(reserve)
+            > self.options.backlog_bytes_max.saturating_mul(4);
         if full && !self.own.queue.is_empty() || swollen {
             return out.refuse(batch, Refusal::Busy);
         }
@@ -95,9 +97,10 @@ impl Pbft {
         self.own.queue.push_back(batch);
     }
 
-    /// The primary wants this ordered in its own view or not at all: it keeps the time of leases for all, and
-    /// its decisions hold only in its view. No later primary may assign it a sequence number, and it is the barrier of no
-    /// reads, so nothing is lost if it is dropped with the view.
+    /// The primary wants this ordered in its own view or not at all: it keeps the time of leases
+    /// for all, and its decisions hold only in its view. No later primary may assign it a sequence
+    /// number, and it is the barrier of no reads, so nothing is lost if it is dropped with the
+    /// view.
     pub(super) fn propose_as_primary(&mut self, batch: Batch, out: &mut Output<Self>) {
         if !self.is_primary() {
             return out.refuse(batch, Refusal::NotLeader { leader: self.known_primary() });
@@ -122,7 +125,9 @@ impl Pbft {
             let number = (self.life.number << LIFE_SHIFT) + self.own.made;
             let request = Arc::new(Request::new(self.id, number, batch, &self.keys));
             let (made, sent, reads) = (self.now, self.now, std::mem::take(&mut self.own.reads));
-            self.own.outstanding.insert(number, Outstanding { request: request.clone(), reads, made, sent });
+            self.own
+                .outstanding
+                .insert(number, Outstanding { request: request.clone(), reads, made, sent });
             self.pool.add(&request, &self.head.executed);
             if let Some(primary) = self.followed_primary().filter(|primary| *primary != self.id) {
                 self.send_in_this_life(primary, Message::Request(request), out);
@@ -130,8 +135,8 @@ impl Pbft {
         }
     }
 
-    /// Sends a message that is numbered within this incarnation, so that it cannot be confused with an earlier
-    /// one's.
+    /// Sends a message that is numbered within this incarnation, so that it cannot be confused with
+    /// an earlier one's.
     fn send_in_this_life(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
         if self.life.lsn <= self.durable {
             // A request promises nothing, and a crash cannot bring back this incarnation's numbers.
@@ -142,7 +147,12 @@ impl Pbft {
     }
 
     /// Handles a request of another replica's clients, from that replica or forwarded.
-    pub(super) fn on_request(&mut self, from: NodeId, request: Arc<Request>, out: &mut Output<Self>) {
+    pub(super) fn on_request(
+        &mut self,
+        from: NodeId,
+        request: Arc<Request>,
+        out: &mut Output<Self>,
+    ) {
         let name = request.name();
         if !self.voters.contains(&request.origin) || self.head.executed.holds(name) {
             return;
@@ -156,15 +166,19 @@ impl Pbft {
             return;
         }
         let primary = self.primary_of(self.view);
-        if from == request.origin && self.phase == Phase::Active && primary != self.id && primary != from {
-            // The origin got no reply from the primary, so this replica forwards it (4.4). The promise in it is
-            // the origin's.
+        if from == request.origin
+            && self.phase == Phase::Active
+            && primary != self.id
+            && primary != from
+        {
+            // The origin got no reply from the primary, so this replica forwards it (4.4). The
+            // promise in it is the origin's.
             self.say_early(primary, Message::Request(request), out);
         }
     }
 
-    /// Sends overdue requests to all replicas; refuses reads that wait too long, and batches that were never
-    /// sent.
+    /// Sends overdue requests to all replicas; refuses reads that wait too long, and batches that
+    /// were never sent.
     pub(super) fn retry_requests(&mut self, out: &mut Output<Self>) {
         let (now, patience) = (self.now, self.options.view_timeout * 4);
         let retry = (self.options.view_timeout / 4).max(self.options.heartbeat);
@@ -198,9 +212,9 @@ impl Pbft {
         }
     }
 
-    /// Handles requests that were executed within an adopted snapshot: their results are unknown here, but
-    /// their read barriers hold. Not for a replica that was primary until now: its lease state ended with that, and
-    /// its reads may depend on it.
+    /// Handles requests that were executed within an adopted snapshot: their results are unknown
+    /// here, but their read barriers hold. Not for a replica that was primary until now: its lease
+    /// state ended with that, and its reads may depend on it.
     pub(super) fn settle_own(&mut self, at: Index, was_primary: bool, out: &mut Output<Self>) {
         for number in self.own.numbers() {
             if self.head.executed.holds((self.id, number)) {

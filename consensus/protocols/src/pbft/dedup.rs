@@ -1,9 +1,9 @@
 //! The table of executed requests: each is executed once, however often it is ordered (4.1, 4.2).
 //!
-//! The paper stores the timestamp of each client's last request, because a client there has one request at a
-//! time. A replica here has several in flight, which may be ordered differently than they were created; so the
-//! table stores a floor and the numbers above it. It is part of the replicated state: it depends on executed
-//! requests alone, and snapshots contain it.
+//! The paper stores the timestamp of each client's last request, because a client there has one
+//! request at a time. A replica here has several in flight, which may be ordered differently than
+//! they were created; so the table stores a floor and the numbers above it. It is part of the
+//! replicated state: it depends on executed requests alone, and snapshots contain it.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use bytes::BytesMut;
 use synod_core::wire::{Reader, put_u64};
 use synod_core::{NodeId, Taken, Wire, WireError};
 
-/// The number of requests above the floor for each origin; beyond it the floor rises, and unexecuted requests
-/// below it are void. A correct replica has far fewer in flight.
+/// The number of requests above the floor for each origin; beyond it the floor rises, and
+/// unexecuted requests below it are void. A correct replica has far fewer in flight.
 const ABOVE_MAX: usize = 1024;
 
 /// A request's number has its origin's incarnation above these bits, and a counter below.
@@ -34,7 +34,8 @@ impl Executed {
     /// Records a request as executed; returns whether it is new.
     pub(super) fn execute(&mut self, (origin, number): (NodeId, u64)) -> bool {
         let taken = self.origins.entry(origin).or_default();
-        // A new incarnation: unexecuted requests of earlier ones are void, because their clients are gone.
+        // A new incarnation: unexecuted requests of earlier ones are void, because their clients
+        // are gone.
         taken.raise(number >> LIFE_SHIFT << LIFE_SHIFT);
         taken.take(number, ABOVE_MAX)
     }
@@ -68,7 +69,8 @@ mod tests {
         (NodeId(1), number)
     }
 
-    /// Each request is executed once, in any order, and a new incarnation voids unexecuted ones of the old.
+    /// Each request is executed once, in any order, and a new incarnation voids unexecuted ones of
+    /// the old.
     #[test]
     fn each_request_is_executed_once() {
         let mut executed = Executed::default();

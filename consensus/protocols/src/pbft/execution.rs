@@ -1,7 +1,8 @@
 //! Execution of decided proposals (4.2): in order, each request once.
 //!
-//! The executed requests, the history's digest and the table of executed requests depend on the decided
-//! proposals alone. So all correct replicas agree on them, and on the positions of checkpoints and snapshots.
+//! The executed requests, the history's digest and the table of executed requests depend on the
+//! decided proposals alone. So all correct replicas agree on them, and on the positions of
+//! checkpoints and snapshots.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ impl Pbft {
 
     /// Executes decided proposals without a gap.
     pub(super) fn execute_decided(&mut self, out: &mut Output<Self>) {
-        // The state machine is older than the history that this replica has: a snapshot must come first.
+        // The state machine is older than the history that this replica has: a snapshot must come
+        // first.
         while self.state >= self.head.point.at {
             let at = self.head.point.at.next();
             let Some(proposal) = self.decided.get(&at).cloned() else { break };
@@ -57,17 +59,23 @@ impl Pbft {
         }
     }
 
-    /// Serves the reads behind an executed request. A primary that learned of it in another way than through
-    /// its own view's commits may have been replaced, and must not keep its local state (leases).
-    fn serve_reads_after(&mut self, at: Index, number: u64, proposal: &Proposal, out: &mut Output<Self>) {
+    /// Serves the reads behind an executed request. A primary that learned of it in another way
+    /// than through its own view's commits may have been replaced, and must not keep its local
+    /// state (leases).
+    fn serve_reads_after(
+        &mut self,
+        at: Index,
+        number: u64,
+        proposal: &Proposal,
+        out: &mut Output<Self>,
+    ) {
         let reads = self.own.executed(number);
         if reads.is_empty() {
             return;
         }
-        let in_this_view = self
-            .slots
-            .get(&at)
-            .is_some_and(|slot| slot.commits(self.view, proposal.digest()) >= self.quorums.strong());
+        let in_this_view = self.slots.get(&at).is_some_and(|slot| {
+            slot.commits(self.view, proposal.digest()) >= self.quorums.strong()
+        });
         for read in reads {
             if self.is_primary() && !in_this_view {
                 out.refuse_read(read, Refusal::LeaderChanged);
@@ -86,7 +94,8 @@ impl Pbft {
         while self.decided_bytes > budget
             && let Some(entry) = self.decided.first_entry()
             && *entry.key() <= covered.min(self.head.point.at)
-            && needed.is_none_or(|(after, bytes)| *entry.key() <= after || self.decided_bytes > bytes)
+            && needed
+                .is_none_or(|(after, bytes)| *entry.key() <= after || self.decided_bytes > bytes)
         {
             let (at, proposal) = entry.remove_entry();
             self.decided_bytes -= proposal.bytes();

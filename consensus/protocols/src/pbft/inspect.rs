@@ -12,7 +12,8 @@ impl Pbft {
         (if self.is_primary() { Role::Primary } else { Role::Backup }, self.view)
     }
 
-    /// The timer of the view change. It runs only while the replica waits for a request or for a new view.
+    /// The timer of the view change. It runs only while the replica waits for a request or for a
+    /// new view.
     #[must_use]
     pub fn election_timer(&self) -> Option<ElectionTimer> {
         Some(ElectionTimer { due: self.view_due? + self.slack, longest: self.patience })
@@ -24,8 +25,8 @@ impl Pbft {
         self.stable.point.at
     }
 
-    /// At this sequence number: the last view in which this replica accepted a proposal, and the last that
-    /// prepared.
+    /// At this sequence number: the last view in which this replica accepted a proposal, and the
+    /// last that prepared.
     #[must_use]
     pub fn agreed_at(&self, at: Index) -> (Option<View>, Option<(View, Digest)>) {
         let Some(slot) = self.slots.get(&at) else { return (None, None) };

@@ -1,14 +1,14 @@
 //! Authentication: Ed25519 keys, signatures and MACs.
 //!
-//! Messages that must convince a third party are signed (Castro and Liskov 1999, 5.3): requests, because the
-//! primary forwards them; checkpoints and saved snapshots, because their proofs are forwarded; view changes and
-//! new views. Messages that only convince their receiver (pre-prepares, prepares, commits and the rest) have a
-//! MAC under a secret shared by the two replicas, so no message is trusted because of its connection. Signed
-//! messages have a MAC, too, which keeps the rule simple. The secret of a pair is derived from both keys
-//! (Diffie-Hellman on the same curve).
+//! Messages that must convince a third party are signed (Castro and Liskov 1999, 5.3): requests,
+//! because the primary forwards them; checkpoints and saved snapshots, because their proofs are
+//! forwarded; view changes and new views. Messages that only convince their receiver (pre-prepares,
+//! prepares, commits and the rest) have a MAC under a secret shared by the two replicas, so no
+//! message is trusted because of its connection. Signed messages have a MAC, too, which keeps the
+//! rule simple. The secret of a pair is derived from both keys (Diffie-Hellman on the same curve).
 //!
-//! Every signature covers its subject and the cluster ID, so that it is invalid for another purpose or in
-//! another cluster.
+//! Every signature covers its subject and the cluster ID, so that it is invalid for another purpose
+//! or in another cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -122,7 +122,8 @@ impl fmt::Debug for Keys {
 }
 
 impl Keys {
-    /// Keys derived from replica IDs, for simulations and scripts. Every replica can sign for every other.
+    /// Keys derived from replica IDs, for simulations and scripts. Every replica can sign for every
+    /// other.
     #[must_use]
     pub fn from_names() -> Keys {
         let shared = Shared { cluster: 0, source: Source::Names, proven: Mutex::default() };
@@ -161,10 +162,16 @@ impl Keys {
     ///
     /// # Errors
     /// If a key is invalid.
-    pub fn public_only(cluster: u64, public: &BTreeMap<NodeId, [u8; 32]>) -> Result<Keys, KeyError> {
+    pub fn public_only(
+        cluster: u64,
+        public: &BTreeMap<NodeId, [u8; 32]>,
+    ) -> Result<Keys, KeyError> {
         let mut known = BTreeMap::new();
         for (node, bytes) in public {
-            known.insert(*node, VerifyingKey::from_bytes(bytes).map_err(|_| KeyError::NotAKey(*node))?);
+            known.insert(
+                *node,
+                VerifyingKey::from_bytes(bytes).map_err(|_| KeyError::NotAKey(*node))?,
+            );
         }
         let shared = Shared { cluster, source: Source::Known(known), proven: Mutex::default() };
         Ok(Keys { shared: Arc::new(shared), own: None })
@@ -216,7 +223,13 @@ impl Keys {
 
     /// Whether `signer` signed this.
     #[must_use]
-    pub fn verify(&self, signer: NodeId, subject: Subject, what: Digest, signature: &Signature) -> bool {
+    pub fn verify(
+        &self,
+        signer: NodeId,
+        subject: Subject,
+        what: Digest,
+        signature: &Signature,
+    ) -> bool {
         let mut hash = Sha256::new();
         hash.update(signer.0.to_le_bytes());
         hash.update(self.statement(subject, what));
@@ -281,7 +294,9 @@ impl Keys {
         let other = if *own == a { b } else { a };
         let shared = match &self.shared.source {
             Source::Names => [0; 32],
-            Source::Known(known) => (known.get(&other)?.to_montgomery() * key.to_scalar()).to_bytes(),
+            Source::Known(known) => {
+                (known.get(&other)?.to_montgomery() * key.to_scalar()).to_bytes()
+            }
         };
         let (low, high) = (names.0.0.to_le_bytes(), names.1.0.to_le_bytes());
         let cluster = self.shared.cluster.to_le_bytes();
@@ -392,7 +407,12 @@ mod tests {
             assert!(checker.verify(NodeId(1), Subject::Checkpoint, what, &signature));
             assert!(!checker.verify(NodeId(2), Subject::Checkpoint, what, &signature));
             assert!(!checker.verify(NodeId(1), Subject::Saved, what, &signature));
-            assert!(!checker.verify(NodeId(1), Subject::Checkpoint, digest(&[b"else"]), &signature));
+            assert!(!checker.verify(
+                NodeId(1),
+                Subject::Checkpoint,
+                digest(&[b"else"]),
+                &signature
+            ));
             assert!(!checker.verify(NodeId(9), Subject::Checkpoint, what, &signature));
         }
     }
@@ -400,7 +420,8 @@ mod tests {
     /// A MAC is valid for its receiver, its sender and its content, and nothing else.
     #[test]
     fn macs_convince_their_receiver() {
-        let keys = |n: u64| Keys::new(7, NodeId(n), secret(n as u8), &cluster()).expect("the keys fit");
+        let keys =
+            |n: u64| Keys::new(7, NodeId(n), secret(n as u8), &cluster()).expect("the keys fit");
         let (one, two, three) = (keys(1), keys(2), keys(3));
         let what = digest(&[b"something"]);
         let said = one.mac(NodeId(2), what);

@@ -1,12 +1,13 @@
 //! Timers (4.5.2): when to replace the primary.
 //!
-//! A replica times the oldest known request that is not executed; each has the full timeout from the moment at
-//! which it became the oldest. So a primary that starves a single client is replaced, too. The timeout doubles
-//! with every view change without progress, and is reset when a request is executed.
+//! A replica times the oldest known request that is not executed; each has the full timeout from
+//! the moment at which it became the oldest. So a primary that starves a single client is replaced,
+//! too. The timeout doubles with every view change without progress, and is reset when a request is
+//! executed.
 //!
-//! A replica that is behind f + 1 others first catches up, and does not replace the primary while it makes
-//! progress. But no longer: of those f + 1, f may lie, and the one correct replica alone cannot prove what it
-//! has executed.
+//! A replica that is behind f + 1 others first catches up, and does not replace the primary while
+//! it makes progress. But no longer: of those f + 1, f may lie, and the one correct replica alone
+//! cannot prove what it has executed.
 
 use synod_core::{Hint, Output};
 
@@ -30,8 +31,9 @@ impl Pbft {
             return;
         }
         let head = self.head.point.at;
-        let open = self.slots.range(head.next()..).any(|(_, slot)| slot.accepted_in(self.view).is_some())
-            || self.selection.range(head.next()..).next().is_some();
+        let open =
+            self.slots.range(head.next()..).any(|(_, slot)| slot.accepted_in(self.view).is_some())
+                || self.selection.range(head.next()..).next().is_some();
         let request = self.pool.oldest().map(TimerSubject::Request);
         let watched = request.or_else(|| open.then_some(TimerSubject::Slot(head.0)));
         let watched = watched.map(|it| if self.lags() { TimerSubject::Behind(head.0) } else { it });
@@ -57,8 +59,9 @@ impl Pbft {
         }
     }
 
-    /// A campaign needs this replica's own suspicion and that of a quorum, so liars can neither start a view change nor
-    /// draw a single replica out of its view. Hints that the primary is alive are ignored: it may lie.
+    /// A campaign needs this replica's own suspicion and that of a quorum, so liars can neither
+    /// start a view change nor draw a single replica out of its view. Hints that the primary is
+    /// alive are ignored: it may lie.
     pub(super) fn on_hint(&mut self, hint: Hint, out: &mut Output<Self>) {
         match hint {
             Hint::Campaign { term }
@@ -66,7 +69,8 @@ impl Pbft {
             {
                 self.leave_for(self.view.next(), out);
             }
-            // Each of the three phases waits for a sync, after the one in progress. Liars cannot slow the fastest quorum.
+            // Each of the three phases waits for a sync, after the one in progress. Liars cannot
+            // slow the fastest quorum.
             Hint::Pace(pace) => self.slack = pace.quorum * 8,
             Hint::Paused(duration) => {
                 self.view_due = self.view_due.map(|due| due + duration.min(self.patience))

@@ -1,7 +1,8 @@
 //! The messages and log records of PBFT.
 //!
-//! The messages are the paper's (4.2 to 4.4), with details that it leaves to the implementer: `Status`, `Fetch`
-//! and `Decided` recover lost messages, `Saved` and `InstallSnapshot` transfer states. A sequence number is an
+//! The messages are the paper's (4.2 to 4.4), with details that it leaves to the implementer:
+//! `Status`, `Fetch` and `Decided` recover lost messages, `Saved` and `InstallSnapshot` transfer
+//! states. A sequence number is an
 //! [`Index`]: exactly what is decided at `n` is delivered at `n`.
 
 use std::fmt;
@@ -28,15 +29,16 @@ shown!(View = "v{}", 0);
 
 /// A request of one replica's clients: the paper's REQUEST, with the replica as the client.
 ///
-/// Invariant: `digest` matches the content, and every command's origin is `origin` once [`Request::is_valid`]
-/// has returned true.
+/// Invariant: `digest` matches the content, and every command's origin is `origin` once
+/// [`Request::is_valid`] has returned true.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Request {
     /// The replica whose clients wait for it.
     pub origin: NodeId,
     /// The paper's timestamp: ascending at its origin, never reused.
     pub number: u64,
-    /// The only view in which a primary may order it: for requests that its origin makes as the primary.
+    /// The only view in which a primary may order it: for requests that its origin makes as the
+    /// primary.
     pub only_in: Option<View>,
     /// The commands; empty for a read barrier.
     pub batch: Batch,
@@ -54,7 +56,13 @@ impl Request {
 
     /// Creates a request at its origin, optionally for one view alone.
     #[must_use]
-    pub fn within(only_in: Option<View>, origin: NodeId, number: u64, batch: Batch, keys: &Keys) -> Request {
+    pub fn within(
+        only_in: Option<View>,
+        origin: NodeId,
+        number: u64,
+        batch: Batch,
+        keys: &Keys,
+    ) -> Request {
         let digest = content(only_in, origin, number, &batch);
         let signature = keys.sign(Subject::Request, digest);
         Request { origin, number, only_in, batch, signature, digest }
@@ -138,13 +146,18 @@ impl Proposal {
 
     /// Its rough size in memory.
     pub(super) fn bytes(&self) -> usize {
-        self.requests.iter().map(|request| synod_core::batch_bytes(&request.batch) + 160).sum::<usize>() + 64
+        self.requests
+            .iter()
+            .map(|request| synod_core::batch_bytes(&request.batch) + 160)
+            .sum::<usize>()
+            + 64
     }
 }
 
 shown!(Proposal = "{:?}{:?}", digest, requests);
 
-/// The subject of a checkpoint: everything up to `at` was executed, and the history has this digest.
+/// The subject of a checkpoint: everything up to `at` was executed, and the history has this
+/// digest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Point {
     /// The last sequence number executed.
@@ -175,7 +188,8 @@ pub struct Certificate {
     pub signatures: Vec<(NodeId, Signature)>,
 }
 
-/// A replica's claim that a proposal prepared or pre-prepared there (the sets P and Q of the view change).
+/// A replica's claim that a proposal prepared or pre-prepared there (the sets P and Q of the view
+/// change).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Claim {
     /// The sequence number.
@@ -253,7 +267,8 @@ pub struct Base {
 }
 
 impl Base {
-    /// The digest that replicas sign for this state, with `sum` as the digest of the state machine's part.
+    /// The digest that replicas sign for this state, with `sum` as the digest of the state
+    /// machine's part.
     pub(super) fn attested(&self, sum: Digest) -> Digest {
         digest(&[&self.point.digest().0, &digest(&[&self.executed.to_bytes()]).0, &sum.0])
     }

@@ -1,12 +1,12 @@
-//! PBFT, after Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), and their journal version
-//! of 2002 for what the first leaves to a technical report.
+//! PBFT, after Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), and their
+//! journal version of 2002 for what the first leaves to a technical report.
 //!
-//! Of n = 3f + 1 replicas, f may be Byzantine. In each *view* one replica is the *primary*, which assigns
-//! sequence numbers to requests with a pre-prepare. A backup that accepts it sends a prepare. With 2f + 1 of
-//! these, a replica knows that no other request can get this number in this view, and sends a commit. With 2f +
-//! 1 commits it knows that the request keeps its number in every later view, and executes it. A primary without
-//! progress is replaced: replicas leave for the next view, and the new primary proves its start with the view
-//! changes of 2f + 1 of them.
+//! Of n = 3f + 1 replicas, f may be Byzantine. In each *view* one replica is the *primary*, which
+//! assigns sequence numbers to requests with a pre-prepare. A backup that accepts it sends a
+//! prepare. With 2f + 1 of these, a replica knows that no other request can get this number in this
+//! view, and sends a commit. With 2f + 1 commits it knows that the request keeps its number in
+//! every later view, and executes it. A primary without progress is replaced: replicas leave for
+//! the next view, and the new primary proves its start with the view changes of 2f + 1 of them.
 //!
 //! The files, in the paper's order:
 //!
@@ -29,23 +29,25 @@
 //!
 //! Choices that the paper leaves open, or where this departs from it:
 //!
-//! - *Clients.* A replica takes the client's role: it signs its clients' requests, sends them to the primary,
-//!   and after a timeout to all. Its clients trust it. (`synod proxy` asks all replicas, for clients that trust
-//!   none.)
-//! - *The disk.* The paper's replicas lose their state in a crash. Here every promise (pre-prepare, prepare,
-//!   commit, view change, checkpoint) is sent after its record is durable, so all may be killed at once, and a
-//!   restart is no fault.
-//! - *Batches.* A pre-prepare contains all pending requests, not one, and several are in flight at once.
-//! - *MACs.* Every message has one, for its one receiver; the paper's authenticators, one MAC for each
-//!   receiver, are not needed, because forwarded messages are signed.
-//! - *Decisions are facts.* A lagging replica believes f + 1 others that report the same decision: one of them
-//!   is correct. A quorum of commits convinces in every view and phase.
+//! - *Clients.* A replica takes the client's role: it signs its clients' requests, sends them to
+//!   the primary, and after a timeout to all. Its clients trust it. (`synod proxy` asks all
+//!   replicas, for clients that trust none.)
+//! - *The disk.* The paper's replicas lose their state in a crash. Here every promise (pre-prepare,
+//!   prepare, commit, view change, checkpoint) is sent after its record is durable, so all may be
+//!   killed at once, and a restart is no fault.
+//! - *Batches.* A pre-prepare contains all pending requests, not one, and several are in flight at
+//!   once.
+//! - *MACs.* Every message has one, for its one receiver; the paper's authenticators, one MAC for
+//!   each receiver, are not needed, because forwarded messages are signed.
+//! - *Decisions are facts.* A lagging replica believes f + 1 others that report the same decision:
+//!   one of them is correct. A quorum of commits convinces in every view and phase.
 //! - *A primary that wants to be replaced* is replaced at once, which harms no other replica.
-//! - *Reads* are ordered like requests, as read barriers without commands; the paper's read-only optimisation is left
-//!   out.
+//! - *Reads* are ordered like requests, as read barriers without commands; the paper's read-only
+//!   optimisation is left out.
 //! - *Members* do not change: all would need a new replica's key, which the paper does not cover.
 //!
-//! Left out: proactive recovery (2002), tentative execution, digest replies (a client here has one reply).
+//! Left out: proactive recovery (2002), tentative execution, digest replies (a client here has one
+//! reply).
 
 mod catch_up;
 mod checkpoint;
@@ -73,8 +75,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{
-    Awaiting, Batch, Index, Input, Lsn, Members, NodeId, Output, Protocol, Refusal, Role, SnapshotPlaces,
-    Status, Time,
+    Awaiting, Batch, Index, Input, Lsn, Members, NodeId, Output, Protocol, Refusal, Role,
+    SnapshotPlaces, Status, Time,
 };
 
 use crate::opening::{Life, opens};
@@ -84,8 +86,8 @@ use client::LocalRequests;
 pub use dedup::Executed;
 pub use keys::{Digest, KeyError, Keys, Mac, Signature, Subject, digest};
 pub use message::{
-    Base, Certificate, Claim, Content, Message, NewView, Point, Progress, Proposal, Record, Request, Sealed,
-    View, ViewChange,
+    Base, Certificate, Claim, Content, Message, NewView, Point, Progress, Proposal, Record,
+    Request, Sealed, View, ViewChange,
 };
 pub use mutants::Mutant;
 pub use options::Options;
@@ -98,8 +100,8 @@ use snapshot::Snapshots;
 ///
 /// Invariants:
 /// - `head` never decreases; `decided` holds all known decisions above the newest saved snapshot;
-/// - the state machine is at `state`; execution continues only while `state >= head`, and delivers requests
-///   above `state`;
+/// - the state machine is at `state`; execution continues only while `state >= head`, and delivers
+///   requests above `state`;
 /// - slots lie in `stable < n <= stable + window`;
 /// - everything that `send` promises is in an earlier record.
 pub struct Pbft {
@@ -120,7 +122,8 @@ pub struct Pbft {
     phase: Phase,
     /// The message that began the view; `None` for the first one.
     new_view: Option<Arc<NewView>>,
-    /// The proposals that this view's primary must repeat, because earlier views may have decided them.
+    /// The proposals that this view's primary must repeat, because earlier views may have decided
+    /// them.
     selection: BTreeMap<Index, Digest>,
     /// The latest view change of each replica.
     view_changes: BTreeMap<NodeId, Arc<ViewChange>>,
@@ -214,7 +217,9 @@ Input::Timeout => self.on_timeout(out),
     }
 
     fn deadline(&self) -> Option<Time> {
-        let due = self.view_due.map_or(self.heartbeat_due, |due| (due + self.slack).min(self.heartbeat_due));
+        let due = self
+            .view_due
+            .map_or(self.heartbeat_due, |due| (due + self.slack).min(self.heartbeat_due));
         self.is_member().then_some(due)
     }
 
@@ -254,10 +259,18 @@ impl Pbft {
         }
         match sealed.message {
             Message::Request(request) => self.on_request(from, request, out),
-            Message::PrePrepare { view, at, proposal } => self.on_pre_prepare(from, view, at, proposal, out),
-            Message::Prepare { view, at, digest } => self.on_prepare(from, Claim { at, view, digest }, out),
-            Message::Commit { view, at, digest } => self.on_commit(from, Claim { at, view, digest }, out),
-            Message::Checkpoint { point, signature } => self.on_checkpoint(from, point, signature, out),
+            Message::PrePrepare { view, at, proposal } => {
+                self.on_pre_prepare(from, view, at, proposal, out)
+            }
+            Message::Prepare { view, at, digest } => {
+                self.on_prepare(from, Claim { at, view, digest }, out)
+            }
+            Message::Commit { view, at, digest } => {
+                self.on_commit(from, Claim { at, view, digest }, out)
+            }
+            Message::Checkpoint { point, signature } => {
+                self.on_checkpoint(from, point, signature, out)
+            }
             Message::Stable(certificate) => self.on_stable(certificate, out),
             Message::Saved { at, state, signature } => self.on_saved(from, at, state, signature),
             Message::ViewChange(view_change) => self.on_view_change(from, view_change, out),
@@ -289,11 +302,13 @@ impl Pbft {
         (self.phase == Phase::Active && self.is_member()).then(|| self.primary_of(self.view))
     }
 
-    /// The primary that the cluster follows. If this replica alone has left their view, it is still theirs: it orders
-    /// this replica's requests, too.
+    /// The primary that the cluster follows. If this replica alone has left their view, it is still
+    /// theirs: it orders this replica's requests, too.
     fn followed_primary(&self) -> Option<NodeId> {
-        let theirs = || self.catch_up.view_of(self.quorums.strong()).filter(|view| *view < self.view);
-        let left = || theirs().map(|view| self.primary_of(view)).filter(|primary| *primary != self.id);
+        let theirs =
+            || self.catch_up.view_of(self.quorums.strong()).filter(|view| *view < self.view);
+        let left =
+            || theirs().map(|view| self.primary_of(view)).filter(|primary| *primary != self.id);
         self.known_primary().or_else(left)
     }
 
@@ -324,11 +339,15 @@ impl Pbft {
         }
     }
 
-    /// Sends a message to all others at once. The caller must explain in a comment why it promises nothing.
+    /// Sends a message to all others at once. The caller must explain in a comment why it promises
+    /// nothing.
     fn multicast_early(&self, message: &Message, out: &mut Output<Self>) {
         let digest = message.digest();
         for peer in self.voters.iter().filter(|peer| **peer != self.id) {
-            out.send_early(*peer, Sealed { message: message.clone(), mac: self.keys.mac(*peer, digest) });
+            out.send_early(
+                *peer,
+                Sealed { message: message.clone(), mac: self.keys.mac(*peer, digest) },
+            );
         }
     }
 }

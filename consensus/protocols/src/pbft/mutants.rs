@@ -1,7 +1,8 @@
-//! The rules of PBFT that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of PBFT that tests leave out, one at a time, to see whether tests and simulations
+//! notice.
 //!
-//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its exception is constantly
-//! false and costs nothing.
+//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its
+//! exception is constantly false and costs nothing.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ synod_core::mutants! {
     PreparedByFewer,
     /// A view change omits the prepared requests.
     DropsPrepared,
-    /// A second pre-prepare for the same sequence number and view replaces the first, and so do second prepares and commits.
+    /// A second pre-prepare for the same sequence number and view replaces the first, and so do
+    /// second prepares and commits.
     EquivocationUnchecked,
     /// Prepares and commits of earlier views count in later ones.
     CountsOldViews,
@@ -33,7 +35,8 @@ synod_core::mutants! {
     RepeatedSigner,
     /// Believes a primary's choice for its new view.
     NewViewUnchecked,
-    /// A new primary takes what anybody claims to have prepared, without the f + 1 that must have seen it (A2).
+    /// A new primary takes what anybody claims to have prepared, without the f + 1 that must have
+    /// seen it (A2).
     ClaimsUnchecked,
     /// Agrees before its disk holds what it agreed to.
     PrepareBeforeDisk,
@@ -45,13 +48,16 @@ synod_core::mutants! {
     StaysInOldView,
     /// Accepts any snapshot, with or without proof.
     UnprovenSnapshot,
-    /// Digests are dropped with their contents, so only the sender of a snapshot can confirm the decisions after it.
+    /// Digests are dropped with their contents, so only the sender of a snapshot can confirm the
+    /// decisions after it.
     ForgetsDigests,
     /// Each proposal that a new primary fetches makes it request all missing ones again.
     RepliesCauseRequests,
-    /// An old primary's revocation of a lease is ordered in the next view, whose primary may have renewed the lease.
+    /// An old primary's revocation of a lease is ordered in the next view, whose primary may have
+    /// renewed the lease.
     RevocationOutlivesView,
-    /// A primary that adopts a snapshot stays in its view, although it has forgotten which leases it is revoking.
+    /// A primary that adopts a snapshot stays in its view, although it has forgotten which leases
+    /// it is revoking.
     LeadsAfterSnapshot,
 }
 
@@ -59,11 +65,14 @@ has_mutants!(Pbft);
 
 /// Rules of ordering.
 impl Pbft {
-    /// The view in which this replica accepts proposals: `None` once it has left for one that has not begun.
+    /// The view in which this replica accepts proposals: `None` once it has left for one that has
+    /// not begun.
     pub(super) fn works_in(&self) -> Option<View> {
         match self.phase {
             Phase::Active => Some(self.view),
-            Phase::Changing if self.has(Mutant::StaysInOldView) => self.view.0.checked_sub(1).map(View),
+            Phase::Changing if self.has(Mutant::StaysInOldView) => {
+                self.view.0.checked_sub(1).map(View)
+            }
             Phase::Changing => None,
         }
     }
@@ -73,8 +82,9 @@ impl Pbft {
         !self.has(Mutant::EquivocationUnchecked)
     }
 
-    /// Only a replica's first message in a view counts, which makes a second pre-prepare harmless even to
-    /// replicas that miss it. The mutant without that check must not have this protection either.
+    /// Only a replica's first message in a view counts, which makes a second pre-prepare harmless
+    /// even to replicas that miss it. The mutant without that check must not have this protection
+    /// either.
     pub(super) fn hear_again(&mut self, from: NodeId, view: View, at: Index, which: VoteKind) {
         if self.has(Mutant::EquivocationUnchecked)
             && let Some(slot) = self.slots.get_mut(&at)
@@ -89,7 +99,12 @@ impl Pbft {
     }
 
     /// A prepare is sent after its proposal was recorded.
-    pub(super) fn record_and_prepare(&mut self, prepare: &Message, proposed: Record, out: &mut Output<Self>) {
+    pub(super) fn record_and_prepare(
+        &mut self,
+        prepare: &Message,
+        proposed: Record,
+        out: &mut Output<Self>,
+    ) {
         let early = self.has(Mutant::PrepareBeforeDisk);
         if early {
             self.multicast_early(prepare, out);
@@ -133,7 +148,11 @@ impl Pbft {
     /// Committed: commits of a quorum in the same view.
     pub(super) fn committed(&self, slot: &Slot) -> Option<Digest> {
         let needed = self.quorums.strong() - usize::from(self.has(Mutant::CommitsByFewer));
-        if self.has(Mutant::CountsOldViews) { slot.committed_ever(needed) } else { slot.committed(needed) }
+        if self.has(Mutant::CountsOldViews) {
+            slot.committed_ever(needed)
+        } else {
+            slot.committed(needed)
+        }
     }
 
     /// A request is executed once.
@@ -149,8 +168,12 @@ impl Pbft {
         if self.has(Mutant::BelievesFew) { self.quorums.f.max(1) } else { self.quorums.weak() }
     }
 
-    /// A proof needs signatures of different replicas: their number, `None` if one has signed twice.
-    pub(super) fn signers(&self, signatures: impl ExactSizeIterator<Item = NodeId>) -> Option<usize> {
+    /// A proof needs signatures of different replicas: their number, `None` if one has signed
+    /// twice.
+    pub(super) fn signers(
+        &self,
+        signatures: impl ExactSizeIterator<Item = NodeId>,
+    ) -> Option<usize> {
         let count = signatures.len();
         let different = signatures.collect::<std::collections::BTreeSet<_>>().len();
         (different == count || self.has(Mutant::RepeatedSigner)).then_some(count)
@@ -182,13 +205,14 @@ impl Pbft {
 
 /// Rules of catching up.
 impl Pbft {
-    /// A decision needs f + 1 confirmations, so its digest is reported even after its content was dropped.
+    /// A decision needs f + 1 confirmations, so its digest is reported even after its content was
+    /// dropped.
     pub(super) fn confirms_dropped(&self) -> bool {
         !self.has(Mutant::ForgetsDigests)
     }
 
-    /// A reply causes no further requests: if each one caused requests for everything still missing, the number of
-    /// messages would grow without end.
+    /// A reply causes no further requests: if each one caused requests for everything still
+    /// missing, the number of messages would grow without end.
     pub(super) fn requests_after_reply(&self) -> bool {
         self.has(Mutant::RepliesCauseRequests)
     }

@@ -1,9 +1,9 @@
 //! The normal case (4.2): pre-prepare, prepare, commit.
 //!
-//! Two promises make it safe. In one view no two requests prepare at one sequence number, because two quorums
-//! share a correct replica, which accepts only one proposal and has that on disk. And a request that is
-//! committed at a correct replica has durably prepared at so many others that every quorum of view changes
-//! reports it.
+//! Two promises make it safe. In one view no two requests prepare at one sequence number, because
+//! two quorums share a correct replica, which accepts only one proposal and has that on disk. And a
+//! request that is committed at a correct replica has durably prepared at so many others that every
+//! quorum of view changes reports it.
 
 use std::sync::Arc;
 
@@ -65,13 +65,15 @@ impl Pbft {
                 return;
             }
             if self.resents_second_proposals() {
-                // Two proposals with one sequence number: the primary is faulty, and this replica leaves the
-                // view at once.
+                // Two proposals with one sequence number: the primary is faulty, and this replica
+                // leaves the view at once.
                 return self.leave_for(self.view.next(), out);
             }
         }
         match self.selection.get(&at) {
-            Some(selected) if *selected != proposal.digest() => return self.leave_for(self.view.next(), out),
+            Some(selected) if *selected != proposal.digest() => {
+                return self.leave_for(self.view.next(), out);
+            }
             Some(_) => {}
             // The selection covers all sequence numbers up to its end; missing ones were stable.
             None if self.selection.last_key_value().is_some_and(|(last, _)| at < *last) => return,
@@ -88,20 +90,21 @@ impl Pbft {
         }
         proposal.requests.iter().all(|request| {
             self.voters.contains(&request.origin)
-                // A request for a single view is only valid in a proposal of that view, whose primary is its
-                // origin.
+                // A request for a single view is only valid in a proposal of that view, whose
+                // primary is its origin.
                 && request.only_in.is_none_or(|view| view == self.view && request.origin == self.primary_of(view))
                 && self.is_authentic(request)
         })
     }
 
-    /// Accepts a proposal: for a backup, a promise to accept no other one with this number in this view.
+    /// Accepts a proposal: for a backup, a promise to accept no other one with this number in this
+    /// view.
     pub(super) fn accept(&mut self, at: Index, proposal: Arc<Proposal>, out: &mut Output<Self>) {
         let (view, digest) = (self.works_in().unwrap_or(self.view), proposal.digest());
         let is_primary = self.is_primary();
         for request in &proposal.requests {
-            // Starts the timers for its requests, so that a primary that does not get them executed is
-            // replaced.
+            // Starts the timers for its requests, so that a primary that does not get them executed
+            // is replaced.
             self.pool.add_proposed(request, &self.head.executed);
         }
         let slot = self.slots.entry(at).or_default();
@@ -139,8 +142,9 @@ impl Pbft {
         self.consider_committed(at, out);
     }
 
-    /// Only the latest message of each replica is kept, so a message of a far future view would displace its
-    /// earlier ones. (A liar would only silence itself, but such messages are useless.)
+    /// Only the latest message of each replica is kept, so a message of a far future view would
+    /// displace its earlier ones. (A liar would only silence itself, but such messages are
+    /// useless.)
     fn is_far_ahead(&self, view: View) -> bool {
         view.0 > self.view.0 + 1024
     }

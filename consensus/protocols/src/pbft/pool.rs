@@ -1,7 +1,9 @@
-//! The pool of known requests that are not executed yet, in the order of their arrival (4.2, 4.5.2).
+//! The pool of known requests that are not executed yet, in the order of their arrival (4.2,
+//! 4.5.2).
 //!
-//! The primary takes its proposals from here. Every replica times the oldest request to check the primary's
-//! progress: without its execution the view times out, so no request can be starved for ever.
+//! The primary takes its proposals from here. Every replica times the oldest request to check the
+//! primary's progress: without its execution the view times out, so no request can be starved for
+//! ever.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +13,8 @@ use synod_core::NodeId;
 use super::dedup::Executed;
 use super::message::{Request, View};
 
-/// Requests of one origin that are kept; beyond it they are ignored until some are executed. A correct replica
-/// has fewer.
+/// Requests of one origin that are kept; beyond it they are ignored until some are executed. A
+/// correct replica has fewer.
 const PER_ORIGIN_MAX: usize = 256;
 
 /// A request's ID: its origin and number.
@@ -52,7 +54,8 @@ impl Pool {
         }
         self.places += 1;
         self.order.insert(self.places, name);
-        let pooled = PooledRequest { request: request.clone(), place: self.places, proposed: false };
+        let pooled =
+            PooledRequest { request: request.clone(), place: self.places, proposed: false };
         self.requests.insert(name, pooled);
         true
     }
@@ -111,7 +114,8 @@ impl Pool {
         self.requests.values().filter(|pooled| pooled.request.only_in.is_some()).count()
     }
 
-    /// A view begins: no request has a sequence number in it yet, and those for another view are void.
+    /// A view begins: no request has a sequence number in it yet, and those for another view are
+    /// void.
     pub(super) fn begin_view(&mut self, view: View) {
         self.requests.retain(|_, pooled| {
             let keep = pooled.request.only_in.is_none_or(|only| only == view);

@@ -1,9 +1,9 @@
 //! The size of quorums.
 //!
-//! The paper has n = 3f + 1 replicas and quorums of 2f + 1. For any other number of replicas the same two
-//! properties apply: two quorums share a correct replica, so q > (n + f) / 2; and there is a quorum even if f
-//! replicas are silent, so q <= n - f. With f = (n - 1) / 3 the smallest such q is `(n + f) / 2 + 1`, which is
-//! 2f + 1 where n = 3f + 1.
+//! The paper has n = 3f + 1 replicas and quorums of 2f + 1. For any other number of replicas the
+//! same two properties apply: two quorums share a correct replica, so q > (n + f) / 2; and there is
+//! a quorum even if f replicas are silent, so q <= n - f. With f = (n - 1) / 3 the smallest such q
+//! is `(n + f) / 2 + 1`, which is 2f + 1 where n = 3f + 1.
 
 /// The quorum sizes of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

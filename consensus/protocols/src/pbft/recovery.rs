@@ -1,12 +1,12 @@
 //! Recovery: restart from log records and a snapshot.
 //!
-//! Every promise is recorded, so a restarted replica continues as before: same view, same accepted proposals. A
-//! primary continues in its view, because every sequence number that it assigned is on its disk. The others'
-//! prepares and commits are lost, and are sent again.
+//! Every promise is recorded, so a restarted replica continues as before: same view, same accepted
+//! proposals. A primary continues in its view, because every sequence number that it assigned is on
+//! its disk. The others' prepares and commits are lost, and are sent again.
 //!
-//! The snapshot and the log's records may be apart: a crash can come between a snapshot and its checkpoint, and
-//! a damaged snapshot may be lost. A state ahead of the records is reached again by execution without delivery;
-//! one behind them waits for a snapshot from others.
+//! The snapshot and the log's records may be apart: a crash can come between a snapshot and its
+//! checkpoint, and a damaged snapshot may be lost. A state ahead of the records is reached again by
+//! execution without delivery; one behind them waits for a snapshot from others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

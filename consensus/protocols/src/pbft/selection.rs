@@ -1,24 +1,27 @@
-//! The selection of a new view (4.4): the proposals that may have been decided, from the view changes of a
-//! quorum.
+//! The selection of a new view (4.4): the proposals that may have been decided, from the view
+//! changes of a quorum.
 //!
-//! The 1999 paper proves that a request prepared by showing 2f signed prepares. Its section 5.3 replaces
-//! signatures by MACs, which convince no third party, and refers to the technical report for the corresponding
-//! view change; that one is also in Castro and Liskov, "Practical Byzantine Fault Tolerance and Proactive
-//! Recovery" (2002), section 4.5.2, and implemented here. Replicas merely *claim* what prepared (P) and what
-//! pre-prepared (Q); a choice for a sequence number is made when the claims leave only one:
+//! The 1999 paper proves that a request prepared by showing 2f signed prepares. Its section 5.3
+//! replaces signatures by MACs, which convince no third party, and refers to the technical report
+//! for the corresponding view change; that one is also in Castro and Liskov, "Practical Byzantine
+//! Fault Tolerance and Proactive Recovery" (2002), section 4.5.2, and implemented here. Replicas
+//! merely *claim* what prepared (P) and what pre-prepared (Q); a choice for a sequence number is
+//! made when the claims leave only one:
 //!
-//! - **A**: a proposal that some replica claims to have prepared in view v is chosen if (A1) a quorum claims
-//!   nothing else in v or later, and (A2) f + 1 claim to have pre-prepared it in v or later, so that a correct
-//!   replica really did.
-//! - **B**: nothing is chosen, and a null request takes the place, if a quorum claims to have prepared nothing
-//!   there.
+//! - **A**: a proposal that some replica claims to have prepared in view v is chosen if (A1) a
+//!   quorum claims nothing else in v or later, and (A2) f + 1 claim to have pre-prepared it in v or
+//!   later, so that a correct replica really did.
+//! - **B**: nothing is chosen, and a null request takes the place, if a quorum claims to have
+//!   prepared nothing there.
 //!
-//! If neither holds the primary waits for further view changes; those of all correct replicas are always
-//! enough. Backups make the same choice from the same view changes, which verifies the primary's.
+//! If neither holds the primary waits for further view changes; those of all correct replicas are
+//! always enough. Backups make the same choice from the same view changes, which verifies the
+//! primary's.
 //!
-//! Why a decided proposal is always chosen: a quorum prepared it, so any quorum of view changes contains a
-//! claim of a correct replica among them; B cannot hold, and A1 holds for nothing older; for something newer A2
-//! would need a correct replica that pre-prepared another proposal in a later view, which no new view allows.
+//! Why a decided proposal is always chosen: a quorum prepared it, so any quorum of view changes
+//! contains a claim of a correct replica among them; B cannot hold, and A1 holds for nothing older;
+//! for something newer A2 would need a correct replica that pre-prepared another proposal in a
+//! later view, which no new view allows.
 
 use std::collections::BTreeSet;
 
@@ -47,9 +50,13 @@ pub(super) enum Rules {
 
 /// Makes the selection; `None` while the view changes leave it open.
 ///
-/// The caller has checked that every view change is well formed and for the same view, and that they are from
-/// distinct replicas.
-pub(super) fn choose(view_changes: &[&ViewChange], quorums: Quorums, rules: Rules) -> Option<ViewStart> {
+/// The caller has checked that every view change is well formed and for the same view, and that
+/// they are from distinct replicas.
+pub(super) fn choose(
+    view_changes: &[&ViewChange],
+    quorums: Quorums,
+    rules: Rules,
+) -> Option<ViewStart> {
     if view_changes.len() < quorums.strong() {
         return None;
     }
@@ -63,10 +70,16 @@ pub(super) fn choose(view_changes: &[&ViewChange], quorums: Quorums, rules: Rule
     Some(ViewStart { stable, selection })
 }
 
-fn choose_at(at: Index, view_changes: &[&ViewChange], quorums: Quorums, rules: Rules) -> Option<Digest> {
-    // Every view change counts here: none has a stable checkpoint beyond the one from which the new view
-    // begins.
-    let prepared: Vec<Option<&Claim>> = view_changes.iter().map(|it| claim_at(&it.prepared, at)).collect();
+fn choose_at(
+    at: Index,
+    view_changes: &[&ViewChange],
+    quorums: Quorums,
+    rules: Rules,
+) -> Option<Digest> {
+    // Every view change counts here: none has a stable checkpoint beyond the one from which the new
+    // view begins.
+    let prepared: Vec<Option<&Claim>> =
+        view_changes.iter().map(|it| claim_at(&it.prepared, at)).collect();
     let candidates: BTreeSet<(View, Digest)> =
         prepared.iter().flatten().map(|claim| (claim.view, claim.digest)).collect();
     for (view, digest) in candidates.iter().rev() {
@@ -75,9 +88,11 @@ fn choose_at(at: Index, view_changes: &[&ViewChange], quorums: Quorums, rules: R
         };
         let a1 = prepared.iter().filter(|claim| allows(claim)).count() >= quorums.strong();
         let saw = |it: &&&ViewChange| {
-            claims_at(&it.pre_prepared, at).any(|claim| claim.view >= *view && claim.digest == *digest)
+            claims_at(&it.pre_prepared, at)
+                .any(|claim| claim.view >= *view && claim.digest == *digest)
         };
-        let a2 = rules == Rules::AnyClaim || view_changes.iter().filter(saw).count() >= quorums.weak();
+        let a2 =
+            rules == Rules::AnyClaim || view_changes.iter().filter(saw).count() >= quorums.weak();
         if a1 && a2 {
             return Some(*digest);
         }
@@ -123,8 +138,8 @@ mod tests {
         choose(&refs, Quorums::of(4), Rules::All).map(|it| it.selection)
     }
 
-    /// Every quorum of view changes selects a proposal that a quorum prepared, with any claims of the one liar
-    /// among them.
+    /// Every quorum of view changes selects a proposal that a quorum prepared, with any claims of
+    /// the one liar among them.
     #[test]
     fn what_may_be_decided_is_chosen() {
         let a = claim(1, 0, "a");
@@ -142,13 +157,17 @@ mod tests {
         }
     }
 
-    /// A gap is filled with the null request if a quorum prepared nothing there; a claim of a single replica
-    /// does not count.
+    /// A gap is filled with the null request if a quorum prepared nothing there; a claim of a
+    /// single replica does not count.
     #[test]
     fn gaps_are_filled() {
         let (a, c) = (claim(1, 0, "a"), claim(3, 0, "c"));
-        let all =
-            [says(1, &[a, c], &[a, c]), says(2, &[a, c], &[a, c]), says(3, &[], &[a, c]), says(4, &[], &[])];
+        let all = [
+            says(1, &[a, c], &[a, c]),
+            says(2, &[a, c], &[a, c]),
+            says(3, &[], &[a, c]),
+            says(4, &[], &[]),
+        ];
         let null = Proposal::null().digest();
         assert_eq!(chosen(&all), Some(vec![a.digest, null, c.digest]));
         let lone = [says(1, &[a], &[a]), says(2, &[], &[]), says(3, &[], &[])];

@@ -1,4 +1,5 @@
-//! The state of one sequence number above the last stable checkpoint: its proposals, prepares and commits.
+//! The state of one sequence number above the last stable checkpoint: its proposals, prepares and
+//! commits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use synod_core::NodeId;
 use super::keys::Digest;
 use super::message::{Proposal, View};
 
-/// The number of proposals of different views kept for one sequence number. Beyond it the oldest are dropped,
-/// which can only delay a view change (2002, 4.5.2).
+/// The number of proposals of different views kept for one sequence number. Beyond it the oldest
+/// are dropped, which can only delay a view change (2002, 4.5.2).
 const SEEN_MAX: usize = 8;
 
 /// A vote for a proposal.
@@ -75,8 +76,9 @@ impl Slot {
 
     /// The number of prepares for this proposal in this view, without the primary's.
     pub(super) fn prepares(&self, view: View, digest: Digest, primary: NodeId) -> usize {
-        let counts =
-            |(from, said): &(&NodeId, &(View, Digest))| **from != primary && **said == (view, digest);
+        let counts = |(from, said): &(&NodeId, &(View, Digest))| {
+            **from != primary && **said == (view, digest)
+        };
         self.prepares.iter().filter(counts).count()
     }
 

@@ -1,12 +1,13 @@
-//! Snapshots with proofs (4.3; 2002, 5.3): a snapshot is valid if f + 1 replicas have signed its digest.
+//! Snapshots with proofs (4.3; 2002, 5.3): a snapshot is valid if f + 1 replicas have signed its
+//! digest.
 //!
-//! Snapshots are taken at positions that depend on the history alone, so that all correct replicas take theirs
-//! at the same ones, and equal states have equal bytes. Each replica signs the digest of its snapshot. A
-//! snapshot from one peer, which may lie, comes with f + 1 such signatures, and the receiver computes the
-//! digest itself.
+//! Snapshots are taken at positions that depend on the history alone, so that all correct replicas
+//! take theirs at the same ones, and equal states have equal bytes. Each replica signs the digest
+//! of its snapshot. A snapshot from one peer, which may lie, comes with f + 1 such signatures, and
+//! the receiver computes the digest itself.
 //!
-//! The paper transfers only the differing parts of a state, with a tree of digests; here the whole state is
-//! sent.
+//! The paper transfers only the differing parts of a state, with a tree of digests; here the whole
+//! state is sent.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,8 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    /// The state of a replica that starts from this snapshot, with what its records contain about it.
+    /// The state of a replica that starts from this snapshot, with what its records contain about
+    /// it.
     pub(super) fn found(snapshot: Option<SnapshotRef>, base: &Base) -> Snapshots {
         let mut snapshots = Snapshots::default();
         match snapshot {
@@ -115,7 +117,8 @@ impl Pbft {
             }
             out.freeze(at);
         } else if let Some(found) = snapshots.found.take_if(|found| found.at == at) {
-            // After a restart, execution has reached the position of the state machine's snapshot again.
+            // After a restart, execution has reached the position of the state machine's snapshot
+            // again.
             let sum = sum_of(&found);
             snapshots.saved = Some(Saved { base: self.head.clone(), sum, proof: None });
             self.attest(out);
@@ -124,7 +127,10 @@ impl Pbft {
 
     /// This replica's own snapshot is saved.
     pub(super) fn snapshot_saved(&mut self, snapshot: &SnapshotRef, out: &mut Output<Self>) {
-        let Some(base) = self.snapshots.freezing.take_if(|base| base.point.at == snapshot.at) else { return };
+        let Some(base) = self.snapshots.freezing.take_if(|base| base.point.at == snapshot.at)
+        else {
+            return;
+        };
         self.snapshots.saved = Some(Saved { base, sum: sum_of(snapshot), proof: None });
         self.attest(out);
     }
@@ -143,7 +149,13 @@ impl Pbft {
         Some(Message::Saved { at, state, signature: self.keys.sign(Subject::Saved, state) })
     }
 
-    pub(super) fn on_saved(&mut self, from: NodeId, at: Index, state: Digest, signature: Signature) {
+    pub(super) fn on_saved(
+        &mut self,
+        from: NodeId,
+        at: Index,
+        state: Digest,
+        signature: Signature,
+    ) {
         let newest = self.snapshots.covered().map_or(Index::ZERO, |(at, _)| at);
         if at >= newest && self.keys.verify(from, Subject::Saved, state, &signature) {
             self.note_attested(from, at, state, signature);
@@ -154,7 +166,8 @@ impl Pbft {
         let needed = self.quorums.weak();
         let snapshots = &mut self.snapshots;
         // Only the latest attestation of each replica is kept, so that none can fill the table.
-        if snapshots.attested.values().filter(|said| said.contains_key(&from)).count() >= PLACES_MAX {
+        if snapshots.attested.values().filter(|said| said.contains_key(&from)).count() >= PLACES_MAX
+        {
             let oldest = snapshots.attested.values_mut().find(|said| said.contains_key(&from));
             oldest.and_then(|said| said.remove(&from));
         }
@@ -162,7 +175,8 @@ impl Pbft {
         let covered = snapshots.covered().map_or(Index::ZERO, |(at, _)| at);
         snapshots.attested.retain(|at, said| *at >= covered && !said.is_empty());
         let Some(saved) = snapshots.saved.as_mut() else { return };
-        let (Some(sum), Some(said)) = (saved.sum, snapshots.attested.get(&saved.base.point.at)) else {
+        let (Some(sum), Some(said)) = (saved.sum, snapshots.attested.get(&saved.base.point.at))
+        else {
             return;
         };
         let own = saved.base.attested(sum);
@@ -174,8 +188,8 @@ impl Pbft {
         }
     }
 
-    /// Sends the latest snapshot to a replica that needs the decision at `first`, if that helps and there is a
-    /// proof.
+    /// Sends the latest snapshot to a replica that needs the decision at `first`, if that helps and
+    /// there is a proof.
     pub(super) fn offer_snapshot(&self, to: NodeId, first: Index, out: &mut Output<Self>) {
         let Some(Saved { base, sum: Some(sum), proof: Some(proof) }) = &self.snapshots.saved else {
             return;
@@ -212,7 +226,8 @@ impl Pbft {
         signers.sort_unstable();
         signers.dedup();
         let signed = proof.iter().all(|(signer, signature)| {
-            self.voters.contains(signer) && self.keys.verify(*signer, Subject::Saved, state, signature)
+            self.voters.contains(signer)
+                && self.keys.verify(*signer, Subject::Saved, state, signature)
         });
         let was_primary = self.resigns_for_snapshot();
         let proven = signed
@@ -238,8 +253,9 @@ impl Pbft {
         self.attest(out);
         self.take_checkpoint(out);
         if was_primary {
-            // The state machine's local state is lost with the old one: a primary may have proposed the end of
-            // leases that it could now renew. In the next view these proposals are void, or come first.
+            // The state machine's local state is lost with the old one: a primary may have proposed
+            // the end of leases that it could now renew. In the next view these proposals are void,
+            // or come first.
             self.leave_for(self.view.next(), out);
         }
     }
@@ -251,18 +267,23 @@ impl Pbft {
         let from = base.point.at;
         records.push(Record::Base(std::sync::Arc::new(base)));
         records.push(Record::Stable(self.stable.clone()));
-        // A slot's proposals are written in the order of their views, so that the last accepted one stays the
-        // last.
+        // A slot's proposals are written in the order of their views, so that the last accepted one
+        // stays the last.
         for (at, slot) in &self.slots {
             for (view, proposal) in &slot.seen {
-                records.push(Record::PrePrepare { view: *view, at: *at, proposal: proposal.clone() });
+                records.push(Record::PrePrepare {
+                    view: *view,
+                    at: *at,
+                    proposal: proposal.clone(),
+                });
             }
             if let Some((view, digest)) = slot.prepared {
                 records.push(Record::Prepared { view, at: *at, digest });
             }
         }
         for (at, proposal) in self.decided.range(from.next()..) {
-            let held = self.slots.get(at).is_some_and(|slot| slot.proposal(proposal.digest()).is_some());
+            let held =
+                self.slots.get(at).is_some_and(|slot| slot.proposal(proposal.digest()).is_some());
             records.push(if held {
                 Record::Decided { at: *at, digest: proposal.digest() }
             } else {
@@ -270,7 +291,9 @@ impl Pbft {
             });
         }
         match &self.new_view {
-            Some(new_view) if new_view.view == self.view => records.push(Record::NewView(new_view.clone())),
+            Some(new_view) if new_view.view == self.view => {
+                records.push(Record::NewView(new_view.clone()))
+            }
             _ => records.push(Record::View(self.view)),
         }
     }

@@ -1,9 +1,10 @@
 //! View changes and new views (4.4): replacing a primary without losing its decisions.
 //!
-//! A replica that leaves a view signs a report of its state: its last stable checkpoint with the proof, and the
-//! later proposals that it accepted and that prepared. From then on it takes no part in earlier views, so the
-//! report stays true. The primary of the next view publishes a quorum of these reports and the resulting
-//! selection ([`super::selection`]); all others compute the same, so they need not trust it.
+//! A replica that leaves a view signs a report of its state: its last stable checkpoint with the
+//! proof, and the later proposals that it accepted and that prepared. From then on it takes no part
+//! in earlier views, so the report stays true. The primary of the next view publishes a quorum of
+//! these reports and the resulting selection ([`super::selection`]); all others compute the same,
+//! so they need not trust it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use super::options::WINDOW_MAX;
 use super::selection::{ViewStart, choose};
 use super::{Pbft, Phase};
 
-/// The number of proposals that a view change may claim to have pre-prepared at one sequence number.
+/// The number of proposals that a view change may claim to have pre-prepared at one sequence
+/// number.
 const CLAIMS_AT_ONE_PLACE_MAX: usize = 8;
 
 impl Pbft {
@@ -51,7 +53,8 @@ impl Pbft {
             if self.reports_prepared() {
                 prepared.extend(slot.prepared.map(claim));
             }
-            pre_prepared.extend(slot.seen.iter().map(|(view, proposal)| claim((*view, proposal.digest()))));
+            pre_prepared
+                .extend(slot.seen.iter().map(|(view, proposal)| claim((*view, proposal.digest()))));
         }
         let stable = (*self.stable).clone();
         let (view, replica, signature) = (self.view, self.id, Signature([0; 64]));
@@ -60,7 +63,12 @@ impl Pbft {
         own
     }
 
-    pub(super) fn on_view_change(&mut self, from: NodeId, said: Arc<ViewChange>, out: &mut Output<Self>) {
+    pub(super) fn on_view_change(
+        &mut self,
+        from: NodeId,
+        said: Arc<ViewChange>,
+        out: &mut Output<Self>,
+    ) {
         if said.replica != from {
             return;
         }
@@ -74,7 +82,10 @@ impl Pbft {
         }
         let view = said.view;
         self.view_changes.insert(from, said);
-        if self.phase == Phase::Active && view == self.view.next() && from == self.primary_of(self.view) {
+        if self.phase == Phase::Active
+            && view == self.view.next()
+            && from == self.primary_of(self.view)
+        {
             // The primary itself wants to be replaced, which harms no other replica.
             return self.leave_for(view, out);
         }
@@ -95,7 +106,9 @@ impl Pbft {
     fn is_well_formed(&self, said: &ViewChange) -> bool {
         let low = said.stable.point.at;
         let in_window = |claim: &Claim| claim.at > low && claim.at.0 <= low.0 + self.options.window;
-        let fits = |claims: &[Claim]| claims.iter().all(|claim| in_window(claim) && claim.view < said.view);
+        let fits = |claims: &[Claim]| {
+            claims.iter().all(|claim| in_window(claim) && claim.view < said.view)
+        };
         let ascending = said.prepared.is_sorted_by(|a, b| a.at < b.at)
             && said.pre_prepared.is_sorted_by(|a, b| a.at <= b.at);
         let few = said.prepared.len() as u64 <= WINDOW_MAX
@@ -109,9 +122,9 @@ impl Pbft {
             && self.proves(&said.stable)
     }
 
-    /// Starts the timer of the next view once a quorum has left for it or for a later one (4.5.2). Later ones
-    /// count, because their messages about this view may be lost and are not sent again: otherwise two views
-    /// could wait for one another.
+    /// Starts the timer of the next view once a quorum has left for it or for a later one (4.5.2).
+    /// Later ones count, because their messages about this view may be lost and are not sent again:
+    /// otherwise two views could wait for one another.
     fn await_beginning(&mut self) {
         if self.phase != Phase::Changing || self.view_due.is_some() {
             return;
@@ -171,7 +184,10 @@ impl Pbft {
         let signers = self.signers(new_view.view_changes.iter().map(|it| it.replica));
         if signers.is_none_or(|signers| signers > self.voters.len())
             || !self.keys.verify(primary, Subject::NewView, new_view.digest(), &new_view.signature)
-            || !new_view.view_changes.iter().all(|it| it.view == new_view.view && self.is_well_formed(it))
+            || !new_view
+                .view_changes
+                .iter()
+                .all(|it| it.view == new_view.view && self.is_well_formed(it))
         {
             return None;
         }
@@ -196,11 +212,13 @@ impl Pbft {
         self.next = end.next();
         self.selection = places(&beginning).collect();
         self.stabilise(Arc::new(beginning.stable), out);
-        // Stable proposals need not be accepted again, if this replica is ahead of those that began the view.
+        // Stable proposals need not be accepted again, if this replica is ahead of those that began
+        // the view.
         self.selection = self.selection.split_off(&self.stable.point.at.next());
         self.next = self.next.max(self.stable.point.at.next());
         for (at, digest) in self.selection.clone() {
-            // The NewView counts as the pre-prepare; the primary sends the content to replicas that lack it.
+            // The NewView counts as the pre-prepare; the primary sends the content to replicas that
+            // lack it.
             let Some(proposal) = self.proposal_of(at, digest) else { continue };
             self.accept(at, proposal.clone(), out);
             if self.is_primary() {
@@ -212,11 +230,14 @@ impl Pbft {
 
     /// Restores a view's selection after a restart, without verifying it again.
     pub(super) fn recall_beginning(&mut self, new_view: &NewView) {
-        let stable = new_view.view_changes.iter().map(|it| it.stable.point.at).max().unwrap_or_default();
+        let stable =
+            new_view.view_changes.iter().map(|it| it.stable.point.at).max().unwrap_or_default();
         let numbered = (stable.0 + 1..).map(Index);
-        let selection: BTreeMap<Index, Digest> = numbered.zip(new_view.selection.iter().copied()).collect();
+        let selection: BTreeMap<Index, Digest> =
+            numbered.zip(new_view.selection.iter().copied()).collect();
         let end = Index(stable.0 + selection.len() as u64);
-        self.selection = selection.into_iter().filter(|(at, _)| *at > self.stable.point.at).collect();
+        self.selection =
+            selection.into_iter().filter(|(at, _)| *at > self.stable.point.at).collect();
         self.next = end.next().max(self.stable.point.at.next());
     }
 

@@ -7,8 +7,8 @@ use synod_core::{Batch, NodeId, Wire, WireError, wire_array, wire_enum, wire_num
 
 use super::keys::{Digest, Mac, Signature};
 use super::message::{
-    Base, Certificate, Claim, Content, Message, NewView, Point, Progress, Proposal, Record, Request, Sealed,
-    View, ViewChange,
+    Base, Certificate, Claim, Content, Message, NewView, Point, Progress, Proposal, Record,
+    Request, Sealed, View, ViewChange,
 };
 
 /// Requests in one proposal, signatures in one proof, claims in one view change: more is malformed.
@@ -55,7 +55,11 @@ impl Wire for Request {
         let value = from.u64("request number")?;
         let number = value & !ONE_VIEW;
         if number > NUMBER_MAX {
-            return Err(WireError::Invalid { what: "request number", value, allowed: "at most 2^60" });
+            return Err(WireError::Invalid {
+                what: "request number",
+                value,
+                allowed: "at most 2^60",
+            });
         }
         let only_in = if value & ONE_VIEW == 0 { None } else { Some(View::decode(from)?) };
         let batch = Batch::decode(from)?;
@@ -130,16 +134,23 @@ mod tests {
     #[test]
     fn a_request_keeps_its_view() {
         let keys = super::super::Keys::from_names().of(NodeId(1));
-        let made = |only_in| Request::within(only_in, NodeId(1), 7, synod_core::empty_batch(), &keys);
+        let made =
+            |only_in| Request::within(only_in, NodeId(1), 7, synod_core::empty_batch(), &keys);
         let (any, one) = (made(None), made(Some(View(3))));
         for request in [&any, &one] {
             let decoded = Request::decode_all(request.to_bytes());
             assert_eq!(decoded.as_ref(), Ok(request));
             assert!(decoded.is_ok_and(|it| it.is_valid(&keys)));
         }
-        let moved =
-            Request::received(Some(View(4)), one.origin, one.number, one.batch.clone(), one.signature);
-        let freed = Request::received(None, one.origin, one.number, one.batch.clone(), one.signature);
+        let moved = Request::received(
+            Some(View(4)),
+            one.origin,
+            one.number,
+            one.batch.clone(),
+            one.signature,
+        );
+        let freed =
+            Request::received(None, one.origin, one.number, one.batch.clone(), one.signature);
         assert!(!moved.is_valid(&keys) && !freed.is_valid(&keys));
     }
 }

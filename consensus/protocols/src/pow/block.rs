@@ -1,10 +1,11 @@
 //! A block: a header and a body, which the header's merkle root covers (sections 2, 5 and 7).
 //!
-//! The body is a batch of the store's commands, and in front of it a *coinbase*, as the one entry that the
-//! miner creates itself: its ID, the block's height (so that all blocks of a chain differ), and an extra nonce.
-//! There is no reward. Leaves are double hashes of the entries' encodings, the coinbase's first; levels are
-//! joined as in Bitcoin, an odd last one with itself. That form lets a list whose end is doubled have the same
-//! root (CVE-2012-2459); a block that holds a command twice is refused for it.
+//! The body is a batch of the store's commands, and in front of it a *coinbase*, as the one entry
+//! that the miner creates itself: its ID, the block's height (so that all blocks of a chain
+//! differ), and an extra nonce. There is no reward. Leaves are double hashes of the entries'
+//! encodings, the coinbase's first; levels are joined as in Bitcoin, an odd last one with itself.
+//! That form lets a list whose end is doubled have the same root (CVE-2012-2459); a block that
+//! holds a command twice is refused for it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -104,14 +105,26 @@ impl Wire for Block {
             return Err(WireError::Invalid { what: "block height", value: height, allowed });
         }
         let miner = NodeId(from.u64("miner")?);
-        Ok(Block { header, height, miner, extra: from.u64("extra nonce")?, batch: Batch::decode(from)? })
+        Ok(Block {
+            header,
+            height,
+            miner,
+            extra: from.u64("extra nonce")?,
+            batch: Batch::decode(from)?,
+        })
     }
 }
 
 impl fmt::Debug for Block {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Header { previous, time, bits, .. } = &self.header;
-        write!(f, "{}:{:?} after {previous:?} by {:?}", self.height, self.header.hash(), self.miner)?;
+        write!(
+            f,
+            "{}:{:?} after {previous:?} by {:?}",
+            self.height,
+            self.header.hash(),
+            self.miner
+        )?;
         write!(f, " t={time} bits={bits:08x} {:?}", self.batch)
     }
 }
@@ -127,8 +140,14 @@ mod tests {
             let id = CommandId { origin: NodeId(1), number };
             Command { id, payload: Bytes::from(format!("put {number}")) }
         };
-        let header =
-            Header { version: 1, previous: Hash([1; 32]), merkle: Hash([0; 32]), time: 1, bits: 2, nonce: 3 };
+        let header = Header {
+            version: 1,
+            previous: Hash([1; 32]),
+            merkle: Hash([0; 32]),
+            time: 1,
+            bits: 2,
+            nonce: 3,
+        };
         let mut block = Block {
             header,
             height: 7,
@@ -140,8 +159,8 @@ mod tests {
         block
     }
 
-    /// The merkle root of Bitcoin's block 100,000, from its four transactions, shows that leaves are joined as
-    /// in Bitcoin.
+    /// The merkle root of Bitcoin's block 100,000, from its four transactions, shows that leaves
+    /// are joined as in Bitcoin.
     #[test]
     fn the_root_is_bitcoins() {
         let hash = |text: &str| {
@@ -158,10 +177,14 @@ mod tests {
             "e9a66845e05d5abc0ad04ec80f774a7e585c6e8db975962d069a522137b80c1d",
         ];
         let root = root_of(leaves.iter().map(|it| hash(it)).collect());
-        assert_eq!(root.to_string(), "f3e94742aca4b5ef85488dc37c06c3282295ffec960994b2c0d5ac2a25a95766");
+        assert_eq!(
+            root.to_string(),
+            "f3e94742aca4b5ef85488dc37c06c3282295ffec960994b2c0d5ac2a25a95766"
+        );
     }
 
-    /// Any change of a block changes its root; a list with its end doubled has the same root and is detected.
+    /// Any change of a block changes its root; a list with its end doubled has the same root and is
+    /// detected.
     #[test]
     fn the_root_stands_for_everything() {
         let plain = block(3);
@@ -177,8 +200,10 @@ mod tests {
             assert_ne!(other.merkle_root(), plain.header.merkle);
         }
         let two = block(2);
-        let doubled =
-            Block { batch: two.batch.iter().chain([&two.batch[1]]).cloned().collect(), ..two.clone() };
+        let doubled = Block {
+            batch: two.batch.iter().chain([&two.batch[1]]).cloned().collect(),
+            ..two.clone()
+        };
         assert_eq!(doubled.merkle_root(), two.merkle_root(), "CVE-2012-2459");
         assert!(doubled.repeats() && !two.repeats());
     }

@@ -1,15 +1,16 @@
 //! Gossip of blocks, tips and commands (section 5).
 //!
-//! "New transaction broadcasts do not necessarily need to reach all nodes", and "block broadcasts are also
-//! tolerant of dropped messages. If a node does not receive a block, it will request it when it receives the
-//! next block and realizes it missed one." So there are no retransmissions. A miner sends its new block to all.
-//! A replica that gets a new best block announces its hash to the others. All regularly announce their best
-//! block; a replica with less work requests the blocks after the last common one; if those are no longer kept,
-//! it gets a snapshot and the block that it belongs to.
+//! "New transaction broadcasts do not necessarily need to reach all nodes", and "block broadcasts
+//! are also tolerant of dropped messages. If a node does not receive a block, it will request it
+//! when it receives the next block and realizes it missed one." So there are no retransmissions. A
+//! miner sends its new block to all. A replica that gets a new best block announces its hash to the
+//! others. All regularly announce their best block; a replica with less work requests the blocks
+//! after the last common one; if those are no longer kept, it gets a snapshot and the block that it
+//! belongs to.
 //!
-//! There is no membership: every sender becomes a peer, if there is room. The history of a snapshot cannot be
-//! verified except for its last headers, as with Bitcoin's `assumeutxo`; there is no defence against a peer
-//! that lies about it.
+//! There is no membership: every sender becomes a peer, if there is room. The history of a snapshot
+//! cannot be verified except for its last headers, as with Bitcoin's `assumeutxo`; there is no
+//! defence against a peer that lies about it.
 
 use std::sync::Arc;
 
@@ -41,8 +42,8 @@ pub(super) struct Peer {
     pub(super) heard_at: Option<Time>,
     /// When it was asked for blocks, unless its reply is complete.
     asked_at: Option<Time>,
-    /// Its last block that is known here: a long reply continues from there, even while its branch is not the
-    /// best.
+    /// Its last block that is known here: a long reply continues from there, even while its branch
+    /// is not the best.
     has: Option<Hash>,
     /// Whether it has sent a new block since it was asked.
     gave: bool,
@@ -57,8 +58,9 @@ impl Pow {
         }
     }
 
-    // A block is a proof by itself, a tip is only a reason to ask, and offered commands are no promise. The
-    // receiver loses nothing if this replica forgets them in a crash: so no gossip waits for the disk.
+    // A block is a proof by itself, a tip is only a reason to ask, and offered commands are no
+    // promise. The receiver loses nothing if this replica forgets them in a crash: so no gossip
+    // waits for the disk.
 
     pub(super) fn say_block(&mut self, to: NodeId, block: Arc<Block>, out: &mut Output<Self>) {
         out.send_early(to, Message::Block(block));
@@ -126,8 +128,8 @@ impl Pow {
         if let Some(peer) = self.peers.get_mut(&from) {
             (peer.height, peer.work) = (height, work);
             if peer.gave {
-                // The end of a useful reply: the next request may follow at once. After a useless one there is
-                // a delay.
+                // The end of a useful reply: the next request may follow at once. After a useless
+                // one there is a delay.
                 peer.asked_at = None;
             }
             if self.tree.knows(hash) {
@@ -142,7 +144,13 @@ impl Pow {
         }
     }
 
-    pub(super) fn on_want(&mut self, from: NodeId, known: &[Hash], root_height: u64, out: &mut Output<Self>) {
+    pub(super) fn on_want(
+        &mut self,
+        from: NodeId,
+        known: &[Hash],
+        root_height: u64,
+        out: &mut Output<Self>,
+    ) {
         let Some(blocks) = self.tree.after(known, self.options.answer_bytes_max) else {
             // None of its blocks is on this chain, as far as that is kept.
             if self.tree.root.height > root_height {
@@ -159,7 +167,13 @@ impl Pow {
         self.say_tip(from, out);
     }
 
-    pub(super) fn on_block(&mut self, now: Time, from: NodeId, block: Arc<Block>, out: &mut Output<Self>) {
+    pub(super) fn on_block(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        block: Arc<Block>,
+        out: &mut Output<Self>,
+    ) {
         let hash = block.header.hash();
         if self.tree.knows(hash)
             && let Some(peer) = self.peers.get_mut(&from)
@@ -183,7 +197,8 @@ impl Pow {
                 Err(why) => self.reject(from, &block, why, out),
             }
             // Blocks that waited for this parent may follow, one at a time.
-            let ready = self.orphans.iter().position(|orphan| self.tree.knows(orphan.header.previous));
+            let ready =
+                self.orphans.iter().position(|orphan| self.tree.knows(orphan.header.previous));
             next = ready.and_then(|place| self.orphans.remove(place));
         }
         if self.tree.knows(hash)
@@ -256,10 +271,11 @@ impl Pow {
         }
     }
 
-    /// Returns the commands of blocks that left the best chain to the pool, and removes those of blocks that
-    /// joined it.
+    /// Returns the commands of blocks that left the best chain to the pool, and removes those of
+    /// blocks that joined it.
     fn reshuffle(&mut self, left: &[Hash], joined: &[Hash]) {
-        let commands = |tree: &Tree, hash: &Hash| tree.node(*hash).map(|node| node.block.batch.clone());
+        let commands =
+            |tree: &Tree, hash: &Hash| tree.node(*hash).map(|node| node.block.batch.clone());
         if self.options.mines_again() {
             for batch in left.iter().filter_map(|hash| commands(&self.tree, hash)) {
                 batch.iter().for_each(|command| self.pool.put(command.clone()));
@@ -273,8 +289,13 @@ impl Pow {
     /// Returns the commands of all blocks outside the best chain to the pool.
     pub(super) fn put_losers_back(&mut self) {
         for block in self.tree.blocks() {
-            if self.options.mines_again() && self.tree.active_at(block.height) != Some(block.header.hash()) {
-                block.batch.iter().for_each(|command| self.pool.put_if_minable(command, &self.tree));
+            if self.options.mines_again()
+                && self.tree.active_at(block.height) != Some(block.header.hash())
+            {
+                block
+                    .batch
+                    .iter()
+                    .for_each(|command| self.pool.put_if_minable(command, &self.tree));
             }
         }
     }
@@ -282,7 +303,8 @@ impl Pow {
     /// A peer cannot bring this replica to its chain, because they fork below what is settled here.
     pub(super) fn on_apart(&mut self, root: Hash, work: U256, out: &mut Output<Self>) {
         let height = self.tree.root.height;
-        // The message is outdated if it names another root, and irrelevant if the peer has less work.
+        // The message is outdated if it names another root, and irrelevant if the peer has less
+        // work.
         let is_ours = root == self.tree.active_at(height).unwrap_or_default();
         if is_ours && height == 0 && self.refused_fork.is_none() {
             // All replicas keep the first block, or a snapshot is sent instead.
@@ -324,8 +346,8 @@ impl Pow {
         if !is_sound || root.height <= self.floor {
             return;
         }
-        // The snapshot may end where its sender's chain has less work than this one's has by now, and continue
-        // to more.
+        // The snapshot may end where its sender's chain has less work than this one's has by now,
+        // and continue to more.
         let told = self.peers.get(&from).map_or(U256::ZERO, |peer| peer.work).max(root.work);
         if self.tree.active_at(root.height) == Some(root.hash()) || told <= self.tree.tip_work() {
             return; // This replica has its block already, or has a better chain.
@@ -338,7 +360,8 @@ impl Pow {
             return self.note_too_deep(self.floor.saturating_sub(1), root.hash(), out);
         }
         if known.is_none() && self.floor > 0 {
-            // A replica that was down for long must catch up, and one on another fork looks the same from here.
+            // A replica that was down for long must catch up, and one on another fork looks the
+            // same from here.
             self.counts.unseen += 1;
             out.note(format!(
                 "a snapshot at height {} replaces the local chain: it is too far ahead to verify that it \
@@ -356,8 +379,8 @@ impl Pow {
         self.diverged = false;
         self.switches += 1;
         out.restore(snapshot);
-        // The checkpoint after the restore records all of this. Known blocks may follow the new root, too; and
-        // commands of useless blocks must be mined again.
+        // The checkpoint after the restore records all of this. Known blocks may follow the new
+        // root, too; and commands of useless blocks must be mined again.
         if self.options.mines_again() {
             let commands = blocks.iter().flat_map(|block| block.batch.iter());
             commands.for_each(|command| self.pool.put_if_minable(command, &self.tree));
@@ -382,8 +405,9 @@ impl Pow {
         let wanted = kept.min(root.height + 1);
         let linked = root.headers.windows(2).all(|pair| pair[1].previous == pair[0].hash());
         let genesis = self.options.genesis();
-        let proves =
-            |header: &super::Header| *header == genesis || header.check_work(self.options.limit()).is_ok();
+        let proves = |header: &super::Header| {
+            *header == genesis || header.check_work(self.options.limit()).is_ok()
+        };
         let begins_right = root.headers.len() as u64 <= root.height || root.headers[0] == genesis;
         root.genesis == genesis.hash()
             && root.headers.len() as u64 == wanted

@@ -1,7 +1,7 @@
 //! Block headers in Bitcoin's form: 80 bytes, hashed twice with SHA-256.
 //!
-//! Section 4 of the paper: the proof of work is a nonce that gives the header's hash enough zero bits. The
-//! format is Bitcoin's, so that this code can verify Bitcoin's own headers.
+//! Section 4 of the paper: the proof of work is a nonce that gives the header's hash enough zero
+//! bits. The format is Bitcoin's, so that this code can verify Bitcoin's own headers.
 
 use std::fmt;
 
@@ -71,7 +71,8 @@ impl Header {
     #[must_use]
     pub fn from_array(bytes: &[u8; HEADER_BYTES]) -> Header {
         let hash = |from: usize| Hash(bytes[from..from + 32].try_into().expect("32 bytes"));
-        let number = |from: usize| u32::from_le_bytes(bytes[from..from + 4].try_into().expect("4 bytes"));
+        let number =
+            |from: usize| u32::from_le_bytes(bytes[from..from + 4].try_into().expect("4 bytes"));
         Header {
             version: number(0).cast_signed(),
             previous: hash(4),
@@ -88,7 +89,8 @@ impl Header {
         double_sha(&self.to_array())
     }
 
-    /// Checks that the hash is at or below the target, and the target within the limit (`CheckProofOfWork`).
+    /// Checks that the hash is at or below the target, and the target within the limit
+    /// (`CheckProofOfWork`).
     ///
     /// # Errors
     /// [`BadWork`] with the reason.
@@ -101,7 +103,8 @@ impl Header {
     }
 }
 
-/// Searches a nonce for one header. The first 64 of the 80 bytes do not change, so they are hashed once.
+/// Searches a nonce for one header. The first 64 of the 80 bytes do not change, so they are hashed
+/// once.
 pub(super) struct Search {
     begun: Sha256,
     tail: [u8; 16],
@@ -141,7 +144,14 @@ impl fmt::Debug for Hash {
 
 impl fmt::Debug for Header {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} after {:?}, t={}, bits={:08x}", self.hash(), self.previous, self.time, self.bits)
+        write!(
+            f,
+            "{:?} after {:?}, t={}, bits={:08x}",
+            self.hash(),
+            self.previous,
+            self.time,
+            self.bits
+        )
     }
 }
 
@@ -165,7 +175,10 @@ mod tests {
         let bytes = header.to_bytes();
         assert_eq!(bytes.len(), HEADER_BYTES);
         assert_eq!(Header::decode_all(bytes.clone()), Ok(header));
-        assert_eq!(Header::decode_all(bytes.slice(..79)), Err(WireError::Short { what: "block header" }));
+        assert_eq!(
+            Header::decode_all(bytes.slice(..79)),
+            Err(WireError::Short { what: "block header" })
+        );
         let longer: Bytes = [&bytes[..], &[0]].concat().into();
         assert_eq!(Header::decode_all(longer), Err(WireError::Trailing { extra: 1 }));
     }
@@ -174,8 +187,14 @@ mod tests {
     #[test]
     fn the_search_agrees_with_the_check() {
         let limit = U256::MAX.shr(1);
-        let mut header =
-            Header { version: 1, previous: Hash([1; 32]), merkle: Hash([2; 32]), time: 3, bits: 0, nonce: 0 };
+        let mut header = Header {
+            version: 1,
+            previous: Hash([1; 32]),
+            merkle: Hash([2; 32]),
+            time: 3,
+            bits: 0,
+            nonce: 0,
+        };
         header.bits = super::super::work::bits_of(super::super::work::target_for(50));
         let mut search = Search::new(&header, target_of(header.bits).expect("a target"));
         let mut found = 0;

@@ -78,12 +78,14 @@ impl Pow {
 
     /// The blocks of the best chain from a height downward, as far as they are kept.
     pub fn blocks_down_from(&self, height: u64) -> impl Iterator<Item = &Block> {
-        (1..=height.min(self.tree.tip_height())).rev().map_while(|height| Some(&**self.tree.body_at(height)?))
+        (1..=height.min(self.tree.tip_height()))
+            .rev()
+            .map_while(|height| Some(&**self.tree.body_at(height)?))
     }
 
-    /// Whether an acknowledged command may be lost permanently: the replica was down and has forgotten some of the
-    /// losing branches; or it cannot follow the others, or has caught up from so far behind that it cannot
-    /// tell.
+    /// Whether an acknowledged command may be lost permanently: the replica was down and has
+    /// forgotten some of the losing branches; or it cannot follow the others, or has caught up from
+    /// so far behind that it cannot tell.
     #[must_use]
     pub fn admits_loss(&self) -> bool {
         let forgot = self.counts.blocks.recovered > 0 && self.tree.root.height > 0;
@@ -114,9 +116,9 @@ impl Pow {
         &self.options
     }
 
-    /// Checks the invariants of a replica by computing them again: the best chain is valid, header by header; it
-    /// has the most work, unless another forks below what is settled; the delivered blocks are its beginning,
-    /// and have their confirmations.
+    /// Checks the invariants of a replica by computing them again: the best chain is valid, header
+    /// by header; it has the most work, unless another forks below what is settled; the delivered
+    /// blocks are its beginning, and have their confirmations.
     ///
     /// # Errors
     /// The broken invariant.
@@ -124,8 +126,8 @@ impl Pow {
         let headers = self.tree.headers();
         let lowest = self.tree.tip_height() + 1 - headers.len() as u64;
         check_chain(&headers, lowest, &self.options)?;
-        let latest =
-            super::rules::unix(self.now, &self.options).saturating_add(self.options.future_max.as_secs());
+        let latest = super::rules::unix(self.now, &self.options)
+            .saturating_add(self.options.future_max.as_secs());
         if let Some(late) = headers.iter().find(|header| u64::from(header.time) > latest) {
             return Err(format!(
                 "block {} of the best chain is from the far future: {} is after {latest}",
@@ -136,7 +138,9 @@ impl Pow {
         let best = self.tree.tip_work();
         for (hash, work) in self.tree.tips() {
             if work > best && self.tree.fork(hash) >= self.floor {
-                return Err(format!("the best chain has work {best:?}, but block {hash} has {work:?}"));
+                return Err(format!(
+                    "the best chain has work {best:?}, but block {hash} has {work:?}"
+                ));
             }
         }
         let mut height = self.delivered_from;
@@ -147,10 +151,13 @@ impl Pow {
                 return Err(format!("delivered block {height} is not on the best chain"));
             }
         }
-        if let Some(fewest) = self.counts.fewest_confirmations.filter(|it| *it < self.options.confirmations) {
+        if let Some(fewest) =
+            self.counts.fewest_confirmations.filter(|it| *it < self.options.confirmations)
+        {
             return Err(format!("a block was delivered with {fewest} confirmations"));
         }
-        if let Some(depth) = self.counts.least_settled.filter(|it| *it < self.options.settled_after) {
+        if let Some(depth) = self.counts.least_settled.filter(|it| *it < self.options.settled_after)
+        {
             return Err(format!(
                 "a snapshot was begun of what lies {depth} blocks deep, which is not settled"
             ));

@@ -1,7 +1,7 @@
 //! The messages (section 5) and log records of proof of work, and their encoding.
 //!
-//! No sender is trusted: a block proves its own work, a tip is only a reason to ask, and commands are only
-//! offered. A snapshot's root is trusted as far as its headers prove it (see `gossip`).
+//! No sender is trusted: a block proves its own work, a tip is only a reason to ask, and commands
+//! are only offered. A snapshot's root is trusted as far as its headers prove it (see `gossip`).
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,14 +30,14 @@ pub enum Message {
     },
     /// Requests the blocks of the receiver's best chain after the first of these that it knows.
     Want {
-        /// Blocks of the sender's best chain, newest first, with growing distances; the last is the root of its
-        /// tree.
+        /// Blocks of the sender's best chain, newest first, with growing distances; the last is the
+        /// root of its tree.
         known: Vec<Hash>,
         /// The height of that last one.
         root_height: u64,
     },
-    /// The receiver's tree begins with a block that is not on the sender's best chain, so the sender cannot
-    /// bring it there.
+    /// The receiver's tree begins with a block that is not on the sender's best chain, so the
+    /// sender cannot bring it there.
     Apart {
         /// That block.
         root: Hash,
@@ -93,7 +93,8 @@ impl Root {
 /// The number of blocks in a request: distances double, so this covers every height.
 pub(super) const KNOWN_MAX: usize = 129;
 
-/// The number of headers in a root: as many as the longest period between two difficulty adjustments.
+/// The number of headers in a root: as many as the longest period between two difficulty
+/// adjustments.
 pub(super) const HEADERS_MAX: u64 = 1 << 16;
 
 fn height(from: &mut Reader) -> Result<u64, WireError> {
@@ -141,7 +142,8 @@ impl Wire for Root {
             let allowed = "at least one, and no more than the chain has";
             return Err(WireError::Invalid { what: "headers", value: count as u64, allowed });
         }
-        let headers: Vec<Header> = (0..count).map(|_| Header::decode(from)).collect::<Result<_, _>>()?;
+        let headers: Vec<Header> =
+            (0..count).map(|_| Header::decode(from)).collect::<Result<_, _>>()?;
         let mut highest = HighestNumbers::new();
         for _ in 0..from.count("origins", ORIGINS_MAX as u64)? {
             highest.insert(NodeId(from.u64("origin")?), from.u64("highest number")?);
@@ -162,7 +164,9 @@ impl fmt::Debug for Message {
         match self {
             Message::Block(block) => write!(f, "Block {block:?}"),
             Message::Tip { hash, height, work } => write!(f, "Tip {height}:{hash:?} work {work:?}"),
-            Message::Want { known, root_height } => write!(f, "Want after {known:?}, root {root_height}"),
+            Message::Want { known, root_height } => {
+                write!(f, "Want after {known:?}, root {root_height}")
+            }
             Message::Apart { root, work } => write!(f, "Apart from {root:?} with work {work:?}"),
             Message::Commands(batch) => write!(f, "Commands {batch:?}"),
             Message::Root(root) => write!(f, "Root {root:?}"),
@@ -181,6 +185,13 @@ impl fmt::Debug for Record {
 
 impl fmt::Debug for Root {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{:?} work {:?}, {} headers", self.height, self.hash(), self.work, self.headers.len())
+        write!(
+            f,
+            "{}:{:?} work {:?}, {} headers",
+            self.height,
+            self.hash(),
+            self.work,
+            self.headers.len()
+        )
     }
 }

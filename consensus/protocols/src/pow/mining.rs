@@ -1,10 +1,10 @@
 //! Mining (section 4): the search for a nonce that makes the header's hash small enough.
 //!
-//! Mining must not delay anything else. It works in short slices with their own deadlines, so that messages,
-//! the disk and clients are served in between; and the options limit the hash rate, so a member uses a known
-//! share of a processor. Hashing has no memory: replacing the candidate block, for newer commands or a newer
-//! time, costs only its creation. So it is replaced when the best chain grows, when commands came in (but not
-//! too often), and when its time is old.
+//! Mining must not delay anything else. It works in short slices with their own deadlines, so that
+//! messages, the disk and clients are served in between; and the options limit the hash rate, so a
+//! member uses a known share of a processor. Hashing has no memory: replacing the candidate block,
+//! for newer commands or a newer time, costs only its creation. So it is replaced when the best
+//! chain grows, when commands came in (but not too often), and when its time is old.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +51,8 @@ impl Miner {
 }
 
 impl Pow {
-    /// The best chain has changed: discards the candidate block, and the simulated time of its success.
+    /// The best chain has changed: discards the candidate block, and the simulated time of its
+    /// success.
     pub(super) fn restart_mining(&mut self, now: Time) {
         self.miner.making = None;
         self.miner.due = match self.options.mining {
@@ -96,7 +97,9 @@ impl Pow {
         }
         match found {
             Some(nonce) => {
-                let Some(CandidateBlock { mut block, .. }) = self.miner.making.take() else { return };
+                let Some(CandidateBlock { mut block, .. }) = self.miner.making.take() else {
+                    return;
+                };
                 block.header.nonce = nonce;
                 self.on_found(now, Arc::new(block), out);
             }
@@ -127,18 +130,27 @@ impl Pow {
             return false;
         }
         let batch = self.pool.choose(&self.tree, self.options.block_bytes_max - RESERVE_BYTES);
-        let header =
-            Header { version: 1, previous: tip, merkle: super::Hash::default(), time, bits, nonce: 0 };
+        let header = Header {
+            version: 1,
+            previous: tip,
+            merkle: super::Hash::default(),
+            time,
+            bits,
+            nonce: 0,
+        };
         let height = self.tree.tip_height() + 1;
-        let mut block = Block { header, height, miner: self.id, extra: self.miner.rng.next_u64(), batch };
+        let mut block =
+            Block { header, height, miner: self.id, extra: self.miner.rng.next_u64(), batch };
         block.header.merkle = block.merkle_root();
         let search = Search::new(&block.header, target);
         let pool_version = self.pool.version;
-        self.miner.making = Some(CandidateBlock { block, search, next_nonce: 0, made_at: now, pool_version });
+        self.miner.making =
+            Some(CandidateBlock { block, search, next_nonce: 0, made_at: now, pool_version });
         true
     }
 
-    /// "When a node finds a proof-of-work, it broadcasts the block to all nodes" (section 5, step 4).
+    /// "When a node finds a proof-of-work, it broadcasts the block to all nodes" (section 5, step
+    /// 4).
     fn on_found(&mut self, now: Time, block: Arc<Block>, out: &mut Output<Self>) {
         self.counts.blocks.mined += 1;
         self.take_in(now, block.clone(), out);

@@ -1,11 +1,12 @@
-//! Proof of work, after Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System" (2008), with the store's
-//! commands instead of payments.
+//! Proof of work, after Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System" (2008), with the
+//! store's commands instead of payments.
 //!
-//! There is no leader and no vote. A replica that finds a nonce with a small enough block hash extends the
-//! chain, and the chain with the most work counts. So replicas need not know the members; the price is that no
-//! decision is final. A block is delivered once it has `confirmations` blocks, itself included. A branch with
-//! more work may still undo it, with a probability that falls exponentially with that number (section 11). Then
-//! this replica *rewinds*: the store returns to the fork, and continues along the other branch.
+//! There is no leader and no vote. A replica that finds a nonce with a small enough block hash
+//! extends the chain, and the chain with the most work counts. So replicas need not know the
+//! members; the price is that no decision is final. A block is delivered once it has
+//! `confirmations` blocks, itself included. A branch with more work may still undo it, with a
+//! probability that falls exponentially with that number (section 11). Then this replica *rewinds*:
+//! the store returns to the fork, and continues along the other branch.
 //!
 //! | file | contents | paper |
 //! |---|---|---|
@@ -23,24 +24,28 @@
 //!
 //! Choices that the paper leaves open:
 //!
-//! - *Headers, targets, times* follow Bitcoin bit for bit: its own headers are valid here, and a test shows it.
-//! - *A clock* is needed to reject blocks from the far future: the wall clock at the replica's start, and its
-//!   monotonic clock from then on. Replicas whose clocks differ by more than two hours do not agree.
-//! - *Delivery waits for the own disk*: a client gets its reply once its block has its confirmations, all
-//!   durable at this replica, so acknowledged commands survive a crash of all replicas.
-//! - *Settled blocks*: a snapshot contains blocks at least `settled_after` deep, and a branch that forks below
-//!   it is never adopted. After a longer partition in which both halves took snapshots, they cannot merge
-//!   again: the one with less work reports that, and an operator must decide. Only if it is so far behind that
-//!   a snapshot of the others does not show the fork, it adopts that, as after a long downtime, and reports it.
-//!   Bitcoin keeps everything and has no such limit.
+//! - *Headers, targets, times* follow Bitcoin bit for bit: its own headers are valid here, and a
+//!   test shows it.
+//! - *A clock* is needed to reject blocks from the far future: the wall clock at the replica's
+//!   start, and its monotonic clock from then on. Replicas whose clocks differ by more than two
+//!   hours do not agree.
+//! - *Delivery waits for the own disk*: a client gets its reply once its block has its
+//!   confirmations, all durable at this replica, so acknowledged commands survive a crash of all
+//!   replicas.
+//! - *Settled blocks*: a snapshot contains blocks at least `settled_after` deep, and a branch that
+//!   forks below it is never adopted. After a longer partition in which both halves took snapshots,
+//!   they cannot merge again: the one with less work reports that, and an operator must decide.
+//!   Only if it is so far behind that a snapshot of the others does not show the fork, it adopts
+//!   that, as after a long downtime, and reports it. Bitcoin keeps everything and has no such
+//!   limit.
 //! - *Reads* are local; a linearizable one is refused, because finality is a probability.
-//! - *Membership* does not exist: a replica joins by connecting to another one and catching up, and leaves by
-//!   stopping. So configuration changes are refused.
+//! - *Membership* does not exist: a replica joins by connecting to another one and catching up, and
+//!   leaves by stopping. So configuration changes are refused.
 //!
-//! Left out: transactions that spend outputs, scripts and fees (blocks contain commands here), incentive
-//! (section 6), simplified verification by headers alone (section 8), relaying of others' commands (each
-//! replica sends its own to all peers), and any defence against a majority of hashing power, for which section
-//! 11 says there is none.
+//! Left out: transactions that spend outputs, scripts and fees (blocks contain commands here),
+//! incentive (section 6), simplified verification by headers alone (section 8), relaying of others'
+//! commands (each replica sends its own to all peers), and any defence against a majority of
+//! hashing power, for which section 11 says there is none.
 
 mod block;
 mod gossip;
@@ -95,8 +100,8 @@ pub const NO_LEADER: &str = "proof of work has no leader";
 
 /// A proof-of-work replica.
 ///
-/// Invariants: `delivered` lists the delivered blocks above `delivered_from`, lowest first; they are on the
-/// best chain, unless `diverged`; nothing below `floor` is ever undone.
+/// Invariants: `delivered` lists the delivered blocks above `delivered_from`, lowest first; they
+/// are on the best chain, unless `diverged`; nothing below `floor` is ever undone.
 pub struct Pow {
     id: NodeId,
     options: Options,
@@ -129,8 +134,8 @@ pub struct Pow {
 impl Protocol for Pow {
     opens!(Message);
 
-    /// Another branch has another block at the same height: a snapshot of one must not replace one of the
-    /// other.
+    /// Another branch has another block at the same height: a snapshot of one must not replace one
+    /// of the other.
     const HAS_ONE_ORDER: bool = false;
 
     fn step(&mut self, now: Time, input: Input<Message>, out: &mut Output<Self>) {
@@ -150,8 +155,8 @@ impl Protocol for Pow {
             Input::Transfer(_) => out.decline(Refusal::Unsupported(NO_LEADER)),
             Input::Durable(upto) => self.durable = upto,
             Input::Freezing(at) => {
-                // An earlier snapshot that failed is as settled as before, even if a shorter chain with more
-                // work has become the best since.
+                // An earlier snapshot that failed is as settled as before, even if a shorter chain
+                // with more work has become the best since.
                 if at.0 > self.floor {
                     let depth = self.tree.tip_height().saturating_sub(at.0);
                     self.counts.least_settled =
@@ -189,8 +194,8 @@ impl Protocol for Pow {
 
     fn settled(&self) -> Option<Index> {
         let deep = self.options.settled_at(self.tree.tip_height());
-        // While the best chain has left the delivered one, the state machine's history belongs to another
-        // chain.
+        // While the best chain has left the delivered one, the state machine's history belongs to
+        // another chain.
         let settled = if self.diverged { self.floor } else { deep.min(self.delivered_height()) };
         Some(Index(settled.max(self.floor)))
     }
@@ -249,7 +254,8 @@ impl Pow {
             batch.iter().for_each(|command| self.pool.delivered(command.id, self.id));
             self.delivered.push_back(hash);
             let confirmations = self.tree.tip_height() + 1 - height;
-            let fewest = self.counts.fewest_confirmations.map_or(confirmations, |it| it.min(confirmations));
+            let fewest =
+                self.counts.fewest_confirmations.map_or(confirmations, |it| it.min(confirmations));
             self.counts.fewest_confirmations = Some(fewest);
             out.deliver(Index(height), batch);
         }
@@ -265,7 +271,11 @@ impl Pow {
             self.delivered.pop_back();
         }
         let after = self.delivered_height();
-        assert!(after >= self.floor, "what is settled is not taken back: {after} is below {}", self.floor);
+        assert!(
+            after >= self.floor,
+            "what is settled is not taken back: {after} is below {}",
+            self.floor
+        );
         if after == before {
             return;
         }

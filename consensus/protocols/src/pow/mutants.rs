@@ -1,7 +1,8 @@
-//! The rules of proof of work that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of proof of work that tests leave out, one at a time, to see whether tests and
+//! simulations notice.
 //!
-//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its exception is constantly
-//! false and costs nothing.
+//! Each rule that has a mutant is a function here; without the cargo feature `mutants` its
+//! exception is constantly false and costs nothing.
 
 use super::block::Block;
 use super::header::BadWork;
@@ -89,7 +90,11 @@ impl Options {
 /// Rules of the best chain.
 impl Options {
     /// The chain with the most work wins, not the longest one.
-    pub(super) fn is_better(&self, (block, work): (&Block, U256), (height, best): (u64, U256)) -> bool {
+    pub(super) fn is_better(
+        &self,
+        (block, work): (&Block, U256),
+        (height, best): (u64, U256),
+    ) -> bool {
         if self.has(Mutant::HeightWins) { block.height > height } else { work > best }
     }
 
@@ -105,7 +110,11 @@ impl Options {
 
     /// The last settled height of a chain that ends at `tip`.
     pub(super) fn settled_at(&self, tip: u64) -> u64 {
-        if self.has(Mutant::SettlesEarly) { u64::MAX } else { tip.saturating_sub(self.settled_after) }
+        if self.has(Mutant::SettlesEarly) {
+            u64::MAX
+        } else {
+            tip.saturating_sub(self.settled_after)
+        }
     }
 
     /// The number of confirmations with which a block is delivered.

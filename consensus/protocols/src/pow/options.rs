@@ -1,5 +1,5 @@
-//! The options of proof of work. All replicas of a chain need equal ones: all but the last group are part of
-//! the genesis block, which identifies a chain.
+//! The options of proof of work. All replicas of a chain need equal ones: all but the last group
+//! are part of the genesis block, which identifies a chain.
 
 use std::time::Duration;
 
@@ -20,9 +20,9 @@ pub enum Mining {
         /// The interval between slices.
         every: Duration,
     },
-    /// The time of success is drawn from the distribution for this hash rate; then a nonce is searched for at
-    /// once. For simulations with a trivial difficulty: hashing has no memory, so the time between blocks is
-    /// exponential either way.
+    /// The time of success is drawn from the distribution for this hash rate; then a nonce is
+    /// searched for at once. For simulations with a trivial difficulty: hashing has no memory, so
+    /// the time between blocks is exponential either way.
     Drawn {
         /// Millionths of a hash per second.
         rate: u64,
@@ -59,8 +59,8 @@ pub struct Options {
     pub mining: Mining,
     /// The interval at which the best block, and unmined commands, are announced to all peers.
     pub gossip_every: Duration,
-    /// The depth in blocks at which the chain is settled: snapshots contain only settled blocks, and a
-    /// reorganisation below a snapshot is refused.
+    /// The depth in blocks at which the chain is settled: snapshots contain only settled blocks,
+    /// and a reorganisation below a snapshot is refused.
     pub settled_after: u64,
     /// The size of commands that wait to be mined; beyond it proposals are refused as busy.
     pub pool_bytes_max: usize,
@@ -85,8 +85,8 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Options for a block every `spacing` with `miners` miners, each of which tries `hashes` hashes every
-    /// `every`.
+    /// Options for a block every `spacing` with `miners` miners, each of which tries `hashes`
+    /// hashes every `every`.
     #[must_use]
     pub fn paced(spacing: Duration, miners: u32, hashes: u32, every: Duration) -> Options {
         let rate = f64::from(hashes) / every.as_secs_f64().max(1e-6);
@@ -101,8 +101,8 @@ impl Options {
         }
     }
 
-    /// Options for simulations: the limit is so easy that a search takes a dozen hashes, and one miner alone
-    /// finds a block about every `alone`.
+    /// Options for simulations: the limit is so easy that a search takes a dozen hashes, and one
+    /// miner alone finds a block about every `alone`.
     #[must_use]
     pub fn drawn(spacing: Duration, alone: Duration) -> Options {
         let work = 16u64;
@@ -166,11 +166,18 @@ impl Options {
         );
         let (version, previous, nonce) = (1, Hash::default(), 0);
         let merkle = double_sha(rules.as_bytes());
-        Header { version, previous, merkle, time: self.genesis_time, bits: self.genesis_bits, nonce }
+        Header {
+            version,
+            previous,
+            merkle,
+            time: self.genesis_time,
+            bits: self.genesis_bits,
+            nonce,
+        }
     }
 
-    /// Sets an option by name, as in scripts and command lines; returns false for an unknown option or an
-    /// invalid value.
+    /// Sets an option by name, as in scripts and command lines; returns false for an unknown option
+    /// or an invalid value.
     pub fn set(&mut self, name: &str, value: &str) -> bool {
         let name = name.replace('-', "_");
         let changed = match name.as_str() {
@@ -191,7 +198,9 @@ impl Options {
             "tree_bytes_max" => value.parse().ok().map(|it| self.tree_bytes_max = it),
             "past_bytes_max" => value.parse().ok().map(|it| self.past_bytes_max = it),
             "answer_bytes_max" => value.parse().ok().map(|it| self.answer_bytes_max = it),
-            "drawn" => Duration::parse(value).map(|alone| *self = Options::drawn(self.spacing, alone)),
+            "drawn" => {
+                Duration::parse(value).map(|alone| *self = Options::drawn(self.spacing, alone))
+            }
             "rate" => value.parse().ok().map(|rate| self.mining = Mining::Drawn { rate }),
             #[cfg(feature = "mutants")]
             "mutant" => {
@@ -212,7 +221,10 @@ impl Options {
         let rules = [
             (self.confirmations == 0, "confirmations must be at least 1"),
             (self.confirmations > 1000, "confirmations must be at most 1000"),
-            (self.settled_after < self.confirmations, "settled_after must be at least confirmations"),
+            (
+                self.settled_after < self.confirmations,
+                "settled_after must be at least confirmations",
+            ),
             (self.retarget_blocks < 2, "retarget_blocks must be at least 2"),
             (self.retarget_blocks > 1 << 16, "retarget_blocks must be at most 65536"),
             (
@@ -222,7 +234,9 @@ impl Options {
             (self.spacing > Duration::from_secs(86_400), "spacing must be at most a day"),
             (limit.is_err(), "limit_bits must encode a target"),
             (
-                target_of(self.genesis_bits).ok().is_none_or(|it| limit.is_ok_and(|limit| it > limit)),
+                target_of(self.genesis_bits)
+                    .ok()
+                    .is_none_or(|it| limit.is_ok_and(|limit| it > limit)),
                 "genesis_bits must encode a target within limit_bits",
             ),
             (self.block_bytes_max < 1024, "block_bytes_max must be at least 1024"),
@@ -236,7 +250,10 @@ impl Options {
                 "future_max must be at least a minute: clocks differ",
             ),
             (
-                matches!(self.mining, Mining::Hashing { hashes: 0, .. } | Mining::Drawn { rate: 0 }),
+                matches!(
+                    self.mining,
+                    Mining::Hashing { hashes: 0, .. } | Mining::Drawn { rate: 0 }
+                ),
                 "a miner must hash: turn mining off instead",
             ),
         ];
@@ -261,9 +278,15 @@ mod tests {
         assert!(options.set("confirmations", "6") && options.set("settled-after", "50"));
         assert!(!options.set("confirmations", "few") && !options.set("colour", "red"));
         options.confirmations = 51;
-        assert_eq!(options.check(), Err(OptionsError("settled_after must be at least confirmations")));
+        assert_eq!(
+            options.check(),
+            Err(OptionsError("settled_after must be at least confirmations"))
+        );
         let easy = Options { genesis_bits: 0x207f_ffff, ..Options::default() };
-        assert_eq!(easy.check(), Err(OptionsError("genesis_bits must encode a target within limit_bits")));
+        assert_eq!(
+            easy.check(),
+            Err(OptionsError("genesis_bits must encode a target within limit_bits"))
+        );
     }
 
     /// Different rules give a different chain; a different number of confirmations does not.

@@ -1,9 +1,9 @@
 //! The pool of commands that wait to be mined (section 5, steps 1 and 2).
 //!
-//! Commands of a replica's own clients are kept until they are delivered, and announced to all peers repeatedly
-//! until they are in a block: a lost message only costs time. Others' commands are kept as long as there is
-//! room, because their origin announces them again. When a block leaves the best chain its commands return to
-//! the pool.
+//! Commands of a replica's own clients are kept until they are delivered, and announced to all
+//! peers repeatedly until they are in a block: a lost message only costs time. Others' commands are
+//! kept as long as there is room, because their origin announces them again. When a block leaves
+//! the best chain its commands return to the pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,8 +37,8 @@ fn cost(payload: &Bytes) -> usize {
 impl Pool {
     /// Adds a batch of this replica's clients as a whole; returns false if there is no room.
     ///
-    /// A client's command must stay valid until it is mined. So a new one has to wait while the oldest one in
-    /// the pool is so much older that it could fall out of the chain's window.
+    /// A client's command must stay valid until it is mined. So a new one has to wait while the
+    /// oldest one in the pool is so much older that it could fall out of the chain's window.
     pub(super) fn propose(&mut self, batch: &Batch, bytes_max: usize) -> bool {
         let bytes: usize = batch.iter().map(|command| cost(&command.payload)).sum();
         let newest = batch.iter().map(|command| command.id.number).max().unwrap_or_default();
@@ -83,7 +83,8 @@ impl Pool {
 
     /// Removes a command that is in a block of the best chain.
     pub(super) fn remove(&mut self, id: CommandId) {
-        if let Some(command) = self.places.remove(&id).and_then(|place| self.waiting.remove(&place)) {
+        if let Some(command) = self.places.remove(&id).and_then(|place| self.waiting.remove(&place))
+        {
             self.bytes -= cost(&command.payload);
             self.version += 1;
         }

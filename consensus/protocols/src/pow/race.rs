@@ -1,20 +1,21 @@
-//! An attacker's race against the honest chain (section 11): the formulas, a simulation, and a test with a real
-//! replica.
+//! An attacker's race against the honest chain (section 11): the formulas, a simulation, and a test
+//! with a real replica.
 //!
-//! A merchant waits until the payment's block has `z` confirmations. Meanwhile the attacker, with a share `q`
-//! of all hashing power, mines another chain in secret. If it ever gets ahead, the payment is undone. Nakamoto
-//! takes the number of blocks that the attacker has when the honest chain has `z` to be Poisson with mean `z q
-//! / p`, as if the honest blocks had taken exactly the average time. In fact the number is negative binomial
-//! (Rosenfeld, "Analysis of hashrate-based double spending", 2012), and the paper's table is too low. In both,
-//! the attacker wins by drawing level, because it has mined one block before the race begins.
+//! A merchant waits until the payment's block has `z` confirmations. Meanwhile the attacker, with a
+//! share `q` of all hashing power, mines another chain in secret. If it ever gets ahead, the
+//! payment is undone. Nakamoto takes the number of blocks that the attacker has when the honest
+//! chain has `z` to be Poisson with mean `z q / p`, as if the honest blocks had taken exactly the
+//! average time. In fact the number is negative binomial (Rosenfeld, "Analysis of hashrate-based
+//! double spending", 2012), and the paper's table is too low. In both, the attacker wins by drawing
+//! level, because it has mined one block before the race begins.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Batch, Command, CommandId, Config, Delivery, Index, Input, Members, NodeId, Output, Protocol, Recovered,
-    Rng, Special, Time, empty_batch,
+    Batch, Command, CommandId, Config, Delivery, Index, Input, Members, NodeId, Output, Protocol,
+    Recovered, Rng, Special, Time, empty_batch,
 };
 
 use super::block::Block;
@@ -39,8 +40,8 @@ pub fn nakamoto(q: f64, z: u32) -> f64 {
     sum
 }
 
-/// The exact probability with the negative binomial distribution: 1 - sum over m = 0..=z of C(m + z - 1, m)
-/// (p^z q^m - p^m q^z).
+/// The exact probability with the negative binomial distribution: 1 - sum over m = 0..=z of C(m +
+/// z - 1, m) (p^z q^m - p^m q^z).
 #[must_use]
 pub fn exact(q: f64, z: u32) -> f64 {
     let p = 1.0 - q;
@@ -80,11 +81,14 @@ pub struct Race {
 }
 
 impl Race {
-    /// Simulates a race, block by block: each block is the attacker's with probability `q`. The attacker gives
-    /// up once its chance to catch up is below one in 10^10.
+    /// Simulates a race, block by block: each block is the attacker's with probability `q`. The
+    /// attacker gives up once its chance to catch up is below one in 10^10.
     #[must_use]
     pub fn run(q: f64, z: u32, rng: &mut Rng) -> Race {
-        assert!(q > 0.0 && q < 0.5, "a majority always wins: shares between 0 and 1/2 are of interest");
+        assert!(
+            q > 0.0 && q < 0.5,
+            "a majority always wins: shares between 0 and 1/2 are of interest"
+        );
         let behind_max = (1e-10f64.ln() / (q / (1.0 - q)).ln()).ceil() as u32;
         let (mut honest, mut attacker) = (0u32, 1u32);
         let mut found = Vec::new();
@@ -106,9 +110,9 @@ impl Race {
         }
     }
 
-    /// Replays the race with real blocks and a real replica, which waits for `z` confirmations. Returns whether
-    /// it delivered the payment, and whether the attacker's chain undid that. The payment is in the first
-    /// honest block.
+    /// Replays the race with real blocks and a real replica, which waits for `z` confirmations.
+    /// Returns whether it delivered the payment, and whether the attacker's chain undid that. The
+    /// payment is in the first honest block.
     #[must_use]
     pub fn replay(&self) -> (bool, bool) {
         let mut options = Options::drawn(Duration::from_secs(600), Duration::from_secs(600));
@@ -140,19 +144,20 @@ impl Race {
         if self.is_won {
             hear(NodeId(3), attacker, empty_batch());
         }
-        let pays =
-            |delivery: &Delivery| matches!(delivery, Delivery::Batch { batch, .. } if !batch.is_empty());
+        let pays = |delivery: &Delivery| matches!(delivery, Delivery::Batch { batch, .. } if !batch.is_empty());
         let delivered = out.deliveries.iter().any(pays);
         (
             delivered,
-            out.deliveries.iter().any(|it| matches!(it, Delivery::Special(Special::Rewind { at: Index(0) }))),
+            out.deliveries
+                .iter()
+                .any(|it| matches!(it, Delivery::Special(Special::Rewind { at: Index(0) }))),
         )
     }
 }
 
 impl Block {
-    /// Mines a block after another one, a second later and with the same bits: for tests and experiments with
-    /// easy targets.
+    /// Mines a block after another one, a second later and with the same bits: for tests and
+    /// experiments with easy targets.
     ///
     /// # Panics
     /// If the target is so hard that no nonce is found.
@@ -205,15 +210,17 @@ mod tests {
         ] {
             assert!((nakamoto(q, z) - printed).abs() < 5e-8, "q={q} z={z}: {}", nakamoto(q, z));
         }
-        for (q, z, known) in [(0.1, 1, 0.2), (0.1, 2, 0.056), (0.1, 6, 0.000_591_4), (0.3, 5, 0.197_617_3)] {
+        for (q, z, known) in
+            [(0.1, 1, 0.2), (0.1, 2, 0.056), (0.1, 6, 0.000_591_4), (0.3, 5, 0.197_617_3)]
+        {
             assert!((exact(q, z) - known).abs() < 5e-8, "q={q} z={z}: {}", exact(q, z));
         }
         assert!((exact(0.3, 50) - 3.11e-5).abs() < 1e-7);
         assert_eq!((nakamoto(0.1, 0), exact(0.1, 0), exact(0.5, 9)), (1.0, 1.0, 1.0));
     }
 
-    /// Simulated races converge to the exact probability, within three standard deviations, and away from the
-    /// paper's where the two differ.
+    /// Simulated races converge to the exact probability, within three standard deviations, and
+    /// away from the paper's where the two differ.
     #[test]
     fn races_converge_to_the_exact_chance() {
         let mut rng = Rng::new(2008);
@@ -222,7 +229,10 @@ mod tests {
             let won = (0..trials).filter(|_| Race::run(q, z, &mut rng).is_won).count();
             let (expected, rate) = (exact(q, z), won as f64 / f64::from(trials));
             let sigma = (expected * (1.0 - expected) / f64::from(trials)).sqrt();
-            assert!((rate - expected).abs() < 3.0 * sigma, "q={q} z={z}: {rate} against {expected}");
+            assert!(
+                (rate - expected).abs() < 3.0 * sigma,
+                "q={q} z={z}: {rate} against {expected}"
+            );
             assert!(
                 (rate - nakamoto(q, z)).abs() > 2.0 * sigma,
                 "q={q} z={z}: the paper's chance would do as well"
@@ -230,8 +240,8 @@ mod tests {
         }
     }
 
-    /// A real replica agrees: it delivers at `z` confirmations, and undoes the payment in each race that the
-    /// attacker wins.
+    /// A real replica agrees: it delivers at `z` confirmations, and undoes the payment in each race
+    /// that the attacker wins.
     #[test]
     fn a_real_replica_agrees() {
         let mut rng = Rng::new(7);

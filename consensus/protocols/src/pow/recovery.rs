@@ -1,9 +1,9 @@
 //! Recovery: restart from log records.
 //!
-//! Records are blocks of all branches in the order of their arrival, so parents come before children; after a
-//! checkpoint the root comes first. The blocks determine the best chain. Commands in blocks of other branches
-//! return to the pool, as before. There are no other promises: commands in no block are lost, and their
-//! origins, if they still run, announce them again.
+//! Records are blocks of all branches in the order of their arrival, so parents come before
+//! children; after a checkpoint the root comes first. The blocks determine the best chain. Commands
+//! in blocks of other branches return to the pool, as before. There are no other promises: commands
+//! in no block are lost, and their origins, if they still run, announce them again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -73,7 +73,10 @@ impl Pow {
         }
         let root = tree.root.height;
         if let Some(snapshot) = &start.snapshot {
-            assert_eq!(snapshot.at.0, root, "the log's checkpoint and its snapshot stand behind one block");
+            assert_eq!(
+                snapshot.at.0, root,
+                "the log's checkpoint and its snapshot stand behind one block"
+            );
         }
         let peers: BTreeMap<NodeId, Peer> = config
             .members

@@ -1,9 +1,10 @@
-//! The validity of blocks (section 5, step 5; the rules are Bitcoin's `CheckBlock` and `ContextualCheckBlock`).
+//! The validity of blocks (section 5, step 5; the rules are Bitcoin's `CheckBlock` and
+//! `ContextualCheckBlock`).
 //!
-//! A miner that breaks a rule has wasted its work, because no replica extends such a block. Every rule depends
-//! on the block and its chain alone, so all replicas agree, with one exception: the limit for times in the
-//! future uses the local clock. So a block from the future is not invalid for ever; it is rejected now, and may
-//! be requested again.
+//! A miner that breaks a rule has wasted its work, because no replica extends such a block. Every
+//! rule depends on the block and its chain alone, so all replicas agree, with one exception: the
+//! limit for times in the future uses the local clock. So a block from the future is not invalid
+//! for ever; it is rejected now, and may be requested again.
 
 use synod_core::{CommandId, Time};
 
@@ -100,7 +101,12 @@ pub(super) fn check_alone(block: &Block, options: &Options) -> Result<(), Invali
 }
 
 /// Checks the rules that depend on the block's parent.
-pub(super) fn check_behind(block: &Block, now: Time, tree: &Tree, options: &Options) -> Result<(), Invalid> {
+pub(super) fn check_behind(
+    block: &Block,
+    now: Time,
+    tree: &Tree,
+    options: &Options,
+) -> Result<(), Invalid> {
     let parent: Hash = block.header.previous;
     let height = tree.height(parent).expect("the parent is known");
     if block.height != height + 1 {
@@ -133,9 +139,9 @@ pub(super) fn check_behind(block: &Block, now: Time, tree: &Tree, options: &Opti
     Ok(())
 }
 
-/// Checks consecutive headers of a chain, the first of which has this height: links, work, targets and median
-/// times. This is a second, slow implementation of the tree's rules, to compare them. What depends on headers
-/// before the first is not checked.
+/// Checks consecutive headers of a chain, the first of which has this height: links, work, targets
+/// and median times. This is a second, slow implementation of the tree's rules, to compare them.
+/// What depends on headers before the first is not checked.
 ///
 /// # Errors
 /// The invalid header, and the rule that it breaks.
@@ -151,8 +157,10 @@ pub fn check_chain(headers: &[Header], lowest: u64, options: &Options) -> Result
         if let Err(why) = header.check_work(limit) {
             return wrong(&why.to_string());
         }
-        let mut times: Vec<u32> =
-            headers[place.saturating_sub(MEDIAN_OF)..place].iter().map(|header| header.time).collect();
+        let mut times: Vec<u32> = headers[place.saturating_sub(MEDIAN_OF)..place]
+            .iter()
+            .map(|header| header.time)
+            .collect();
         if times.len() == MEDIAN_OF || lowest == 0 {
             times.sort_unstable();
             if header.time <= times[times.len() / 2] {
@@ -164,7 +172,8 @@ pub fn check_chain(headers: &[Header], lowest: u64, options: &Options) -> Result
             before.bits
         } else {
             let first_height = (height - period).max(1);
-            let Some(first) = first_height.checked_sub(lowest).and_then(|place| headers.get(place as usize))
+            let Some(first) =
+                first_height.checked_sub(lowest).and_then(|place| headers.get(place as usize))
             else {
                 continue;
             };

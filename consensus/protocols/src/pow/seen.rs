@@ -1,10 +1,11 @@
 //! The set of a chain's commands, so that none is mined twice.
 //!
-//! Bitcoin's transactions spend outputs, and an output can be spent once. A store's command spends nothing, so
-//! its ID is what can be used once. A chain cannot store all IDs for ever. A replica numbers its clients'
-//! commands upwards, so a chain drops those [`WINDOW`] or more below the highest number of their origin, and
-//! accepts no more from there: the anti-replay window of RFC 4303. Whether an ID is too old depends on the
-//! chain alone, never on a replica's memory, so that all replicas agree on the validity of blocks.
+//! Bitcoin's transactions spend outputs, and an output can be spent once. A store's command spends
+//! nothing, so its ID is what can be used once. A chain cannot store all IDs for ever. A replica
+//! numbers its clients' commands upwards, so a chain drops those [`WINDOW`] or more below the
+//! highest number of their origin, and accepts no more from there: the anti-replay window of
+//! RFC 4303. Whether an ID is too old depends on the chain alone, never on a replica's memory, so
+//! that all replicas agree on the validity of blocks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,7 +43,8 @@ pub(super) fn raised(
     after.map_or_else(|| before.clone(), Arc::new)
 }
 
-/// The numbers of each origin on a chain, within the window: as ranges, because most numbers are consecutive.
+/// The numbers of each origin on a chain, within the window: as ranges, because most numbers are
+/// consecutive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MinedCommands {
     /// By origin: first and last of each range; ranges are neither adjacent nor overlapping.
@@ -88,7 +90,8 @@ impl MinedCommands {
     }
 }
 
-/// The number of ranges for one origin: each takes at least two numbers of the window, except for the first.
+/// The number of ranges for one origin: each takes at least two numbers of the window, except for
+/// the first.
 const RANGES_MAX: u64 = WINDOW / 2 + 2;
 
 impl Wire for MinedCommands {
@@ -114,7 +117,11 @@ impl Wire for MinedCommands {
                 let (first, last) = (from.u64("first number")?, from.u64("last number")?);
                 if first > last || above.is_some_and(|above| first <= above) {
                     let allowed = "ranges that ascend and do not overlap";
-                    return Err(WireError::Invalid { what: "range of numbers", value: first, allowed });
+                    return Err(WireError::Invalid {
+                        what: "range of numbers",
+                        value: first,
+                        allowed,
+                    });
                 }
                 above = Some(last.saturating_add(1));
                 ranges.insert(first, last);
@@ -161,7 +168,9 @@ mod tests {
         let highest = HighestNumbers::from([(NodeId(1), 199_999)]);
         seen.forget(&highest);
         for number in 1..=200_000 {
-            assert!(number % 2 == 0 || seen.contains(id(number)) || is_too_old(&highest, id(number)));
+            assert!(
+                number % 2 == 0 || seen.contains(id(number)) || is_too_old(&highest, id(number))
+            );
         }
         assert!(seen.ranges[&NodeId(1)].len() as u64 <= RANGES_MAX);
     }

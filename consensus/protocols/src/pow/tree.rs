@@ -1,11 +1,12 @@
 //! The block tree, and the choice of the best chain (sections 3 and 5).
 //!
-//! "Nodes always consider the longest chain to be the correct one": the paper measures length in blocks, but
-//! means work, "the greatest proof-of-work effort invested in it" (section 4), and where difficulties differ
-//! only work is safe to compare. Of two branches with equal work the first one stays.
+//! "Nodes always consider the longest chain to be the correct one": the paper measures length in
+//! blocks, but means work, "the greatest proof-of-work effort invested in it" (section 4), and
+//! where difficulties differ only work is safe to compare. Of two branches with equal work the
+//! first one stays.
 //!
-//! The tree begins at its root, the block of the newest snapshot. Of earlier blocks only the last headers and
-//! the set of mined commands are kept. There are no branches below the root.
+//! The tree begins at its root, the block of the newest snapshot. Of earlier blocks only the last
+//! headers and the set of mined commands are kept. There are no branches below the root.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -33,8 +34,9 @@ pub(super) struct Node {
 
 /// The tree.
 ///
-/// Invariants: every node's parent is a node or the root; `active` leads from the root to the tip without gaps;
-/// no node's chain has more work than the tip's, unless it forks below what is settled.
+/// Invariants: every node's parent is a node or the root; `active` leads from the root to the tip
+/// without gaps; no node's chain has more work than the tip's, unless it forks below what is
+/// settled.
 pub(super) struct Tree {
     pub(super) root: Root,
     root_hash: Hash,
@@ -55,10 +57,11 @@ pub(super) struct Tree {
 pub(super) enum InsertOutcome {
     /// It is on a side branch.
     Side,
-    /// It is the new end of the best chain. Blocks that left the chain, and blocks that joined it, each from
-    /// the lowest on.
+    /// It is the new end of the best chain. Blocks that left the chain, and blocks that joined it,
+    /// each from the lowest on.
     Best { left: Vec<Hash>, joined: Vec<Hash> },
-    /// Its chain has the most work, but forks from the best one below what is settled, at this height.
+    /// Its chain has the most work, but forks from the best one below what is settled, at this
+    /// height.
     TooDeep { fork: u64 },
 }
 
@@ -153,7 +156,11 @@ impl Tree {
     }
 
     pub(super) fn work(&self, hash: Hash) -> Option<U256> {
-        if hash == self.root_hash { Some(self.root.work) } else { self.nodes.get(&hash).map(|it| it.work) }
+        if hash == self.root_hash {
+            Some(self.root.work)
+        } else {
+            self.nodes.get(&hash).map(|it| it.work)
+        }
     }
 
     pub(super) fn highest(&self, hash: Hash) -> &Arc<HighestNumbers> {
@@ -176,10 +183,11 @@ impl Tree {
         Ancestors { tree: self, next: Some(from), left: 0 }
     }
 
-    /// The median of the last eleven times up to `parent`: a new block must be later, so that single miners
-    /// cannot hold time back.
+    /// The median of the last eleven times up to `parent`: a new block must be later, so that
+    /// single miners cannot hold time back.
     pub(super) fn median_time(&self, parent: Hash) -> u32 {
-        let mut times: Vec<u32> = self.back(parent).take(MEDIAN_OF).map(|header| header.time).collect();
+        let mut times: Vec<u32> =
+            self.back(parent).take(MEDIAN_OF).map(|header| header.time).collect();
         times.sort_unstable();
         times[times.len() / 2]
     }
@@ -191,8 +199,9 @@ impl Tree {
         if !height.is_multiple_of(options.retarget_blocks) {
             return last.bits;
         }
-        // As in Bitcoin from the period's first block to its last, which is one spacing too few. The genesis
-        // block's time is arbitrary, so the first period begins with the block after it.
+        // As in Bitcoin from the period's first block to its last, which is one spacing too few.
+        // The genesis block's time is arbitrary, so the first period begins with the block after
+        // it.
         let steps = (options.retarget_blocks - 1).min(height - 2) as usize;
         let first = self.back(parent).nth(steps).expect("a root has a period's headers");
         let target = target_of(last.bits).expect("the bits of a chain's blocks are targets");
@@ -221,7 +230,10 @@ impl Tree {
     /// Whether a chain up to `tip` contains a command.
     pub(super) fn holds(&self, id: CommandId, tip: Hash) -> bool {
         self.root.seen.contains(id)
-            || self.holders.get(&id).is_some_and(|it| it.iter().any(|holder| self.is_before(*holder, tip)))
+            || self
+                .holders
+                .get(&id)
+                .is_some_and(|it| it.iter().any(|holder| self.is_before(*holder, tip)))
     }
 
     /// The height at which a block's chain forks from the best one.
@@ -236,7 +248,8 @@ impl Tree {
         }
     }
 
-    /// Adds a block whose parent is known; no branch may fork from the best chain below the height `settled`.
+    /// Adds a block whose parent is known; no branch may fork from the best chain below the height
+    /// `settled`.
     pub(super) fn insert(
         &mut self,
         block: Arc<Block>,
@@ -250,7 +263,8 @@ impl Tree {
         let before = self.work(parent).expect("the parent is known");
         let target = target_of(block.header.bits).unwrap_or(U256::MAX);
         let work = before.plus(work_of(target));
-        let highest = seen::raised(self.highest(parent), block.batch.iter().map(|command| command.id));
+        let highest =
+            seen::raised(self.highest(parent), block.batch.iter().map(|command| command.id));
         for command in block.batch.iter() {
             self.holders.entry(command.id).or_default().push(hash);
         }
@@ -278,8 +292,8 @@ impl Tree {
         InsertOutcome::Best { left, joined }
     }
 
-    /// Blocks of the best chain, newest first with growing distances, down to the root: with these another
-    /// replica finds the fork between its chain and this one.
+    /// Blocks of the best chain, newest first with growing distances, down to the root: with these
+    /// another replica finds the fork between its chain and this one.
     pub(super) fn locator(&self) -> Vec<Hash> {
         let mut known = Vec::new();
         let (mut place, mut step) = (self.active.len() - 1, 1);
@@ -294,14 +308,16 @@ impl Tree {
         known
     }
 
-    /// The blocks of the best chain after the first of `known` that is on it, up to this size, but at least
-    /// one; empty if none of those is known.
+    /// The blocks of the best chain after the first of `known` that is on it, up to this size, but
+    /// at least one; empty if none of those is known.
     pub(super) fn after(&self, known: &[Hash], bytes_max: usize) -> Option<Vec<Arc<Block>>> {
         let on_chain = |hash: &Hash| {
-            self.height(*hash).filter(|height| self.active_at(*height) == Some(*hash)).or_else(|| {
-                let old = self.past.iter().find(|block| block.header.previous == *hash)?;
-                Some(old.height - 1)
-            })
+            self.height(*hash).filter(|height| self.active_at(*height) == Some(*hash)).or_else(
+                || {
+                    let old = self.past.iter().find(|block| block.header.previous == *hash)?;
+                    Some(old.height - 1)
+                },
+            )
         };
         let from = known.iter().find_map(on_chain)?;
         let past = self.past.iter().filter(|block| block.height > from).cloned();
@@ -326,9 +342,15 @@ impl Tree {
 
     /// Makes the best chain's block of this height the root; branches from below are dropped.
     pub(super) fn reroot(&mut self, height: u64, options: &Options) {
-        let Some(hash) = self.active_at(height).filter(|_| height > self.root.height) else { return };
-        let gone: Vec<Hash> =
-            self.active.drain(..(height - self.root.height) as usize).skip(1).chain([hash]).collect();
+        let Some(hash) = self.active_at(height).filter(|_| height > self.root.height) else {
+            return;
+        };
+        let gone: Vec<Hash> = self
+            .active
+            .drain(..(height - self.root.height) as usize)
+            .skip(1)
+            .chain([hash])
+            .collect();
         for hash in &gone {
             let node = &self.nodes[hash];
             self.root.headers.push(node.block.header);

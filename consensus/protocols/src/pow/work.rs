@@ -1,8 +1,10 @@
-//! Targets and work: 256-bit numbers, and the compact form in which a header carries a target (`bits`).
+//! Targets and work: 256-bit numbers, and the compact form in which a header carries a target
+//! (`bits`).
 //!
-//! A block's hash, read as a number, must not exceed its target; so the smaller the target, the more hashing it takes
-//! on average: 2^256 / (target + 1) hashes, which is the block's *work*. The compact form is Bitcoin's: one byte of exponent to
-//! the base 256, three of mantissa, whose highest bit is a sign that no target may have.
+//! A block's hash, read as a number, must not exceed its target; so the smaller the target, the
+//! more hashing it takes on average: 2^256 / (target + 1) hashes, which is the block's *work*. The
+//! compact form is Bitcoin's: one byte of exponent to the base 256, three of mantissa, whose
+//! highest bit is a sign that no target may have.
 
 use std::fmt;
 
@@ -81,7 +83,11 @@ impl U256 {
         // The remainder is below 2^64, and so its product fits.
         let (whole, rest) = (self.0 / divisor, self.0 % divisor);
         let product = whole.checked_mul(multiplier);
-        U256(product.map_or(ethnum::U256::MAX, |whole| whole.saturating_add(rest * multiplier / divisor)))
+        U256(
+            product.map_or(ethnum::U256::MAX, |whole| {
+                whole.saturating_add(rest * multiplier / divisor)
+            }),
+        )
     }
 
     /// The lowest 256 bits of the product.
@@ -177,9 +183,9 @@ pub fn target_for(hashes: u64) -> U256 {
     U256::MAX.times_over(1, hashes.max(1))
 }
 
-/// The next target after a period that took from `first` to `last` by its own timestamps instead of `timespan`
-/// seconds (`CalculateNextWorkRequired`): proportional, by a factor of four at most, and never easier than
-/// `limit`.
+/// The next target after a period that took from `first` to `last` by its own timestamps instead of
+/// `timespan` seconds (`CalculateNextWorkRequired`): proportional, by a factor of four at most, and
+/// never easier than `limit`.
 #[must_use]
 pub fn retarget(target: U256, first: u32, last: u32, timespan: u64, limit: U256) -> U256 {
     target.times_over(clamped(first, last, timespan), timespan).min(limit)
@@ -195,7 +201,8 @@ pub(super) fn clamped(first: u32, last: u32, timespan: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// Bitcoin's own examples of the compact form, valid and invalid ones (`arith_uint256` tests' cases).
+    /// Bitcoin's own examples of the compact form, valid and invalid ones (`arith_uint256` tests'
+    /// cases).
     #[test]
     fn bits_stand_for_targets() {
         assert_eq!(target_of(0x1d00_ffff).map(|it| it.bits()), Ok(224));
@@ -211,13 +218,16 @@ mod tests {
         ] {
             assert_eq!(target_of(bits), Err(wrong), "{bits:08x}");
         }
-        for target in [U256::ONE, U256::of(0x7f), U256::of(0x80), U256::of(0x8000), U256::MAX.shr(1)] {
+        for target in
+            [U256::ONE, U256::of(0x7f), U256::of(0x80), U256::of(0x8000), U256::MAX.shr(1)]
+        {
             let rounded = target_of(bits_of(target)).expect("a target's bits are a target");
             assert!(rounded <= target && rounded.bits() == target.bits());
         }
     }
 
-    /// Work is the average number of hashes: powers of two come out exactly, and the genesis block of Bitcoin has 2^32 + 2^16 + 1.
+    /// Work is the average number of hashes: powers of two come out exactly, and the genesis block
+    /// of Bitcoin has 2^32 + 2^16 + 1.
     #[test]
     fn work_counts_hashes() {
         for shift in 1..200 {
@@ -232,7 +242,8 @@ mod tests {
     fn division_is_right() {
         let mut rng = synod_core::Rng::new(7);
         for _ in 0..500 {
-            let (a, b) = (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64()), rng.next_u64() | 1);
+            let (a, b) =
+                (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64()), rng.next_u64() | 1);
             let wide = U256(a.into());
             let expected = a / u128::from(b);
             assert_eq!(wide.over(U256::of(b)), U256(expected.into()));
@@ -245,7 +256,8 @@ mod tests {
         assert_eq!(U256::MAX.over(U256::MAX.shr(1)), U256::of(2));
     }
 
-    /// A period that ran backwards, and one of a century, count as a quarter and as fourfold; the limit holds.
+    /// A period that ran backwards, and one of a century, count as a quarter and as fourfold; the
+    /// limit holds.
     #[test]
     fn retargets_are_clamped() {
         let limit = U256::MAX.shr(4);

@@ -1,7 +1,8 @@
-//! Log compaction (Raft section 7): the last entry of a snapshot, the leader's snapshot, and checkpoints.
+//! Log compaction (Raft section 7): the last entry of a snapshot, the leader's snapshot, and
+//! checkpoints.
 //!
-//! [`crate::flow`] keeps delivered entries in memory for lagging peers, and sends the newest snapshot to those
-//! that need entries which are no longer kept.
+//! [`crate::flow`] keeps delivered entries in memory for lagging peers, and sends the newest
+//! snapshot to those that need entries which are no longer kept.
 
 use std::sync::Arc;
 
@@ -26,8 +27,8 @@ impl SnapshotEnd for SnapshotBoundary {
         self.last.index
     }
 
-    /// A new member does not know the configuration before the one that added it. A snapshot from that time has
-    /// no members, and no replica could start from it.
+    /// A new member does not know the configuration before the one that added it. A snapshot from
+    /// that time has no members, and no replica could start from it.
     fn is_complete(&self) -> bool {
         !self.members.voters.is_empty()
     }
@@ -40,7 +41,10 @@ impl Compacting for Raft {
 
     fn covered(&self, at: Index) -> Option<SnapshotBoundary> {
         let term = self.log.term_at(at).filter(|_| at <= self.commit)?;
-        Some(SnapshotBoundary { last: Position { index: at, term }, members: self.members_for_snapshot(at) })
+        Some(SnapshotBoundary {
+            last: Position { index: at, term },
+            members: self.members_for_snapshot(at),
+        })
     }
 }
 
@@ -82,8 +86,12 @@ impl Raft {
     /// Appends the smallest set of records that rebuilds this replica above its saved snapshot.
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         self.snapshots.check_base(self.log.base().index);
-        // While the log does not reach the snapshot's end, its own base serves: more records, the same replica.
-        self.write_above(self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()), records);
+        // While the log does not reach the snapshot's end, its own base serves: more records, the
+        // same replica.
+        self.write_above(
+            self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()),
+            records,
+        );
     }
 
     /// The position before the first entry in memory.

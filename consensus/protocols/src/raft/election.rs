@@ -1,12 +1,14 @@
-//! Terms and votes (Raft 5.2 and 5.4.1), pre-vote (thesis 9.6) and check-quorum (thesis 6.2 and 4.2.3).
+//! Terms and votes (Raft 5.2 and 5.4.1), pre-vote (thesis 9.6) and check-quorum (thesis 6.2 and
+//! 4.2.3).
 //!
-//! Two rules keep partial partitions from turning into endless elections. A replica that has heard from a
-//! leader within an election timeout refuses votes to others: so a member that cannot reach the leader cannot
-//! depose it. A leader that cannot reach a quorum steps down: so its followers do not stay loyal to a useless
-//! leader. Either rule alone can block a cluster for ever.
+//! Two rules keep partial partitions from turning into endless elections. A replica that has heard
+//! from a leader within an election timeout refuses votes to others: so a member that cannot reach
+//! the leader cannot depose it. A leader that cannot reach a quorum steps down: so its followers do
+//! not stay loyal to a useless leader. Either rule alone can block a cluster for ever.
 //!
-//! A replica with a higher term, from an election that it lost, answers a leader's messages with that term. The
-//! leader steps down and one election brings both into the same term; silence would separate them for ever.
+//! A replica with a higher term, from an election that it lost, answers a leader's messages with
+//! that term. The leader steps down and one election brings both into the same term; silence would
+//! separate them for ever.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +56,8 @@ impl Raft {
             self.begin_term(self.term.next(), Some(self.id), out);
             self.part = Part::Candidate(Tally::new());
             for voter in self.other_voters() {
-                // Waits for the disk: the voters may rely on the candidate's own vote being durable.
+                // Waits for the disk: the voters may rely on the candidate's own vote being
+                // durable.
                 out.send(voter, Message::RequestVote { term: self.term, last, purpose });
             }
         }
@@ -87,8 +90,10 @@ impl Raft {
         let up_to_date = self.is_up_to_date(last);
         if term > self.term {
             self.enter(term, up_to_date.then_some(from), out);
-            // The lost leader's last entries have arrived since the pre-vote. Hints for its term no longer start an election.
-            if !up_to_date && self.suspicions.has_lost_leader() && !self.has(Mutant::LongerLogWaits) {
+            // The lost leader's last entries have arrived since the pre-vote. Hints for its term no
+            // longer start an election.
+            if !up_to_date && self.suspicions.has_lost_leader() && !self.has(Mutant::LongerLogWaits)
+            {
                 self.campaign_soon();
             }
         } else if self.voted_for.is_none() && self.leader.is_none() && up_to_date {
@@ -102,7 +107,8 @@ impl Raft {
         self.send_vote(from, Message::Vote { term, purpose, granted: true }, out);
     }
 
-    /// Where elections are slow, a replica that grants a pre-vote does not compete. Of two that ask at once, the lower ID does.
+    /// Where elections are slow, a replica that grants a pre-vote does not compete. Of two that ask
+    /// at once, the lower ID does.
     fn give_way_to(&mut self, rival: NodeId) {
         let asks_too = matches!(self.part, Part::PreCandidate(_));
         if self.suspicions.slack().is_zero() || asks_too && self.id < rival {
@@ -114,7 +120,8 @@ impl Raft {
         self.election_due = self.election_due.max(self.now - self.suspicions.slack() / 4);
     }
 
-    /// The election restriction: a voter's log must not be more up-to-date than the candidate's, which ends at `last` (5.4.1).
+    /// The election restriction: a voter's log must not be more up-to-date than the candidate's,
+    /// which ends at `last` (5.4.1).
     fn is_up_to_date(&self, last: Position) -> bool {
         last.is_up_to_date_with(self.log.last()) || self.has(Mutant::VoteIgnoresLog)
     }
@@ -136,8 +143,14 @@ impl Raft {
             return self.become_follower(term, out);
         }
         let tally = match (&mut self.part, purpose) {
-            (Part::PreCandidate(tally), Purpose::Probe) if !granted || term == self.term.next() => tally,
-            (Part::Candidate(tally), Purpose::Election | Purpose::Transfer) if term == self.term => tally,
+            (Part::PreCandidate(tally), Purpose::Probe) if !granted || term == self.term.next() => {
+                tally
+            }
+            (Part::Candidate(tally), Purpose::Election | Purpose::Transfer)
+                if term == self.term =>
+            {
+                tally
+            }
             _ => return,
         };
         tally.insert(from, granted);
@@ -173,14 +186,18 @@ impl Raft {
     fn campaign_soon(&mut self) {
         let heartbeat = self.options.heartbeat;
         // On slow links the rivals must be further apart.
-        let soon = self.now + self.rng.span(heartbeat / 10, heartbeat + self.suspicions.slack() / 2);
+        let soon =
+            self.now + self.rng.span(heartbeat / 10, heartbeat + self.suspicions.slack() / 2);
         self.election_due = self.election_due.min(soon - self.suspicions.slack());
     }
 
-    /// Whether an election that a hint has started cannot be won with the reachable voters. It is then repeated soon.
+    /// Whether an election that a hint has started cannot be won with the reachable voters. It is
+    /// then repeated soon.
     fn is_split_after_hint(&self, tally: &Tally) -> bool {
-        let vote = |node| tally.get(&node).copied().or(self.suspicions.rules_out(node).then_some(false));
-        self.suspicions.has_lost_leader() && quorum::joint_vote(self.members(), vote) == Outcome::Lost
+        let vote =
+            |node| tally.get(&node).copied().or(self.suspicions.rules_out(node).then_some(false));
+        self.suspicions.has_lost_leader()
+            && quorum::joint_vote(self.members(), vote) == Outcome::Lost
     }
 
     fn become_leader(&mut self, out: &mut Output<Self>) {
@@ -189,15 +206,15 @@ impl Raft {
         let heartbeat_due = self.now + self.options.heartbeat;
         self.part = Part::Leader(LeaderState::new(self.log.last().index.next(), heartbeat_due));
         self.leader = Some(self.id);
-        // After a restart the state may be ahead of the commit index. Everything in it was committed, and a
-        // leader's log has all of that (5.4.3). Waiting to commit it again could block for ever, if a peer
-        // needs this very snapshot first.
+        // After a restart the state may be ahead of the commit index. Everything in it was
+        // committed, and a leader's log has all of that (5.4.3). Waiting to commit it again could
+        // block for ever, if a peer needs this very snapshot first.
         self.commit = self.commit.max(self.delivered.min(self.log.last().index));
         self.settle_snapshot();
         self.meet_members();
         self.clients.reads.lead();
-        // A leader can only commit an entry of its own term directly (Raft 5.4.2), which also reveals what is
-        // committed already (section 8).
+        // A leader can only commit an entry of its own term directly (Raft 5.4.2), which also
+        // reveals what is committed already (section 8).
         self.append_own(Body::Batch(synod_core::empty_batch()), out);
     }
 
@@ -248,7 +265,8 @@ impl Raft {
         self.wait_for_leader();
     }
 
-    /// Enters a later term. Until its leader sends a message, only committed entries are sure to match its log.
+    /// Enters a later term. Until its leader sends a message, only committed entries are sure to
+    /// match its log.
     fn begin_term(&mut self, term: Term, voted_for: Option<NodeId>, out: &mut Output<Self>) {
         assert!(term > self.term, "terms only grow: {term:?} after {:?}", self.term);
         self.term = term;
@@ -271,9 +289,11 @@ impl Raft {
         self.election_due = self.now + self.options.election_timeout + jitter;
     }
 
-    /// A timeout that was drawn while a disk hung is drawn again: this may be the only replica that can win.
+    /// A timeout that was drawn while a disk hung is drawn again: this may be the only replica that
+    /// can win.
     pub(super) fn shorten_wait(&mut self) {
-        let longest = self.options.election_timeout + self.options.election_jitter + self.suspicions.slack();
+        let longest =
+            self.options.election_timeout + self.options.election_jitter + self.suspicions.slack();
         if self.election_due > self.now + longest && !self.has(Mutant::KeepsSlowTimeout) {
             self.wait_for_leader();
         }
@@ -289,15 +309,17 @@ impl Raft {
                         .is_some_and(|heard| self.now.since(heard) < self.options.election_timeout))
     }
 
-    /// Whether a quorum was heard from lately. The second voter may still be starting when the cluster learns of
-    /// it.
+    /// Whether a quorum was heard from lately. The second voter may still be starting when the
+    /// cluster learns of it.
     pub(super) fn has_quorum(&self) -> bool {
         self.decided_alone().is_some() || self.quorum_is_near()
     }
 
     fn may_campaign(&self) -> bool {
         self.may_ever_campaign()
-            && !self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
+            && !self
+                .disk
+                .is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
             && self.term.0 < NUMBER_MAX
     }
 

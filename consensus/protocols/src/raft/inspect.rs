@@ -57,10 +57,11 @@ impl Raft {
         self.disk.durable_index()
     }
 
-    /// Writes the replica's state to `hasher`, so that a search of schedules can recognize a state that it has seen.
+    /// Writes the replica's state to `hasher`, so that a search of schedules can recognize a state
+    /// that it has seen.
     ///
-    /// Three fields are left out. The options never change, the random generator only spreads timeouts, and the next
-    /// input replaces the latest time seen.
+    /// Three fields are left out. The options never change, the random generator only spreads
+    /// timeouts, and the next input replaces the latest time seen.
     pub fn hash_state(&self, hasher: &mut impl Hasher) {
         // The pattern names every field, so that a new field cannot be forgotten here.
         let Raft {

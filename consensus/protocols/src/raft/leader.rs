@@ -1,9 +1,11 @@
-//! Raft as a protocol with a leader: what [`crate::flow`] asks of it, for linearizable reads without log entries
-//! (section 8; thesis 6.4), proposals, snapshots (section 7) and transfers of leadership (thesis 3.10).
+//! Raft as a protocol with a leader: what [`crate::flow`] asks of it, for linearizable reads
+//! without log entries (section 8; thesis 6.4), proposals, snapshots (section 7) and transfers of
+//! leadership (thesis 3.10).
 //!
-//! A read must see everything committed before it began. The leader knows the commit index once it has
-//! committed an entry of its own term. A round of heartbeats that a quorum answers, or a lease, confirms that it
-//! still *is* the leader. A follower asks its leader for the index, and serves the read itself.
+//! A read must see everything committed before it began. The leader knows the commit index once it
+//! has committed an entry of its own term. A round of heartbeats that a quorum answers, or a lease,
+//! confirms that it still *is* the leader. A follower asks its leader for the index, and serves the
+//! read itself.
 
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
 
@@ -11,8 +13,8 @@ use super::compaction::SnapshotBoundary;
 use super::message::Body;
 use super::{Message, Options, Part, Raft, Term};
 use crate::flow::{
-    Compacting as _, InstallsSnapshots, LeaderBased, Progress, Requests, TakesHints, TransfersLeadership,
-    leader_based, request_messages,
+    Compacting as _, InstallsSnapshots, LeaderBased, Progress, Requests, TakesHints,
+    TransfersLeadership, leader_based, request_messages,
 };
 
 impl LeaderBased for Raft {
@@ -43,9 +45,9 @@ impl LeaderBased for Raft {
         self.log.entry(at).map(|entry| (entry.body.decided(at), Some(entry.term)))
     }
 
-    /// It needs a state, and a vote in the present configuration or in the one before an uncommitted change. In
-    /// the latter case it may have the only log that can win, and must lead until the change is committed (thesis
-    /// 4.2.2).
+    /// It needs a state, and a vote in the present configuration or in the one before an
+    /// uncommitted change. In the latter case it may have the only log that can win, and must lead
+    /// until the change is committed (thesis 4.2.2).
     fn may_ever_campaign(&self) -> bool {
         let mut configurations = self.log.configurations().since(self.commit);
         configurations.any(|members| members.is_voter(self.id)) && !self.lacks_snapshot()

@@ -41,8 +41,8 @@ impl Log {
         self.entries.append(entry)
     }
 
-    /// Removes the entry at `from` and all later ones, including configurations, which are then no longer in
-    /// force.
+    /// Removes the entry at `from` and all later ones, including configurations, which are then no
+    /// longer in force.
     pub(super) fn truncate(&mut self, from: Index) {
         self.entries.truncate(from);
         self.configurations.truncate(from);
@@ -54,7 +54,8 @@ impl Log {
         self.configurations.drop_through(self.base().index);
     }
 
-    /// Moves the base to that of a snapshot. Later entries stay if the log has the same entry there.
+    /// Moves the base to that of a snapshot. Later entries stay if the log has the same entry
+    /// there.
     pub(super) fn rebase(&mut self, base: Position, members: Arc<Members>) {
         if self.term_at(base.index) != Some(base.term) {
             *self = Log::new(base, members);
@@ -84,8 +85,11 @@ mod tests {
     }
 
     fn entry(term: u64, index: usize, changes_members: bool) -> Entry {
-        let body =
-            if changes_members { Body::Members(members(index as u64)) } else { Body::Batch(empty_batch()) };
+        let body = if changes_members {
+            Body::Members(members(index as u64))
+        } else {
+            Body::Batch(empty_batch())
+        };
         Entry { term: Term(term), body }
     }
 
@@ -110,17 +114,22 @@ mod tests {
                 for term in 0..6 {
                     let fits = |place: &usize| self.entries[*place - 1].term <= Term(term);
                     let expected = (self.base + 1..=index).rev().find(fits).unwrap_or(self.base);
-                    assert_eq!(log.last_of_term(Index(index as u64), Term(term)).index.0 as usize, expected);
+                    assert_eq!(
+                        log.last_of_term(Index(index as u64), Term(term)).index.0 as usize,
+                        expected
+                    );
                 }
             }
-            let bytes: usize = self.entries[self.base..].iter().map(|entry| entry.body.bytes()).sum();
+            let bytes: usize =
+                self.entries[self.base..].iter().map(|entry| entry.body.bytes()).sum();
             assert_eq!(log.bytes(), bytes);
             assert_eq!(log.term_at(Index(self.entries.len() as u64 + 1)), None);
         }
     }
 
     proptest! {
-        /// After any sequence of appends, truncations and drops, the log agrees with a plain list of entries.
+        /// After any sequence of appends, truncations and drops, the log agrees with a plain list
+        /// of entries.
         #[test]
         fn a_log_is_a_list(steps in proptest::collection::vec((0u8..5, 0usize..8), 1..40)) {
             let mut log = Log::new(Position::default(), members(0));

@@ -1,18 +1,20 @@
 //! Configuration changes (Raft section 6; thesis chapter 4) and learners.
 //!
-//! A configuration takes effect when it is appended, committed or not, and is revoked when it is truncated;
-//! `log` implements that. A change of a single voter is made directly, because any two majorities still
-//! overlap; a larger one uses a joint configuration, which the leader leaves by itself once it is committed.
+//! A configuration takes effect when it is appended, committed or not, and is revoked when it is
+//! truncated; `log` implements that. A change of a single voter is made directly, because any two
+//! majorities still overlap; a larger one uses a joint configuration, which the leader leaves by
+//! itself once it is committed.
 //!
-//! Two guards, without which two leaders can decide with disjoint quorums: one change at a time, and none
-//! before the leader has committed an entry of its own term (Ongaro, raft-dev, 2015).
+//! Two guards, without which two leaders can decide with disjoint quorums: one change at a time,
+//! and none before the leader has committed an entry of its own term (Ongaro, raft-dev, 2015).
 //!
-//! When a second voter joins a single one, the single one commits alone up to the entry that adds it. Otherwise
-//! a cluster of one could not grow, because the new voter is started only after it was added. That is safe: the
-//! old quorum and every new one contain the first voter, so a later leader has its vote, and with it all its
-//! entries (5.4.1).
+//! When a second voter joins a single one, the single one commits alone up to the entry that adds
+//! it. Otherwise a cluster of one could not grow, because the new voter is started only after it
+//! was added. That is safe: the old quorum and every new one contain the first voter, so a later
+//! leader has its vote, and with it all its entries (5.4.1).
 //!
-//! Left out: waiting for a learner to catch up before it is promoted. The operator can check `status` before.
+//! Left out: waiting for a learner to catch up before it is promoted. The operator can check
+//! `status` before.
 
 use std::sync::Arc;
 
@@ -28,7 +30,8 @@ impl Raft {
             return out.decline(Refusal::NotLeader { leader: self.leader });
         };
         let members = self.log.members();
-        let settled = self.log.configurations().newest_at() <= self.commit && self.may_change(leading);
+        let settled =
+            self.log.configurations().newest_at() <= self.commit && self.may_change(leading);
         if !settled || members.is_joint() || leading.transfer.is_some() || self.is_busy() {
             return out.decline(Refusal::Busy);
         }
@@ -66,8 +69,8 @@ impl Raft {
         }
     }
 
-    /// A removed leader keeps leading until its removal is committed and the others know of it (Raft section
-    /// 6).
+    /// A removed leader keeps leading until its removal is committed and the others know of it
+    /// (Raft section 6).
     pub(super) fn leave_if_removed(&mut self, out: &mut Output<Self>) {
         if matches!(self.part, Part::Leader(_))
             && self.log.configurations().newest_at() <= self.commit

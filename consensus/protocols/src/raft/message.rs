@@ -1,8 +1,9 @@
 //! The messages and log records of Raft.
 //!
-//! The paper's two RPCs are split into a message each way, named after the verbs: RequestVote/Vote and
-//! Append/Appended. An empty Append is a Heartbeat here, because it is answered at once, while Appended waits
-//! for the disk. InstallSnapshot contains the log's metadata; the state itself is sent before it.
+//! The paper's two RPCs are split into a message each way, named after the verbs: RequestVote/Vote
+//! and Append/Appended. An empty Append is a Heartbeat here, because it is answered at once, while
+//! Appended waits for the disk. InstallSnapshot contains the log's metadata; the state itself is
+//! sent before it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ epoch! {
 log_entries!(term: Term);
 
 impl Position {
-    /// Whether a log that ends here is at least as up-to-date as one that ends at `other` (Raft 5.4.1).
+    /// Whether a log that ends here is at least as up-to-date as one that ends at `other` (Raft
+    /// 5.4.1).
     pub(super) fn is_up_to_date_with(self, other: Position) -> bool {
         (self.term, self.index) >= (other.term, other.index)
     }
@@ -168,7 +170,8 @@ pub enum Record {
         /// The entry.
         entry: Entry,
     },
-    /// The log begins after a snapshot. Earlier entries after that position stay only if the log matched there.
+    /// The log begins after a snapshot. Earlier entries after that position stay only if the log
+    /// matched there.
     SnapshotBase {
         /// The last entry that the snapshot covers.
         last: Position,

@@ -1,10 +1,11 @@
-//! Raft, after Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014), and Ongaro's
-//! thesis (2014) for what the paper leaves open.
+//! Raft, after Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014),
+//! and Ongaro's thesis (2014) for what the paper leaves open.
 //!
-//! A leader, elected for a term, appends all commands to its log and replicates that to the followers. An entry
-//! of its own term that is durable at a majority is committed, with all entries before it. A candidate can only
-//! win with every committed entry in its log, because voters refuse candidates whose log is less up to date
-//! than their own. So a leader never changes its log: the followers' logs are made to match it.
+//! A leader, elected for a term, appends all commands to its log and replicates that to the
+//! followers. An entry of its own term that is durable at a majority is committed, with all entries
+//! before it. A candidate can only win with every committed entry in its log, because voters refuse
+//! candidates whose log is less up to date than their own. So a leader never changes its log: the
+//! followers' logs are made to match it.
 //!
 //! The files, in the paper's order:
 //!
@@ -25,19 +26,23 @@
 //!
 //! Choices that the paper leaves open:
 //!
-//! - *The disk is a member of the quorum.* A leader sends its entries before they are on its own disk, and
-//!   counts itself when they are (thesis 10.2.1). A leader whose disk is stuck steps down, if the others are faster.
-//! - *Proposals* of a follower are forwarded to its leader, and again after a timeout; duplicates are dropped.
-//!   The log decides their outcome: the batch is delivered, or an entry of a later term is, and then it is
-//!   refused (`crate::flow`). Without a known leader it is refused at once.
-//! - *Reads* of a follower ask the leader for an index until they get one, for two election timeouts.
-//! - *Configuration changes* take effect when appended, and are revoked when truncated. A change of one voter
-//!   is made directly, a larger one with a joint configuration, which the leader leaves by itself.
-//! - *Requests* (votes, appends) are accepted from any sender, because a lagging replica may not know its
-//!   present members (paper, section 6); *replies* count only from members.
+//! - *The disk is a member of the quorum.* A leader sends its entries before they are on its own
+//!   disk, and counts itself when they are (thesis 10.2.1). A leader whose disk is stuck steps
+//!   down, if the others are faster.
+//! - *Proposals* of a follower are forwarded to its leader, and again after a timeout; duplicates
+//!   are dropped. The log decides their outcome: the batch is delivered, or an entry of a later
+//!   term is, and then it is refused (`crate::flow`). Without a known leader it is refused at once.
+//! - *Reads* of a follower ask the leader for an index until they get one, for two election
+//!   timeouts.
+//! - *Configuration changes* take effect when appended, and are revoked when truncated. A change of
+//!   one voter is made directly, a larger one with a joint configuration, which the leader leaves
+//!   by itself.
+//! - *Requests* (votes, appends) are accepted from any sender, because a lagging replica may not
+//!   know its present members (paper, section 6); *replies* count only from members.
 //!
-//! Left out: client sessions (section 8; the state machine's business, if it wants them), and Byzantine faults:
-//! messages are only checked for their form, so that a malformed one never panics.
+//! Left out: client sessions (section 8; the state machine's business, if it wants them), and
+//! Byzantine faults: messages are only checked for their form, so that a malformed one never
+//! panics.
 
 mod compaction;
 mod election;
@@ -58,9 +63,9 @@ mod wire;
 use synod_core::{Index, Lsn, Members, NodeId, Output, Protocol, Rng, Status, Time};
 
 use crate::flow::{
-    Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _, Leadership,
-    Progress, Requests as _, Sent, Snapshots, Suspicions, TakesHints as _, TransfersLeadership as _,
-    checkpoints_ahead,
+    Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _,
+    Leadership, Progress, Requests as _, Sent, Snapshots, Suspicions, TakesHints as _,
+    TransfersLeadership as _, checkpoints_ahead,
 };
 use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
@@ -77,7 +82,8 @@ pub use options::Options;
 /// Invariants:
 /// - `commit <= log.last().index`, and never decreases; entries up to it are never truncated;
 /// - `delivered <= commit`, except for a while after a restart: the state may be ahead of the log;
-/// - `verified` never exceeds the log's end: up to there the log matches that of the leader of `term`;
+/// - `verified` never exceeds the log's end: up to there the log matches that of the leader of
+///   `term`;
 /// - everything that `send` promises is in an earlier record.
 #[derive(Clone)]
 pub struct Raft {
@@ -182,7 +188,10 @@ impl Raft {
     }
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
-        if from == self.id || from == NodeId(0) || message.term().is_some_and(|term| term.0 > NUMBER_MAX) {
+        if from == self.id
+            || from == NodeId(0)
+            || message.term().is_some_and(|term| term.0 > NUMBER_MAX)
+        {
             return;
         }
         match message {
@@ -199,14 +208,20 @@ impl Raft {
             Message::TimeoutNow { term } if self.is_invited_by(from, term) => {
                 self.campaign(Purpose::Transfer, out);
             }
-            Message::ReadIndex { life, number, index } => self.on_read_index(life, number, index, out),
+            Message::ReadIndex { life, number, index } => {
+                self.on_read_index(life, number, index, out)
+            }
             // An old request is void, and a snapshot's message came without it.
             Message::TimeoutNow { .. } | Message::InstallSnapshot { .. } => {}
             // The rest are replies and requests, which only members may send.
             _ if !self.log.members().contains(from) => {}
-            Message::Vote { term, purpose, granted } => self.on_vote(from, term, purpose, granted, out),
+            Message::Vote { term, purpose, granted } => {
+                self.on_vote(from, term, purpose, granted, out)
+            }
             Message::Appended { term, matched } => self.on_appended(from, term, matched, out),
-            Message::Rejected { term, probe, hint } => self.on_rejected(from, term, probe, hint, out),
+            Message::Rejected { term, probe, hint } => {
+                self.on_rejected(from, term, probe, hint, out)
+            }
             Message::HeartbeatAck { term, round, sent, received, durable } => {
                 self.on_heartbeat_ack(from, term, round, sent, received, durable, out);
             }

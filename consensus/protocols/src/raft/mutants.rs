@@ -1,8 +1,10 @@
-//! The rules of Raft that tests leave out, one at a time, to see whether tests and simulations notice.
+//! The rules of Raft that tests leave out, one at a time, to see whether tests and simulations
+//! notice.
 //!
-//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a small function: the
-//! election restriction in `election`, the commit rule in `replication`, the others here. Without the cargo feature
-//! `mutants` its exception is constantly false and costs nothing.
+//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a
+//! small function: the election restriction in `election`, the commit rule in `replication`, the
+//! others here. Without the cargo feature `mutants` its exception is constantly false and costs
+//! nothing.
 
 use std::sync::Arc;
 
@@ -16,9 +18,11 @@ use crate::options::{acknowledges, has_mutants, promises};
 synod_core::mutants! {
     /// Commits entries of earlier terms by counting replicas (figure 8).
     CommitOldTerm,
-    /// Changes the configuration before an entry of the leader's term is committed (raft-dev, 2015).
+    /// Changes the configuration before an entry of the leader's term is committed (raft-dev,
+    /// 2015).
     ChangeTooEarly,
-    /// Counts votes and replicas by the committed configuration, while others use the newest in the log.
+    /// Counts votes and replicas by the committed configuration, while others use the newest in the
+    /// log.
     MembersWhenCommitted,
     /// Gives a vote before it is on disk.
     VoteBeforeDisk,
@@ -26,19 +30,23 @@ synod_core::mutants! {
     AckBeforeDisk,
     /// A leader counts its own entries before they are on its disk.
     CountsItselfEarly,
-    /// A leader does not wait for its own disk's confirmation, although its own copy completes a quorum.
+    /// A leader does not wait for its own disk's confirmation, although its own copy completes a
+    /// quorum.
     ForgetsItsDisk,
     /// Serves reads before an entry of the leader's term is committed (etcd-raft 3189a66).
     ReadTooEarly,
-    /// Answers an old term's heartbeat with its round, and lets answers from a later term confirm a round of reads (etcd 21378).
+    /// Answers an old term's heartbeat with its round, and lets answers from a later term confirm a
+    /// round of reads (etcd 21378).
     ReadAcrossTerms,
     /// Judges the lease by the clock of the last heartbeat (etcd 20418).
     LeaseByOldClock,
     /// Keeps the lease after another replica was asked to start an election.
     LeaseSurvivesTransfer,
-    /// Does not notify a leader of an earlier term that its term is over: pre-vote and check-quorum lock up.
+    /// Does not notify a leader of an earlier term that its term is over: pre-vote and check-quorum
+    /// lock up.
     SilentToOldTerms,
-    /// A leader assumes that a peer has all that was sent, also when it says otherwise: one that comes back with less never catches up (etcd 10166).
+    /// A leader assumes that a peer has all that was sent, also when it says otherwise: one that
+    /// comes back with less never catches up (etcd 10166).
     NeverLooksBack,
     /// A follower commits what it has not compared with the leader's log.
     CommitUnverified,
@@ -46,21 +54,26 @@ synod_core::mutants! {
     VoteIgnoresLog,
     /// Leaves a joint configuration before it is committed.
     LeavesJointEarly,
-    /// A snapshot taken within a change keeps the outgoing half of the joint configuration alone (etcd-raft bd3c759).
+    /// A snapshot taken within a change keeps the outgoing half of the joint configuration alone
+    /// (etcd-raft bd3c759).
     SnapshotForgetsJoint,
     /// Deliveries skip an entry when many are due (etcd-raft 8ecce32).
     DeliverySkips,
     /// An index counts as durable because an earlier entry at it was (the ABA trap).
     CountsOldWrites,
-    /// A follower that suspects its leader votes at once, although the leader may still serve reads by its lease.
+    /// A follower that suspects its leader votes at once, although the leader may still serve reads
+    /// by its lease.
     HintEndsLease,
-    /// After a leader's death, a voter with a longer log than the candidate waits for its election timeout.
+    /// After a leader's death, a voter with a longer log than the candidate waits for its election
+    /// timeout.
     LongerLogWaits,
     /// Does not deduplicate forwarded batches.
     ForwardTwice,
-    /// A leader sends a snapshot from before it joined, which names no members: no peer can start from it.
+    /// A leader sends a snapshot from before it joined, which names no members: no peer can start
+    /// from it.
     SendsSnapshotWithoutMembers,
-    /// The long election timeout that was drawn while a disk hung stays in force after the disk has recovered.
+    /// The long election timeout that was drawn while a disk hung stays in force after the disk has
+    /// recovered.
     KeepsSlowTimeout,
 }
 
@@ -75,7 +88,8 @@ impl Raft {
         self.send_durably(to, vote, Mutant::VoteBeforeDisk, out);
     }
 
-    /// Votes and replicas are counted by the latest configuration in the log, committed or not (section 6).
+    /// Votes and replicas are counted by the latest configuration in the log, committed or not
+    /// (section 6).
     pub(super) fn members(&self) -> &Members {
         let late = self.has(Mutant::MembersWhenCommitted);
         if late { self.log.configurations().at(self.commit) } else { self.log.members() }
@@ -90,10 +104,11 @@ impl Raft {
         if early { self.log.last().index } else { self.disk.durable_index() }
     }
 
-    /// A leader waits for its own disk if its copy completes a quorum; and during a transfer, whose request is
-    /// repeated with the next input.
+    /// A leader waits for its own disk if its copy completes a quorum; and during a transfer, whose
+    /// request is repeated with the next input.
     pub(super) fn leader_awaits_disk(&self, leading: &LeaderState) -> bool {
-        let completes = || self.reached(self.log.last().index).is_some_and(|reached| reached > self.commit);
+        let completes =
+            || self.reached(self.log.last().index).is_some_and(|reached| reached > self.commit);
         !self.has(Mutant::ForgetsItsDisk) && (leading.transfer.is_some() || completes())
     }
 
@@ -135,7 +150,8 @@ impl Raft {
 
 /// Rules of configuration changes and snapshots.
 impl Raft {
-    /// No configuration change before an entry of the leader's own term is committed (raft-dev, 2015).
+    /// No configuration change before an entry of the leader's own term is committed (raft-dev,
+    /// 2015).
     pub(super) fn may_change(&self, leading: &LeaderState) -> bool {
         self.commit >= leading.begins_at || self.has(Mutant::ChangeTooEarly)
     }
@@ -165,15 +181,22 @@ impl Raft {
 
 /// Rules of reads.
 impl Raft {
-    /// Before it has committed an entry of its own term, a leader does not know the commit index (section 8).
+    /// Before it has committed an entry of its own term, a leader does not know the commit index
+    /// (section 8).
     pub(super) fn knows_the_commit_index(&self) -> bool {
         let Part::Leader(leading) = &self.part else { return false };
         self.commit >= leading.begins_at || self.has(Mutant::ReadTooEarly)
     }
 
-    /// A leader of an earlier term gets no answer to its round of reads, or to its clock after a restart: only the
-    /// higher term.
-    pub(super) fn answer_old_heartbeat(&self, to: NodeId, round: u64, sent: Time, out: &mut Output<Self>) {
+    /// A leader of an earlier term gets no answer to its round of reads, or to its clock after a
+    /// restart: only the higher term.
+    pub(super) fn answer_old_heartbeat(
+        &self,
+        to: NodeId,
+        round: u64,
+        sent: Time,
+        out: &mut Output<Self>,
+    ) {
         let (term, zero) = (self.term, Index::ZERO);
         out.send_early(
             to,
@@ -185,7 +208,13 @@ impl Raft {
     }
 
     /// An answer from a later term confirms no round of reads.
-    pub(super) fn ignore_later_term(&mut self, from: NodeId, term: Term, round: u64, out: &mut Output<Self>) {
+    pub(super) fn ignore_later_term(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        round: u64,
+        out: &mut Output<Self>,
+    ) {
         if term > self.term
             && self.has(Mutant::ReadAcrossTerms)
             && let Part::Leader(leading) = &mut self.part

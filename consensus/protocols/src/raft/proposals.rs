@@ -25,8 +25,8 @@ fn answers(out: &mut Output<Raft>) -> Vec<(u64, bool)> {
     out.answers.drain(..).map(answer).collect()
 }
 
-/// A delivered batch proves that earlier ones were lost, and an entry of a later term that all of earlier terms
-/// were; other replicas' proposals, and those from before a restart, prove nothing.
+/// A delivered batch proves that earlier ones were lost, and an entry of a later term that all of
+/// earlier terms were; other replicas' proposals, and those from before a restart, prove nothing.
 #[test]
 fn the_log_tells() {
     let (mut proposals, mut out) = (Proposals::default(), Output::default());
@@ -44,8 +44,8 @@ fn the_log_tells() {
     assert_eq!(answers(&mut out), [], "nothing waits any more");
 }
 
-/// A batch that a snapshot may contain, or the next leader may find, is given up after a while, and not before;
-/// one that is delivered meanwhile is not.
+/// A batch that a snapshot may contain, or the next leader may find, is given up after a while, and
+/// not before; one that is delivered meanwhile is not.
 #[test]
 fn what_cannot_be_known_is_given_up() {
     let (mut proposals, mut out) = (Proposals::default(), Output::default());
@@ -62,14 +62,15 @@ fn what_cannot_be_known_is_given_up() {
     assert_eq!(answers(&mut out), [(3, false)]);
 }
 
-/// The oldest forwarded batch is sent again with the same number, and not too often; batches in the own log are
-/// not.
+/// The oldest forwarded batch is sent again with the same number, and not too often; batches in the
+/// own log are not.
 #[test]
 fn what_is_late_is_sent_again() {
     let mut proposals = Proposals::default();
     proposals.forwarded(3, 7, batch(1), Time::ZERO);
     proposals.forwarded(3, 8, batch(2), Time::ZERO);
-    let numbers = |late: Option<(u64, Batch)>| late.map(|(number, batch)| (number, batch[0].id.number));
+    let numbers =
+        |late: Option<(u64, Batch)>| late.map(|(number, batch)| (number, batch[0].id.number));
     assert_eq!(proposals.late_at(Some(4), SECOND), None, "it was meant for another");
     assert_eq!(proposals.late_at(Some(3), SECOND), Some(Time::ZERO + SECOND));
     assert_eq!(numbers(proposals.late(3, Time::ZERO, SECOND)), None);

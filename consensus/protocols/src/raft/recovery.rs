@@ -1,12 +1,13 @@
 //! Recovery: restart from log records and a snapshot (Raft 5.5 and 7).
 //!
-//! Records restore the log, the snapshot restores the state. A crash can leave them apart, in two ways, and
-//! neither is repaired here: the log takes part with what is on disk, because that is what it promised.
+//! Records restore the log, the snapshot restores the state. A crash can leave them apart, in two
+//! ways, and neither is repaired here: the log takes part with what is on disk, because that is
+//! what it promised.
 //!
-//! - The state is ahead of the log's known commit index, if the crash came right after a snapshot. Deliveries
-//!   continue once the commit index has passed the state.
-//! - The state is behind the log's base, because its snapshot was damaged or lost. Deliveries wait for a
-//!   snapshot from the leader, and until then this replica does not start elections.
+//! - The state is ahead of the log's known commit index, if the crash came right after a snapshot.
+//!   Deliveries continue once the commit index has passed the state.
+//! - The state is behind the log's base, because its snapshot was damaged or lost. Deliveries wait
+//!   for a snapshot from the leader, and until then this replica does not start elections.
 //!
 //! The commit index is not recorded. Applied entries were committed, so it starts there.
 
@@ -55,8 +56,8 @@ impl RecoveredState {
 }
 
 impl Raft {
-    /// The log of a new cluster's member when the cluster begins with a snapshot at `at`: the same for all
-    /// members, as if they had agreed on it in the first term.
+    /// The log of a new cluster's member when the cluster begins with a snapshot at `at`: the same
+    /// for all members, as if they had agreed on it in the first term.
     #[must_use]
     pub fn founding(at: Index, members: Members) -> Vec<Record> {
         let term = Term(1);
@@ -67,9 +68,9 @@ impl Raft {
         ]
     }
 
-    /// The additional records with which a member can continue alone after the loss of the others: a
-    /// configuration without them, in an unused term. Everything in its log is then decided. Empty if it is the
-    /// only member already.
+    /// The additional records with which a member can continue alone after the loss of the others:
+    /// a configuration without them, in an unused term. Everything in its log is then decided.
+    /// Empty if it is the only member already.
     #[must_use]
     pub fn alone(me: NodeId, founders: &Members, records: &[Record]) -> Vec<Record> {
         let mut found = RecoveredState::new(founders.clone());

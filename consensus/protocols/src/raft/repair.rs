@@ -19,7 +19,9 @@ pub(super) const REPAIR: Repairable<Raft> = Repairable {
         Message::InstallSnapshot { term: Term(0), last, members }
     },
     installed: |message| match message {
-        Message::InstallSnapshot { last, members, .. } => Some(base(SnapshotBoundary { last, members })),
+        Message::InstallSnapshot { last, members, .. } => {
+            Some(base(SnapshotBoundary { last, members }))
+        }
         _ => None,
     },
 };
@@ -43,7 +45,9 @@ fn fact(record: &Record, _: &Bytes) -> Fact {
     match record.clone() {
         Record::Life(life) => Fact::Life(life),
         Record::Vote { term, voted_for } => Fact::Promises((term, voted_for).to_bytes()),
-        Record::SnapshotBase { last, members } => Fact::Base(base(SnapshotBoundary { last, members })),
+        Record::SnapshotBase { last, members } => {
+            Fact::Base(base(SnapshotBoundary { last, members }))
+        }
         Record::Entry { at, entry } => {
             Fact::Entry(outline::Entry { at, epoch: entry.term.0.into(), value: entry.body })
         }
@@ -86,8 +90,8 @@ fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
     if term > vote(own).0 { (term, None::<NodeId>).to_bytes() } else { own.clone() }
 }
 
-/// A candidate's term is durable before it asks, so no lost vote is of a later term than all peers'. In that term, a
-/// vote for itself keeps this replica from giving a second one.
+/// A candidate's term is durable before it asks, so no lost vote is of a later term than all
+/// peers'. In that term, a vote for itself keeps this replica from giving a second one.
 fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {
     let term = peers.iter().map(|(_, promises)| vote(promises).0).fold(vote(own).0, Term::max);
     Ok(Inference {

@@ -1,13 +1,14 @@
 //! Log replication and commitment (Raft 5.3, 5.4.2; thesis 10.2.1 for the leader's disk).
 //!
-//! Appends are pipelined: once a peer's log is known to match, they are sent without waiting for replies, up to
-//! a window. Losses are detected in one of three ways: the next append does not match and is rejected; the
-//! reply to a heartbeat contains the peer's position; or the peer does not answer at all.
+//! Appends are pipelined: once a peer's log is known to match, they are sent without waiting for
+//! replies, up to a window. Losses are detected in one of three ways: the next append does not
+//! match and is rejected; the reply to a heartbeat contains the peer's position; or the peer does
+//! not answer at all.
 //!
-//! Repair takes one round trip for each *term* in which the logs differ, not for each entry: a rejection
-//! contains the last position at which the follower's log may match the leader's, and the leader then finds the
-//! last position at which its own log may match that one. Between two such positions both logs have terms that
-//! the other lacks.
+//! Repair takes one round trip for each *term* in which the logs differ, not for each entry: a
+//! rejection contains the last position at which the follower's log may match the leader's, and the
+//! leader then finds the last position at which its own log may match that one. Between two such
+//! positions both logs have terms that the other lacks.
 
 use synod_core::quorum;
 use synod_core::{Index, NodeId, Output, Time};
@@ -43,21 +44,25 @@ impl Raft {
             while peer.may_send(self.options.inflight_max) {
                 if peer.next < self.log.first() {
                     let (term, base, now) = (self.term, self.log.base().index, self.now);
-                    self.snapshots.send((id, peer), base, now, out, |end| Raft::installing(term, end));
+                    self.snapshots
+                        .send((id, peer), base, now, out, |end| Raft::installing(term, end));
                     break;
                 }
                 let append = self.log.next_append(peer, self.options.append_bytes_max, self.now);
                 let Some((previous, entries)) = append else { break };
                 peer.told = self.commit;
-                // Early: the leader's own disk works in parallel, and counts only when it is done (thesis
-                // 10.2.1). The term has been durable since the election.
+                // Early: the leader's own disk works in parallel, and counts only when it is done
+                // (thesis 10.2.1). The term has been durable since the election.
                 let commit = self.commit;
                 out.send_early(id, Message::Append { term: self.term, previous, entries, commit });
             }
             if peer.flow == Flow::Replicate && peer.told < self.commit {
                 peer.told = self.commit;
                 // A commit is a fact, and the next append repeats it: the client comes first.
-                out.send_low_priority(id, Message::Committed { term: self.term, commit: self.commit });
+                out.send_low_priority(
+                    id,
+                    Message::Committed { term: self.term, commit: self.commit },
+                );
             }
         }
     }
@@ -72,8 +77,8 @@ impl Raft {
         }
     }
 
-    /// The commit rule. An entry of an earlier term may be on a majority and still be overwritten (figure 8): it is committed
-    /// together with one of this term (5.4.2).
+    /// The commit rule. An entry of an earlier term may be on a majority and still be overwritten
+    /// (figure 8): it is committed together with one of this term (5.4.2).
     fn may_commit(&self, leading: &LeaderState, reached: Index) -> bool {
         reached >= leading.begins_at || self.has(Mutant::CommitOldTerm)
     }
@@ -97,7 +102,10 @@ impl Raft {
         if self.options.check_quorum && !self.has_quorum() {
             return self.step_down();
         }
-        if self.disk.is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after)) {
+        if self
+            .disk
+            .is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
+        {
             self.invite_heir(out);
             return self.step_down();
         }
@@ -118,7 +126,13 @@ impl Raft {
 
     // The follower's side.
 
-    pub(super) fn on_append(&mut self, from: NodeId, term: Term, sent: Sent<Entry>, out: &mut Output<Self>) {
+    pub(super) fn on_append(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        sent: Sent<Entry>,
+        out: &mut Output<Self>,
+    ) {
         let mut sent = sent;
         if !sent.could_be_of(term) {
             return;
@@ -130,9 +144,10 @@ impl Raft {
             return;
         }
         if self.is_crowded(self.options.backlog_bytes_max) {
-            // The rest is sent again when there is room. Decided entries need none, because they are delivered
-            // at once. And one more entry must be accepted: otherwise entries from a restart, not known to be
-            // decided, would block a new leader's first entry for ever, and so their own decision.
+            // The rest is sent again when there is room. Decided entries need none, because they
+            // are delivered at once. And one more entry must be accepted: otherwise entries from a
+            // restart, not known to be decided, would block a new leader's first entry for ever,
+            // and so their own decision.
             sent.truncate(sent.decided.max(self.log.last().index.next()));
         }
         let end = sent.end();
@@ -185,11 +200,21 @@ impl Raft {
             return;
         }
         if let Some(leader) = self.leader {
-            self.acknowledge(leader, Message::Appended { term: self.term, matched: self.verified }, out);
+            self.acknowledge(
+                leader,
+                Message::Appended { term: self.term, matched: self.verified },
+                out,
+            );
         }
     }
 
-    pub(super) fn on_heartbeat(&mut self, from: NodeId, term: Term, beat: Heartbeat, out: &mut Output<Self>) {
+    pub(super) fn on_heartbeat(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        beat: Heartbeat,
+        out: &mut Output<Self>,
+    ) {
         let Heartbeat { decided, round, sent } = beat;
         if !self.follow(from, term, out) {
             if self.tells_old_leaders(term) {
@@ -205,29 +230,51 @@ impl Raft {
         }
         // Durable entries of this term are confirmed again, in case the acknowledgement was lost.
         let term_is_durable = self.disk.holds(self.vote_lsn);
-        let durable =
-            if term_is_durable { self.verified.min(self.disk.durable_index()) } else { Index::ZERO };
+        let durable = if term_is_durable {
+            self.verified.min(self.disk.durable_index())
+        } else {
+            Index::ZERO
+        };
         let received = self.verified;
-        // Early: it reports the state when the heartbeat arrived. An earlier vote for a later leader would be
-        // on this replica's disk; later votes cannot make an earlier read stale.
-        out.send_early(from, Message::HeartbeatAck { term: self.term, round, sent, received, durable });
+        // Early: it reports the state when the heartbeat arrived. An earlier vote for a later
+        // leader would be on this replica's disk; later votes cannot make an earlier read stale.
+        out.send_early(
+            from,
+            Message::HeartbeatAck { term: self.term, round, sent, received, durable },
+        );
     }
 
-    pub(super) fn on_committed(&mut self, from: NodeId, term: Term, commit: Index, out: &mut Output<Self>) {
+    pub(super) fn on_committed(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        commit: Index,
+        out: &mut Output<Self>,
+    ) {
         if self.follow(from, term, out) {
             self.commit_up_to(commit);
         }
     }
 
-    /// The leader has committed up to `commit`; this replica commits as far as its log is known to match.
+    /// The leader has committed up to `commit`; this replica commits as far as its log is known to
+    /// match.
     pub(super) fn commit_up_to(&mut self, commit: Index) {
-        debug_assert!(self.verified <= self.log.last().index, "what is not here cannot be verified");
+        debug_assert!(
+            self.verified <= self.log.last().index,
+            "what is not here cannot be verified"
+        );
         self.commit = self.commit.max(commit.min(self.known_to_match()));
     }
 
     // The leader's side, again.
 
-    pub(super) fn on_appended(&mut self, from: NodeId, term: Term, matched: Index, out: &mut Output<Self>) {
+    pub(super) fn on_appended(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        matched: Index,
+        out: &mut Output<Self>,
+    ) {
         self.see_term(term, out);
         let (first, last) = (self.log.first(), self.log.last().index);
         if let Some(peer) = self.heard_in(from, term)

@@ -1,12 +1,13 @@
-//! Ben-Or's consensus in a network that loses, doubles and reorders, among replicas that stop and come back: all decide, they decide the same,
-//! and what somebody wished for; and each rule that is left out is noticed.
+//! Ben-Or's consensus in a network that loses, doubles and reorders, among replicas that stop and
+//! come back: all decide, they decide the same, and what somebody wished for; and each rule that is
+//! left out is noticed.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Batch, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output, Protocol,
-    Recovered, Rng, SendCondition, Time, Wire,
+    Batch, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output,
+    Protocol, Recovered, Rng, SendCondition, Time, Wire,
 };
 use synod_protocols::benor::{BenOr, Message, Options, Record};
 
@@ -43,7 +44,8 @@ impl Network {
     fn new(nodes: u64, seed: u64, options: &Options) -> Network {
         let members = Members::of((1..=nodes).map(NodeId));
         let (rng, now, options) = (Rng::new(seed), Time(1), options.clone());
-        let mut network = Network { rng, now, options, members, replicas: Vec::new(), flying: Vec::new() };
+        let mut network =
+            Network { rng, now, options, members, replicas: Vec::new(), flying: Vec::new() };
         for id in (1..=nodes).map(NodeId) {
             let replica = network.open(id, Vec::new());
             network.replicas.push(replica);
@@ -53,7 +55,8 @@ impl Network {
 
     fn open(&mut self, id: NodeId, disk: Vec<Record>) -> Replica {
         let seed = self.rng.next_u64();
-        let config = Config { id, members: self.members.clone(), seed, options: self.options.clone() };
+        let config =
+            Config { id, members: self.members.clone(), seed, options: self.options.clone() };
         let mut out = Output::default();
         let found = Recovered { records: disk.clone(), ..Recovered::default() };
         let protocol = BenOr::open(&config, found, self.now, &mut out);
@@ -147,14 +150,22 @@ fn run(seed: u64, options: &Options) -> Result<u64, String> {
         for replica in &network.replicas {
             let Some(value) = replica.protocol.decision() else { continue };
             if *decided.get_or_insert(value) != value {
-                return Err(format!("seed {seed}: {:?} decides {value}, and others did not", replica.id));
+                return Err(format!(
+                    "seed {seed}: {:?} decides {value}, and others did not",
+                    replica.id
+                ));
             }
             if !wishes.contains(&value) {
                 return Err(format!("seed {seed}: nobody wished for {value}"));
             }
         }
         if network.replicas.iter().all(|replica| replica.delivered.is_some()) {
-            return Ok(network.replicas.iter().map(|replica| replica.protocol.round()).max().unwrap_or(0));
+            return Ok(network
+                .replicas
+                .iter()
+                .map(|replica| replica.protocol.round())
+                .max()
+                .unwrap_or(0));
         }
     }
     // A single replica whose wish was lost with its disk has no peer to ask.

@@ -1,5 +1,6 @@
-//! Compatibility of log records and messages with every later release: the encodings of all messages and
-//! records stay as they are. Random bytes are refused, or decode to a value with the same encoding.
+//! Compatibility of log records and messages with every later release: the encodings of all
+//! messages and records stay as they are. Random bytes are refused, or decode to a value with the
+//! same encoding.
 
 use std::fmt::Debug;
 
@@ -16,7 +17,8 @@ fn fingerprint<T: Wire + Debug>() -> String {
     for _ in 0..TRIES {
         let small = rng.below(4) > 0;
         let length = 1 + rng.below(40) as usize;
-        let mut bytes: Vec<u8> = (0..length).map(|_| rng.below(if small { 4 } else { 256 }) as u8).collect();
+        let mut bytes: Vec<u8> =
+            (0..length).map(|_| rng.below(if small { 4 } else { 256 }) as u8).collect();
         bytes[0] = rng.below(24) as u8;
         let mut reader = synod_core::wire::Reader::new(Bytes::from(bytes));
         let Ok(value) = T::decode(&mut reader) else { continue };
@@ -35,7 +37,11 @@ fn fingerprint<T: Wire + Debug>() -> String {
 }
 
 fn both<P: Protocol<Message: Debug, Record: Debug>>(name: &str) -> String {
-    format!("{name}: messages {}, records {}\n", fingerprint::<P::Message>(), fingerprint::<P::Record>())
+    format!(
+        "{name}: messages {}, records {}\n",
+        fingerprint::<P::Message>(),
+        fingerprint::<P::Record>()
+    )
 }
 
 #[test]
@@ -59,5 +65,8 @@ causal: messages 976f03233174bfb5 of 328, records 966b48f1c74d9ccc of 108
 pbft: messages f748d65213c7c030 of 753, records be756be4fb031006 of 3321
 pow: messages aa129adf18d2d840 of 1093, records cbf29ce484222325 of 0
 ";
-    assert_eq!(found, expected, "an encoding has changed: logs that members wrote would be misread");
+    assert_eq!(
+        found, expected,
+        "an encoding has changed: logs that members wrote would be misread"
+    );
 }

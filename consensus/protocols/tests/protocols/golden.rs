@@ -1,7 +1,7 @@
 //! Golden traces: the figures of the papers, and a script for each feature, replayed step by step.
 //!
-//! A trace is a script with its effects; see `synod_sim::script` for the format. `SYNOD_UPDATE=1` updates the
-//! traces: check the difference before you commit it.
+//! A trace is a script with its effects; see `synod_sim::script` for the format. `SYNOD_UPDATE=1`
+//! updates the traces: check the difference before you commit it.
 
 use std::path::Path;
 
@@ -37,7 +37,8 @@ traces! {
     pbft: "pbft" of Pbft, Total, pbft::Options::set, 14;
     /// Synchronous primary-backup.
     primary_backup: "primary-backup" of PrimaryBackup, Total, backup::Options::set, 15;
-    /// Asynchronous primary-backup. A failover may undo applied commands, so positions are not compared.
+    /// Asynchronous primary-backup. A failover may undo applied commands, so positions are not
+    /// compared.
     primary_backup_async: "primary-backup-async" of PrimaryBackup, Causal, backup::Options::set, 5;
     /// Multi-Paxos.
     multipaxos: "multipaxos" of multipaxos::MultiPaxos, Total, multipaxos::Options::set, 20;

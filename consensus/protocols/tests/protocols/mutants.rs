@@ -1,7 +1,9 @@
-//! Raft, Multi-Paxos and Paxos with one rule removed at a time: some golden trace must have other effects.
+//! Raft, Multi-Paxos and Paxos with one rule removed at a time: some golden trace must have other
+//! effects.
 //!
-//! `cargo test -p synod-protocols --features mutants mutants:: -- --nocapture` prints which. A mutant that needs
-//! several unlikely events is left to the simulator: `synod simulate mutants` searches for all of them.
+//! `cargo test -p synod-protocols --features mutants mutants:: -- --nocapture` prints which. A
+//! mutant that needs several unlikely events is left to the simulator: `synod simulate mutants`
+//! searches for all of them.
 
 use std::path::Path;
 

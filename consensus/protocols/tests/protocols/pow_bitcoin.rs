@@ -1,22 +1,27 @@
-//! Headers and difficulty follow Bitcoin's format and rules: on a chain mined here, and on Bitcoin's own blocks.
+//! Headers and difficulty follow Bitcoin's format and rules: on a chain mined here, and on
+//! Bitcoin's own blocks.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use synod_core::{Rng, Wire};
 use synod_protocols::pow::{
-    BadBits, BadWork, HEADER_BYTES, Hash, Header, Mining, Options, U256, bits_of, check_chain, retarget,
-    target_of, work_of,
+    BadBits, BadWork, HEADER_BYTES, Hash, Header, Mining, Options, U256, bits_of, check_chain,
+    retarget, target_of, work_of,
 };
 
 /// The directory of public test files, laid out as `testdata/README.md` describes.
 fn oracles() -> PathBuf {
-    std::env::var_os("SYNOD_ORACLES").expect("SYNOD_ORACLES names the directory of public test files").into()
+    std::env::var_os("SYNOD_ORACLES")
+        .expect("SYNOD_ORACLES names the directory of public test files")
+        .into()
 }
 
 fn bytes(hex: &str) -> Vec<u8> {
     assert!(hex.len().is_multiple_of(2));
-    (0..hex.len() / 2).map(|at| u8::from_str_radix(&hex[at * 2..at * 2 + 2], 16).expect("hex")).collect()
+    (0..hex.len() / 2)
+        .map(|at| u8::from_str_radix(&hex[at * 2..at * 2 + 2], 16).expect("hex"))
+        .collect()
 }
 
 /// Bitcoin's rules and its genesis block.
@@ -86,15 +91,17 @@ fn a_mined_chain_is_valid() {
     for height in 0..255 {
         let parent = headers[height];
         let next = Header { previous: parent.hash(), time: parent.time + 600, ..parent };
-        let mined =
-            (0..).map(|nonce| Header { nonce, ..next }).find(|header| header.check_work(limit).is_ok());
+        let mined = (0..)
+            .map(|nonce| Header { nonce, ..next })
+            .find(|header| header.check_work(limit).is_ok());
         headers.push(mined.expect("a nonce"));
     }
     judge(&headers, &options);
 }
 
-/// Targets small enough for the rule to be computed in 128 bits: proportional to the duration, by a factor of at most
-/// four, never above the limit, and truncated to the leading bytes in the compact form.
+/// Targets small enough for the rule to be computed in 128 bits: proportional to the duration, by a
+/// factor of at most four, never above the limit, and truncated to the leading bytes in the compact
+/// form.
 #[test]
 fn retargeting_agrees_with_integer_arithmetic() {
     const PERIOD: u64 = 14 * 24 * 3600;
@@ -103,8 +110,8 @@ fn retargeting_agrees_with_integer_arithmetic() {
         let (target, limit) = (rng.between(1 << 30, 1 << 60), rng.between(1 << 59, 1 << 61));
         let (first, last) = (rng.below(2 * PERIOD), rng.below(7 * PERIOD));
         let duration = last.saturating_sub(first).clamp(PERIOD / 4, PERIOD * 4);
-        let expected =
-            (u128::from(target) * u128::from(duration) / u128::from(PERIOD)).min(limit.into()) as u64;
+        let expected = (u128::from(target) * u128::from(duration) / u128::from(PERIOD))
+            .min(limit.into()) as u64;
         let found = retarget(U256::of(target), first as u32, last as u32, PERIOD, U256::of(limit));
         assert_eq!(found, U256::of(expected), "{target} from {first} to {last}");
         // The mantissa has 23 bits, because the 24th is a sign.
@@ -125,12 +132,14 @@ fn oracle_bitcoins_headers_are_valid() {
     for (header, line) in headers[1..].iter().zip(text.lines()) {
         assert_eq!(header.to_bytes(), bytes(line), "bit for bit");
     }
-    let work =
-        headers.iter().fold(U256::ZERO, |sum, it| sum.plus(work_of(target_of(it.bits).expect("a target"))));
+    let work = headers
+        .iter()
+        .fold(U256::ZERO, |sum, it| sum.plus(work_of(target_of(it.bits).expect("a target"))));
     assert_eq!(work, U256::of(256 * 0x1_0001_0001), "2^32 hashes and a little for each");
 }
 
-/// Every vector of Bitcoin's own test of the retarget rule gives its bits (`pow_tests.cpp`, MIT licence).
+/// Every vector of Bitcoin's own test of the retarget rule gives its bits (`pow_tests.cpp`, MIT
+/// licence).
 #[test]
 #[ignore = "public test files: .ci/oracles"]
 fn oracle_the_retarget_vectors_hold() {
@@ -144,19 +153,27 @@ fn oracle_the_retarget_vectors_hold() {
     // A few lines of JSON need no parser.
     let field = |part: &str, name: &str| -> String {
         let rest = part.split_once(&format!("\"{name}\":")).expect("the field is there").1;
-        rest.trim_start().trim_start_matches('"').chars().take_while(char::is_ascii_alphanumeric).collect()
+        rest.trim_start()
+            .trim_start_matches('"')
+            .chars()
+            .take_while(char::is_ascii_alphanumeric)
+            .collect()
     };
     let parts: Vec<&str> = text.split('{').skip(1).collect();
     assert_eq!(parts.len(), 4);
     for part in parts {
         let hex = |name| u32::from_str_radix(&field(part, name), 16).expect("bits");
         let number = |name| field(part, name).parse::<u32>().expect("a time");
-        assert_eq!(next(hex("bits"), number("first_time"), number("last_time")), hex("next_bits"), "{part}");
+        assert_eq!(
+            next(hex("bits"), number("first_time"), number("last_time")),
+            hex("next_bits"),
+            "{part}"
+        );
     }
 }
 
-/// A header of 79 or 81 bytes is refused; bits of zero, below zero, beyond 256 bits or above the limit each
-/// give their own error.
+/// A header of 79 or 81 bytes is refused; bits of zero, below zero, beyond 256 bits or above the
+/// limit each give their own error.
 #[test]
 fn bad_headers_are_told_apart() {
     let (options, genesis) = bitcoin();

@@ -26,7 +26,8 @@ impl Bench {
     }
 
     fn with(options: Options, found: Recovered<Record>) -> Bench {
-        let config = Config { id: NodeId(1), members: Members::of((1..=3).map(NodeId)), seed: 7, options };
+        let config =
+            Config { id: NodeId(1), members: Members::of((1..=3).map(NodeId)), seed: 7, options };
         let (mut out, now) = (Output::default(), Time(1));
         let raft = Raft::open(&config, found, now, &mut out);
         let mut bench = Bench { raft, out, now };
@@ -56,7 +57,10 @@ fn entry(term: u64, word: &'static str) -> Entry {
     let id = CommandId { origin: NodeId(9), number: term };
     Entry {
         term: Term(term),
-        body: Body::Batch(Arc::from([Command { id, payload: Bytes::from_static(word.as_bytes()) }])),
+        body: Body::Batch(Arc::from([Command {
+            id,
+            payload: Bytes::from_static(word.as_bytes()),
+        }])),
     }
 }
 
@@ -64,8 +68,8 @@ fn append(term: u64, previous: Position, entries: Vec<Entry>) -> Message {
     Message::Append { term: Term(term), previous, entries, commit: Index(0) }
 }
 
-/// Index 2 is written in term 1, truncated, and written again in term 2. Returns the confirmed durable index
-/// after the old entry, the new term and the new entry are on disk.
+/// Index 2 is written in term 1, truncated, and written again in term 2. Returns the confirmed
+/// durable index after the old entry, the new term and the new entry are on disk.
 fn confirmed_after_rewriting(options: Options) -> [Index; 3] {
     let mut bench = Bench::with(options, Recovered::default());
     bench.hear(2, append(1, at(0, 0), vec![entry(1, "a"), entry(1, "old")]));
@@ -75,11 +79,15 @@ fn confirmed_after_rewriting(options: Options) -> [Index; 3] {
     [0, 1, 2].map(|more| {
         bench.step(Input::Durable(Lsn(old.0 + more)));
         bench.said();
-        bench.hear(3, Message::Heartbeat { term: Term(2), commit: Index(0), round: 0, sent: Time(0) });
+        bench.hear(
+            3,
+            Message::Heartbeat { term: Term(2), commit: Index(0), round: 0, sent: Time(0) },
+        );
         match bench.said().pop() {
-            Some((Message::HeartbeatAck { received: Index(2), durable, .. }, SendCondition::Early)) => {
-                durable
-            }
+            Some((
+                Message::HeartbeatAck { received: Index(2), durable, .. },
+                SendCondition::Early,
+            )) => durable,
             other => panic!("a heartbeat is answered at once: {other:?}"),
         }
     })
@@ -106,15 +114,23 @@ fn promises_wait_and_the_rest_does_not() {
     let mut bench = Bench::new(Recovered::default());
     let ask = |term, purpose| Message::RequestVote { term: Term(term), last: at(0, 0), purpose };
     bench.hear(2, ask(1, Purpose::Probe));
-    assert!(matches!(bench.said()[..], [(Message::Vote { granted: true, .. }, SendCondition::Early)]));
+    assert!(matches!(
+        bench.said()[..],
+        [(Message::Vote { granted: true, .. }, SendCondition::Early)]
+    ));
     bench.hear(2, ask(1, Purpose::Election));
     let vote = bench.out.written();
     match bench.said()[..] {
-        [(Message::Vote { granted: true, .. }, SendCondition::Durable(mark))] => assert_eq!(mark, vote),
+        [(Message::Vote { granted: true, .. }, SendCondition::Durable(mark))] => {
+            assert_eq!(mark, vote)
+        }
         ref other => panic!("{other:?}"),
     }
     bench.hear(3, ask(1, Purpose::Election));
-    assert!(matches!(bench.said()[..], [(Message::Vote { granted: false, .. }, SendCondition::Early)]));
+    assert!(matches!(
+        bench.said()[..],
+        [(Message::Vote { granted: false, .. }, SendCondition::Early)]
+    ));
     bench.hear(2, append(1, at(0, 0), vec![entry(1, "a")]));
     match bench.said()[..] {
         [(Message::Appended { matched: Index(1), .. }, SendCondition::Durable(mark))] => {
@@ -126,14 +142,18 @@ fn promises_wait_and_the_rest_does_not() {
     assert!(matches!(bench.said()[..], [(Message::Rejected { .. }, SendCondition::Early)]));
 }
 
-/// A late heartbeat of an old term is answered with the new term alone: the old leader may lead again, and
-/// restarts its rounds and its clock. (Seed 1724 of the simulator: a reply to a round of three terms before
-/// confirmed a read.)
+/// A late heartbeat of an old term is answered with the new term alone: the old leader may lead
+/// again, and restarts its rounds and its clock. (Seed 1724 of the simulator: a reply to a round of
+/// three terms before confirmed a read.)
 #[test]
 fn an_old_heartbeat_confirms_nothing_in_a_new_term() {
     let mut bench = Bench::new(Recovered::default());
-    let heartbeat =
-        |term, round| Message::Heartbeat { term: Term(term), commit: Index(0), round, sent: Time(5) };
+    let heartbeat = |term, round| Message::Heartbeat {
+        term: Term(term),
+        commit: Index(0),
+        round,
+        sent: Time(5),
+    };
     bench.hear(2, heartbeat(4, 1));
     bench.said();
     bench.hear(2, heartbeat(1, 38));
@@ -141,7 +161,8 @@ fn an_old_heartbeat_confirms_nothing_in_a_new_term() {
     assert_eq!(said, [Message::Appended { term: Term(4), matched: Index(0) }]);
 }
 
-/// A candidate is elected only once its own vote is durable, even if the others have answered before.
+/// A candidate is elected only once its own vote is durable, even if the others have answered
+/// before.
 #[test]
 fn ones_own_vote_counts_when_it_is_durable() {
     let mut bench = Bench::new(Recovered::default());
@@ -150,16 +171,23 @@ fn ones_own_vote_counts_when_it_is_durable() {
     bench.step(Input::Timeout);
     bench.hear(2, Message::Vote { term: Term(1), purpose: Purpose::Probe, granted: true });
     let vote = bench.out.written();
-    assert_eq!(bench.out.records.last(), Some(&Record::Vote { term: Term(1), voted_for: Some(NodeId(1)) }));
+    assert_eq!(
+        bench.out.records.last(),
+        Some(&Record::Vote { term: Term(1), voted_for: Some(NodeId(1)) })
+    );
     assert_eq!(bench.raft.status().role, synod_core::Role::Candidate);
     bench.step(Input::Durable(vote));
-    assert_eq!(bench.raft.status().role, synod_core::Role::Candidate, "one of three is no majority");
+    assert_eq!(
+        bench.raft.status().role,
+        synod_core::Role::Candidate,
+        "one of three is no majority"
+    );
     bench.hear(2, Message::Vote { term: Term(1), purpose: Purpose::Election, granted: true });
     assert_eq!(bench.raft.status().role, synod_core::Role::Leader);
 }
 
-/// After a crash the state may be ahead of the log (a snapshot was saved, its records were not): deliveries
-/// continue after the state, once that much is known to be committed.
+/// After a crash the state may be ahead of the log (a snapshot was saved, its records were not):
+/// deliveries continue after the state, once that much is known to be committed.
 #[test]
 fn a_state_ahead_of_its_log_is_not_replayed() {
     let records = vec![
@@ -170,7 +198,8 @@ fn a_state_ahead_of_its_log_is_not_replayed() {
     let snapshot = Some(SnapshotRef::in_memory(Index(3), Bytes::from_static(b"abc")));
     let mut bench = Bench::new(Recovered { records, snapshot, ..Default::default() });
     let more = vec![entry(1, "c"), entry(1, "d")];
-    let message = Message::Append { term: Term(1), previous: at(2, 1), entries: more, commit: Index(4) };
+    let message =
+        Message::Append { term: Term(1), previous: at(2, 1), entries: more, commit: Index(4) };
     bench.hear(2, message);
     let delivered: Vec<String> =
         bench.out.deliveries.iter().map(|delivery| format!("{delivery:?}")).collect();
@@ -178,8 +207,8 @@ fn a_state_ahead_of_its_log_is_not_replayed() {
     assert!(delivered[0].contains("at: @4"), "{delivered:?}");
 }
 
-/// A replica whose state is older than its log (its snapshot was damaged) does everything but lead, and asks
-/// its leader for a snapshot.
+/// A replica whose state is older than its log (its snapshot was damaged) does everything but lead,
+/// and asks its leader for a snapshot.
 #[test]
 fn a_state_behind_its_log_asks_for_a_snapshot() {
     let members = Arc::new(Members::of((1..=3).map(NodeId)));
@@ -201,15 +230,23 @@ fn a_state_behind_its_log_asks_for_a_snapshot() {
     bench.step(Input::Installed { from: NodeId(2), message, snapshot });
     bench.hear(2, append(1, at(6, 1), vec![]));
     bench.hear(2, Message::Committed { term: Term(1), commit: Index(6) });
-    assert_eq!(bench.out.deliveries.len(), 2, "the state, and what follows it: {:?}", bench.out.deliveries);
+    assert_eq!(
+        bench.out.deliveries.len(),
+        2,
+        "the state, and what follows it: {:?}",
+        bench.out.deliveries
+    );
 }
 
-/// A leader whose state is ahead of its log's commit index can bring a new voter up to date with its latest
-/// snapshot, though nothing can be committed before that.
+/// A leader whose state is ahead of its log's commit index can bring a new voter up to date with
+/// its latest snapshot, though nothing can be committed before that.
 #[test]
 fn a_leader_knows_what_its_own_state_holds() {
     let records = vec![
-        Record::SnapshotBase { last: at(2, 1), members: Arc::new(Members::of([NodeId(1), NodeId(2)])) },
+        Record::SnapshotBase {
+            last: at(2, 1),
+            members: Arc::new(Members::of([NodeId(1), NodeId(2)])),
+        },
         Record::Entry { at: Index(3), entry: entry(1, "c") },
     ];
     let snapshot = Some(SnapshotRef::in_memory(Index(3), Bytes::from_static(b"abc")));
@@ -224,16 +261,20 @@ fn a_leader_knows_what_its_own_state_holds() {
     bench.said();
     bench.hear(2, Message::Rejected { term, probe: Index(3), hint: at(0, 0) });
     match &bench.said()[..] {
-        [(Message::InstallSnapshot { last, .. }, SendCondition::Snapshot)] => assert_eq!(*last, at(3, 1)),
+        [(Message::InstallSnapshot { last, .. }, SendCondition::Snapshot)] => {
+            assert_eq!(*last, at(3, 1))
+        }
         other => panic!("the newest snapshot is sent: {other:?}"),
     }
 }
 
 /// The leader of a cluster of one.
 fn alone(options: Options) -> Bench {
-    let found = vec![Record::SnapshotBase { last: at(1, 1), members: Arc::new(Members::of([NodeId(1)])) }];
+    let found =
+        vec![Record::SnapshotBase { last: at(1, 1), members: Arc::new(Members::of([NodeId(1)])) }];
     let snapshot = Some(SnapshotRef::in_memory(Index(1), Bytes::from_static(b"state")));
-    let mut bench = Bench::with(options, Recovered { records: found, snapshot, ..Default::default() });
+    let mut bench =
+        Bench::with(options, Recovered { records: found, snapshot, ..Default::default() });
     bench.step(Input::Durable(bench.out.written()));
     bench.now = Time(10_000_000_000);
     bench.step(Input::Timeout);
@@ -253,7 +294,8 @@ fn propose(bench: &mut Bench) {
 /// However long a snapshot takes to write, proposals go on once its checkpoint is begun.
 #[test]
 fn a_slow_snapshot_stops_no_proposals() {
-    let mut bench = alone(Options { log_bytes_max: 10_000, backlog_bytes_max: 160_000, ..options() });
+    let mut bench =
+        alone(Options { log_bytes_max: 10_000, backlog_bytes_max: 160_000, ..options() });
     let decide = |bench: &mut Bench| {
         for _ in 0..5000 {
             propose(bench);
@@ -274,7 +316,8 @@ fn a_slow_snapshot_stops_no_proposals() {
     assert!(kept(&bench) as u64 >= bench.raft.status().decided.0 - at.0 && kept(&bench) > 1000);
 }
 
-/// Entries above a snapshot that is written for a lagging peer stay, up to four times the usual limit.
+/// Entries above a snapshot that is written for a lagging peer stay, up to four times the usual
+/// limit.
 #[test]
 fn a_peer_can_continue_from_the_snapshot_that_it_wanted() {
     let options = Options { log_bytes_max: 10_000, backlog_bytes_max: 160_000, ..options() };
@@ -301,14 +344,19 @@ fn a_peer_can_continue_from_the_snapshot_that_it_wanted() {
     assert!(bench.raft.checkpoint_ahead(&mut Vec::new()));
     bench.raft.checkpoint_begun();
     decide(&mut bench, 1000);
-    assert!((300..420).contains(&kept(&bench)), "{} entries of about 100 bytes in 40,000", kept(&bench));
+    assert!(
+        (300..420).contains(&kept(&bench)),
+        "{} entries of about 100 bytes in 40,000",
+        kept(&bench)
+    );
 }
 
-/// A leader keeps delivered entries only up to its limit, and accepts no more once undroppable ones reach the
-/// backlog's: with a disconnected peer, or a stuck disk, memory stays bounded.
+/// A leader keeps delivered entries only up to its limit, and accepts no more once undroppable ones
+/// reach the backlog's: with a disconnected peer, or a stuck disk, memory stays bounded.
 #[test]
 fn memory_is_bounded() {
-    let mut bench = alone(Options { log_bytes_max: 10_000, backlog_bytes_max: 40_000, ..options() });
+    let mut bench =
+        alone(Options { log_bytes_max: 10_000, backlog_bytes_max: 40_000, ..options() });
     for _ in 0..1000 {
         propose(&mut bench);
         bench.step(Input::Durable(bench.out.written()));

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{
-    Command, CommandId, Config, Described, Input, Members, NodeId, Output, Protocol, Recovered, Time,
+    Command, CommandId, Config, Described, Input, Members, NodeId, Output, Protocol, Recovered,
+    Time,
 };
 use synod_protocols::{backup::PrimaryBackup, multipaxos::MultiPaxos, paxos::Paxos, raft::Raft};
 
@@ -50,7 +51,10 @@ impl<P: Described> Alone<P> {
         for _ in 0..PROPOSALS {
             self.proposed += 1;
             let id = CommandId { origin: NodeId(1), number: self.proposed };
-            self.step(Input::Propose(Arc::from([Command { id, payload: Bytes::from_static(&[0; 100]) }])));
+            self.step(Input::Propose(Arc::from([Command {
+                id,
+                payload: Bytes::from_static(&[0; 100]),
+            }])));
         }
         self.replica.status().decided.0 - before.0
     }

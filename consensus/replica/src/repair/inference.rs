@@ -1,11 +1,11 @@
 //! Infers an outline for a replica that does not know what it has lost.
 //!
-//! It may have voted for any peer, and acknowledged any entry. So it hears from every voter, and takes on the newest
-//! promises and the most advanced log among them. That covers what it has lost, if every quorum has a member that has
-//! lost nothing.
+//! It may have voted for any peer, and acknowledged any entry. So it hears from every voter, and
+//! takes on the newest promises and the most advanced log among them. That covers what it has lost,
+//! if every quorum has a member that has lost nothing.
 //!
-//! Every voter answers twice. A peer may have used a lost vote after another peer's first answer, and then have lost
-//! its own records; the second answers show the effect.
+//! Every voter answers twice. A peer may have used a lost vote after another peer's first answer,
+//! and then have lost its own records; the second answers show the effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,12 +26,16 @@ impl Repair {
         self.merge_outlines(&self.witnesses()?)
     }
 
-    /// The newest promises and the most advanced log among these members, which may include this one.
+    /// The newest promises and the most advanced log among these members, which may include this
+    /// one.
     pub(super) fn merge_outlines(&self, witnesses: &[NodeId]) -> Result<Outline, String> {
-        let outline_of =
-            |id: &NodeId| if *id == self.me { &self.outline } else { &self.peers[id].inventory.outline };
-        let promises: Vec<_> = witnesses.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
-        let Inference { promises, sources } = (self.rules.infer)(self.me, &self.outline.promises, &promises)?;
+        let outline_of = |id: &NodeId| {
+            if *id == self.me { &self.outline } else { &self.peers[id].inventory.outline }
+        };
+        let promises: Vec<_> =
+            witnesses.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
+        let Inference { promises, sources } =
+            (self.rules.infer)(self.me, &self.outline.promises, &promises)?;
         let mut sources: Vec<&Outline> = sources.iter().map(outline_of).collect();
         if Mutant::RepairTakesShortestLog.is_on() {
             sources = sources.into_iter().min_by_key(|source| source.last()).into_iter().collect();
@@ -68,7 +72,8 @@ impl Repair {
         voters
     }
 
-    /// The peers that have answered again after every voter's first answer. It is an error if a voter has not.
+    /// The peers that have answered again after every voter's first answer. It is an error if a
+    /// voter has not.
     pub(super) fn recent_peers(&self) -> Result<BTreeSet<NodeId>, String> {
         let voters = self.other_voters();
         let all_answered =
@@ -89,7 +94,10 @@ impl Repair {
         if silent.is_empty() {
             return Err("it waits for every voter's second answer".to_owned());
         }
-        Err(format!("it needs an answer from every voter; start or remove {}", names(silent.into_iter())))
+        Err(format!(
+            "it needs an answer from every voter; start or remove {}",
+            names(silent.into_iter())
+        ))
     }
 
     /// The peers whose complete outlines cover every quorum.
@@ -99,18 +107,20 @@ impl Repair {
         let recent = self.recent_peers()?;
         let is_hasty = Mutant::RepairTrustsOnePeer.is_on();
         let is_witness = |id: &NodeId| recent.contains(id) && self.peers[id].inventory.is_complete;
-        // Half of the voters meet every quorum, unless this replica has removed one. Its outline or its list of
-        // peers would show that.
+        // Half of the voters meet every quorum, unless this replica has removed one. Its outline or
+        // its list of peers would show that.
         let is_covered = |members: &&Members| {
-            let has_removed_none =
-                self.outline.life > 0 || members.voters.iter().all(|id| self.remembered.contains(id));
+            let has_removed_none = self.outline.life > 0
+                || members.voters.iter().all(|id| self.remembered.contains(id));
             joint_vote(members, |id| Some(is_witness(&id))) == Outcome::Won
-                || has_removed_none && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
+                || has_removed_none
+                    && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
         };
         let witnesses: Vec<NodeId> = self.peers.keys().copied().filter(is_witness).collect();
         if witnesses.is_empty() || !is_hasty && !configurations.iter().all(is_covered) {
             let damaged = names(voters.into_iter().filter(|id| !is_witness(id)).chain([self.me]));
-            let known = self.peers.values().map(|peer| &peer.inventory.outline).chain([&self.outline]);
+            let known =
+                self.peers.values().map(|peer| &peer.inventory.outline).chain([&self.outline]);
             let last = known.map(|outline| outline.last().1.0).max().unwrap_or(0);
             return Err(format!(
                 "entries after {last} may have been committed by {damaged} alone, whose logs have lost their ends; {}",
@@ -122,15 +132,18 @@ impl Repair {
 
     /// The newest decided configuration that anybody knows, and all that were proposed after it.
     pub(super) fn configurations(&self) -> Vec<&Members> {
-        let all = || self.peers.values().map(|peer| &peer.inventory.electorate).chain([&self.electorate]);
+        let all =
+            || self.peers.values().map(|peer| &peer.inventory.electorate).chain([&self.electorate]);
         let newest = all().max_by_key(|electorate| electorate.decided).unwrap_or(&self.electorate);
-        let proposed =
-            all().flat_map(|electorate| &electorate.proposed).filter(|(at, _)| at.0 > newest.decided);
+        let proposed = all()
+            .flat_map(|electorate| &electorate.proposed)
+            .filter(|(at, _)| at.0 > newest.decided);
         proposed.map(|(_, members)| &**members).chain([&*newest.in_force]).collect()
     }
 }
 
-/// The most up-to-date log (Raft 5.4.1). It continues the own log if the two match, which may save a snapshot.
+/// The most up-to-date log (Raft 5.4.1). It continues the own log if the two match, which may save
+/// a snapshot.
 fn longest_chain(own: &Outline, sources: &[&Outline]) -> Outline {
     let best = sources.iter().copied().max_by_key(|source| source.last()).unwrap_or(own);
     let joint = own.base.at.max(best.base.at);
@@ -140,15 +153,18 @@ fn longest_chain(own: &Outline, sources: &[&Outline]) -> Outline {
     continued(own, joint, best.entries(), best.decided)
 }
 
-/// What phase 1 of Paxos would find: the decided values, and after them those of the highest ballots.
+/// What phase 1 of Paxos would find: the decided values, and after them those of the highest
+/// ballots.
 fn highest_ballots(own: &Outline, sources: &[&Outline]) -> Outline {
     let best = sources.iter().copied().max_by_key(|source| source.decided).unwrap_or(own);
     let mut slots: BTreeMap<Index, Epoch> = BTreeMap::new();
-    // A decided value has at least the ballot that chose it, so any higher ballot has the same value.
+    // A decided value has at least the ballot that chose it, so any higher ballot has the same
+    // value.
     for (at, epoch) in sources.iter().flat_map(|source| source.entries()) {
         slots.entry(at).and_modify(|highest| *highest = epoch.max(*highest)).or_insert(epoch);
     }
-    let (start, joint) = if own.decided >= best.base.at { (own, own.decided) } else { (best, best.base.at) };
+    let (start, joint) =
+        if own.decided >= best.base.at { (own, own.decided) } else { (best, best.base.at) };
     continued(start, joint, slots.into_iter(), best.decided)
 }
 
@@ -161,6 +177,8 @@ fn continued(
 ) -> Outline {
     let mut outline = start.clone();
     outline.remove(Layout::Chain, joint.next());
-    entries.filter(|(at, _)| *at > joint).for_each(|(at, epoch)| outline.set(Layout::Slots, at, epoch));
+    entries
+        .filter(|(at, _)| *at > joint)
+        .for_each(|(at, epoch)| outline.set(Layout::Slots, at, epoch));
     Outline { decided: decided.max(joint), ..outline }
 }

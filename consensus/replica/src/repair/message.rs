@@ -40,7 +40,8 @@ pub struct Inventory {
     pub(crate) outline: Outline,
     /// Whether the outline has all that the replica has promised and acknowledged.
     pub(crate) is_complete: bool,
-    /// Whether the outline is incomplete only because the replica has an intact, older copy of its files.
+    /// Whether the outline is incomplete only because the replica has an intact, older copy of its
+    /// files.
     pub(crate) is_older_copy: bool,
     /// See [`Holdings`](synod_core::repair::Holdings).
     pub(crate) is_leader: bool,
@@ -50,7 +51,8 @@ pub struct Inventory {
     pub(crate) electorate: Electorate,
 }
 
-/// The configurations that may still decide, as far as one replica knows. Their positions are indexes or views.
+/// The configurations that may still decide, as far as one replica knows. Their positions are
+/// indexes or views.
 #[derive(Clone, Debug)]
 pub(crate) struct Electorate {
     /// The last position known to be decided, and the configuration there.
@@ -68,8 +70,9 @@ wire_enum!(RepairMessage {
 });
 wire_struct!(Electorate { decided, in_force, proposed });
 
-/// The value of `peer_life` on the wire that marks an older copy. Release 0.3 could not decode another field. It sends
-/// zero in every incomplete inventory, and ignores a number as small as this one.
+/// The value of `peer_life` on the wire that marks an older copy. Release 0.3 could not decode
+/// another field. It sends zero in every incomplete inventory, and ignores a number as small as
+/// this one.
 const OLDER_COPY_MARK: u64 = 1;
 
 impl Wire for Inventory {
@@ -118,8 +121,8 @@ impl Electorate {
 
 /// The response to a [`RepairMessage::Fetch`] from the entries of a replica with this outline.
 ///
-/// In Paxos, a value of a higher ballot may replace an accepted one, and so may the decided value: if the lost value
-/// was chosen, both are equal to it.
+/// In Paxos, a value of a higher ballot may replace an accepted one, and so may the decided value:
+/// if the lost value was chosen, both are equal to it.
 pub(crate) fn copies(
     layout: Layout,
     wanted: &[Span],
@@ -128,8 +131,8 @@ pub(crate) fn copies(
 ) -> Option<RepairMessage> {
     let copy = |entry: Entry| {
         let epoch = Span::find(wanted, entry.at)?;
-        let is_decided =
-            entry.at <= outline.decided && Span::find(&outline.spans, entry.at) == Some(entry.epoch);
+        let is_decided = entry.at <= outline.decided
+            && Span::find(&outline.spans, entry.at) == Some(entry.epoch);
         let fits = entry.epoch == epoch
             || layout == Layout::Slots && (entry.epoch > epoch || is_decided)
             || crate::mutants::Mutant::RepairCopiesByIndex.is_on();

@@ -1,13 +1,18 @@
-//! The repair of a replica's files from its peers, after Alagappan et al., *Protocol-Aware Recovery for Consensus-Based
-//! Storage* (FAST 2018). The protocol does not run meanwhile, so the replica neither votes nor acknowledges.
+//! The repair of a replica's files from its peers, after Alagappan et al., *Protocol-Aware Recovery
+//! for Consensus-Based Storage* (FAST 2018). The protocol does not run meanwhile, so the replica
+//! neither votes nor acknowledges.
 //!
-//! 1. The [outline](synod_core::outline) says what the log must hold. If it is incomplete, `inference` finds one that
-//!    covers whatever was lost. If a majority has older copies of its files, `newest_copy` accepts the loss instead.
-//! 2. A missing entry is copied from any peer that has it, damaged or not; no leader is needed. Or a peer's snapshot
-//!    covers it. Or it is dropped, because a leader's log proves that it was never decided.
-//! 3. With nothing missing, the log is written again, and the protocol starts from it as after a crash.
+//! 1. The [outline](synod_core::outline) says what the log must hold. If it is incomplete,
+//!    `inference` finds one that covers whatever was lost. If a majority has older copies of its
+//!    files, `newest_copy` accepts the loss instead.
+//! 2. A missing entry is copied from any peer that has it, damaged or not; no leader is needed. Or
+//!    a peer's snapshot covers it. Or it is dropped, because a leader's log proves that it was
+//!    never decided.
+//! 3. With nothing missing, the log is written again, and the protocol starts from it as after a
+//!    crash.
 //!
-//! The damaged files stay as they are until step 3. An entry without a copy keeps the replica in step 2.
+//! The damaged files stay as they are until step 3. An entry without a copy keeps the replica in
+//! step 2.
 
 mod inference;
 mod message;
@@ -39,7 +44,8 @@ const ROUNDS_OF_SILENCE: u64 = 6;
 /// The stretches of missing entries that a message names.
 const SPANS_SHOWN: usize = 20;
 
-const LAST_RESORT: &str = "put the files back from a copy, restore a backup, or see `synod recover`";
+const LAST_RESORT: &str =
+    "put the files back from a copy, restore a backup, or see `synod recover`";
 const OLDER_COPY_ADVICE: &str = "If all volumes were put back, every voter needs its own copy, and a release after 0.3. \
     If a voter has no usable copy, stop all members, and continue from the newest copy with `synod recover`";
 
@@ -51,7 +57,8 @@ pub(crate) struct SalvagedState {
     pub(crate) entries: Vec<Entry>,
     /// The snapshot that the machine has restored.
     pub(crate) snapshot: Option<SnapshotRef>,
-    /// The index of a snapshot that the machine has read, with success or not. It cannot go back before that.
+    /// The index of a snapshot that the machine has read, with success or not. It cannot go back
+    /// before that.
     pub(crate) state_min: Index,
     /// Everything up to here was decided.
     pub(crate) applied: Index,
@@ -75,7 +82,8 @@ pub(crate) struct Repair {
     /// Whether the outline was complete on the disk, and whether it is complete now.
     was_complete: bool,
     is_outlined: bool,
-    /// Set if the files are an intact, older copy, until the peers turn out to cover what that lacks.
+    /// Set if the files are an intact, older copy, until the peers turn out to cover what that
+    /// lacks.
     older_copy: Option<OlderCopy>,
     electorate: Electorate,
     applied: Index,
@@ -111,8 +119,9 @@ impl Repair {
         let SalvagedState { mut outline, is_complete, applied, .. } = salvaged;
         // The stored outline may be older than the last checkpoint.
         let snapshot = salvaged.snapshot.and_then(|snapshot| {
-            let base =
-                outline.base_at(snapshot.at).filter(|base| is_complete || base.at <= outline.decided)?;
+            let base = outline
+                .base_at(snapshot.at)
+                .filter(|base| is_complete || base.at <= outline.decided)?;
             outline.rebase(rules.layout, base.clone());
             Some((snapshot, base))
         });
@@ -156,13 +165,16 @@ impl Repair {
         self.find_missing();
     }
 
-    /// Whether a voter is silent, while a leader and a quorum are whole: they have every committed entry then.
+    /// Whether a voter is silent, while a leader and a quorum are whole: they have every committed
+    /// entry then.
     pub(crate) fn is_dispensable(&self) -> bool {
-        let answer_of = |id| self.answering().find(|(peer, _)| *peer == id).map(|(_, inventory)| inventory);
+        let answer_of =
+            |id| self.answering().find(|(peer, _)| *peer == id).map(|(_, inventory)| inventory);
         let is_whole = |id| Some(answer_of(id).is_some_and(|inventory| inventory.is_complete));
         let configurations = self.configurations();
-        let mut voters =
-            configurations.iter().flat_map(|members| members.voters.iter().chain(&members.outgoing));
+        let mut voters = configurations
+            .iter()
+            .flat_map(|members| members.voters.iter().chain(&members.outgoing));
         voters.any(|id| *id != self.me && answer_of(*id).is_none())
             && self.answering().any(|(_, peer)| self.is_authority(peer))
             && configurations.iter().all(|members| joint_vote(members, is_whole) == Outcome::Won)
@@ -192,10 +204,12 @@ impl Repair {
         let peers: BTreeSet<NodeId> =
             members.chain(known.iter().copied()).filter(|id| *id != self.me).collect();
         for peer in peers {
-            self.outbox.push((peer, RepairMessage::Survey { round: self.salt.wrapping_add(self.round) }));
+            self.outbox
+                .push((peer, RepairMessage::Survey { round: self.salt.wrapping_add(self.round) }));
             self.fetch_from(peer);
         }
-        if self.is_outlined && (!self.has_state() || self.rounds_stalled() > ROUNDS_BEFORE_SNAPSHOT) {
+        if self.is_outlined && (!self.has_state() || self.rounds_stalled() > ROUNDS_BEFORE_SNAPSHOT)
+        {
             self.ask_to_extend();
             self.fetch_snapshot();
         }
@@ -219,7 +233,8 @@ impl Repair {
     }
 
     fn answering(&self) -> impl Iterator<Item = (NodeId, &Inventory)> + Clone {
-        let recent = self.peers.iter().filter(|(_, peer)| self.round - peer.round <= ROUNDS_OF_SILENCE);
+        let recent =
+            self.peers.iter().filter(|(_, peer)| self.round - peer.round <= ROUNDS_OF_SILENCE);
         recent.map(|(id, peer)| (*id, &peer.inventory))
     }
 
@@ -231,21 +246,25 @@ impl Repair {
         }
     }
 
-    /// After a loss the leader's log may end before this replica's state, which cannot go back. The leader then adds
-    /// empty entries: one more than needed, so that the snapshots of the two histories have different names.
+    /// After a loss the leader's log may end before this replica's state, which cannot go back. The
+    /// leader then adds empty entries: one more than needed, so that the snapshots of the two
+    /// histories have different names.
     fn ask_to_extend(&mut self) {
         let may_be_ahead = !self.has_state() && (self.rules.terms)(&self.outline).has_loss;
         let Some(needed) = self.state_needed().filter(|_| may_be_ahead) else { return };
-        let is_behind = |peer: &Inventory| self.is_authority(peer) && peer.outline.last().1 < needed;
+        let is_behind =
+            |peer: &Inventory| self.is_authority(peer) && peer.outline.last().1 < needed;
         let leader = self.answering().find(|(_, peer)| is_behind(peer)).map(|(id, _)| id);
         self.outbox.extend(leader.map(|id| (id, RepairMessage::FetchSnapshot(needed.next()))));
     }
 
-    /// Asks one peer at a time; the leader first, because it then keeps the entries after the snapshot.
+    /// Asks one peer at a time; the leader first, because it then keeps the entries after the
+    /// snapshot.
     fn fetch_snapshot(&mut self) {
         let Some(needed) = self.state_needed() else { return };
         let has_entry = |peer: &Inventory| {
-            self.has_state() && Span::find(&peer.outline.spans, needed) == self.missing.get(&needed).copied()
+            self.has_state()
+                && Span::find(&peer.outline.spans, needed) == self.missing.get(&needed).copied()
         };
         let able = || self.answering().filter(|(_, peer)| peer.state >= needed && !has_entry(peer));
         let kept = self.source.filter(|(_, heard)| self.round - heard < ROUNDS_FOR_SNAPSHOT);
@@ -257,7 +276,8 @@ impl Repair {
         let Some((id, peer)) = same.or_else(other) else { return };
         // One snapshot covers all that this peer no longer has in its log.
         let dropped = self.missing.range(..=peer.state.min(peer.outline.base.at)).next_back();
-        let request = RepairMessage::FetchSnapshot(dropped.map_or(needed, |(at, _)| needed.max(*at)));
+        let request =
+            RepairMessage::FetchSnapshot(dropped.map_or(needed, |(at, _)| needed.max(*at)));
         self.source = kept.filter(|_| same.is_some()).or(Some((id, self.round)));
         self.outbox.push((id, request));
     }
@@ -268,7 +288,8 @@ impl Repair {
     }
 
     pub(crate) fn on_snapshot(&mut self, from: NodeId, snapshot: SnapshotRef, base: Base) {
-        let is_sound = base.members.as_ref().is_none_or(|members| Value::Members(members.clone()).is_sound());
+        let is_sound =
+            base.members.as_ref().is_none_or(|members| Value::Members(members.clone()).is_sound());
         if is_sound && snapshot.at == base.at {
             self.arrived = Some((from, snapshot, base));
             self.take_snapshot();
@@ -277,7 +298,8 @@ impl Repair {
 
     fn take_snapshot(&mut self) {
         let terms = (self.rules.terms)(&self.outline);
-        let arrived = self.arrived.take_if(|(.., base)| self.is_outlined && base.epoch <= terms.current);
+        let arrived =
+            self.arrived.take_if(|(.., base)| self.is_outlined && base.epoch <= terms.current);
         let Some((from, snapshot, base)) = arrived else { return };
         // After a failover that lost decisions, a peer's state may be of the history that was lost.
         let is_current = !terms.has_loss
@@ -300,7 +322,8 @@ impl Repair {
         }
         let first_heard = known.map_or(self.round, |peer| peer.first_heard);
         if self.is_outlined {
-            self.outline.promises = (self.rules.learn)(&self.outline.promises, &inventory.outline.promises);
+            self.outline.promises =
+                (self.rules.learn)(&self.outline.promises, &inventory.outline.promises);
             self.drop_undecided(&inventory);
         }
         self.peers.insert(from, Peer { inventory, round, first_heard });
@@ -339,12 +362,20 @@ impl Repair {
             return;
         }
         let is_final = !(self.rules.terms)(&self.outline).has_loss;
-        let from = peer.outline.base.at.max(if is_final { self.outline.decided } else { Index::ZERO }).next();
-        let lacks = |(at, epoch): &(&Index, &Epoch)| match (self.rules.layout, peer.outline.epoch_at(**at)) {
-            (Layout::Chain, theirs) => theirs != Some(**epoch),
-            (Layout::Slots, theirs) => theirs.is_none(),
-        };
-        let dropped: Vec<Index> = self.missing.range(from..).filter(lacks).map(|(at, _)| *at).collect();
+        let from = peer
+            .outline
+            .base
+            .at
+            .max(if is_final { self.outline.decided } else { Index::ZERO })
+            .next();
+        let lacks =
+            |(at, epoch): &(&Index, &Epoch)| match (self.rules.layout, peer.outline.epoch_at(**at))
+            {
+                (Layout::Chain, theirs) => theirs != Some(**epoch),
+                (Layout::Slots, theirs) => theirs.is_none(),
+            };
+        let dropped: Vec<Index> =
+            self.missing.range(from..).filter(lacks).map(|(at, _)| *at).collect();
         assert!(
             !is_final || dropped.iter().all(|at| *at > self.outline.decided),
             "a decided entry is never dropped"
@@ -357,7 +388,8 @@ impl Repair {
 
     pub(crate) fn on_copies(&mut self, from: NodeId, entries: Vec<Entry>) {
         let before = self.missing.len();
-        for Entry { at, epoch, value } in entries.into_iter().filter(|entry| entry.value.is_sound()) {
+        for Entry { at, epoch, value } in entries.into_iter().filter(|entry| entry.value.is_sound())
+        {
             match self.missing.get(&at) {
                 Some(lost) if *lost == epoch => {}
                 Some(lost) if *lost < epoch && self.rules.layout == Layout::Slots => {
@@ -403,11 +435,16 @@ impl Repair {
             self.outline.entries().all(|id| self.values.contains_key(&id)),
             "a repaired log lacks no entry"
         );
-        assert!(self.outline.base.at <= self.outline.decided, "a snapshot holds only decided entries");
+        assert!(
+            self.outline.base.at <= self.outline.decided,
+            "a snapshot holds only decided entries"
+        );
         let Outline { life, promises, base, decided, .. } = self.outline.clone();
         let mut facts = vec![Fact::Life(life), Fact::Promises(promises)];
         facts.extend((base.at > Index::ZERO).then_some(Fact::Base(base)));
-        let entry = |(at, epoch)| Fact::Entry(Entry { at, epoch, value: self.values[&(at, epoch)].clone() });
+        let entry = |(at, epoch)| {
+            Fact::Entry(Entry { at, epoch, value: self.values[&(at, epoch)].clone() })
+        };
         facts.extend(self.outline.entries().map(entry).chain([Fact::Decided(decided)]));
         Some((facts, decided))
     }
@@ -417,7 +454,9 @@ impl Repair {
         if !self.is_outlined {
             let reason = self.infer().err().unwrap_or_default();
             if self.older_copy.is_some() {
-                return format!("this member has an older copy of its data: {reason}. {OLDER_COPY_ADVICE}");
+                return format!(
+                    "this member has an older copy of its data: {reason}. {OLDER_COPY_ADVICE}"
+                );
             }
             return format!("this member has lost records of unknown content: {reason}");
         }
@@ -425,20 +464,30 @@ impl Repair {
             true => format!("entry {} (term {})", first.0, epoch.number),
             false => format!("entries {} to {} (term {})", first.0, last.0, epoch.number),
         };
-        let (state, spans) = (self.state_needed().filter(|_| !self.has_state()), self.missing_spans());
+        let (state, spans) =
+            (self.state_needed().filter(|_| !self.has_state()), self.missing_spans());
         let mut lost: Vec<String> =
             state.map(|at| format!("the state up to entry {}", at.0)).into_iter().collect();
         lost.extend(spans.iter().take(SPANS_SHOWN).map(show));
-        lost.extend((spans.len() > SPANS_SHOWN).then(|| format!("{} entries in all", self.missing.len())));
+        lost.extend(
+            (spans.len() > SPANS_SHOWN).then(|| format!("{} entries in all", self.missing.len())),
+        );
         let lost = lost.join(", ");
-        let members: BTreeSet<NodeId> = self.configurations().into_iter().flat_map(Members::all).collect();
-        let is_silent = |id: &NodeId| *id != self.me && self.answering().all(|(peer, _)| peer != *id);
-        let is_offered =
-            self.state_needed().is_some_and(|at| self.answering().any(|(_, peer)| peer.state >= at));
+        let members: BTreeSet<NodeId> =
+            self.configurations().into_iter().flat_map(Members::all).collect();
+        let is_silent =
+            |id: &NodeId| *id != self.me && self.answering().all(|(peer, _)| peer != *id);
+        let is_offered = self
+            .state_needed()
+            .is_some_and(|at| self.answering().any(|(_, peer)| peer.state >= at));
         match names(members.into_iter().filter(is_silent)) {
             _ if is_offered => format!("missing: {lost}; waiting for a peer's snapshot"),
-            silent if silent.is_empty() => format!("no member has an intact copy of {lost}; {LAST_RESORT}"),
-            silent => format!("missing: {lost}; no answer from {silent} (down, or of an older release)"),
+            silent if silent.is_empty() => {
+                format!("no member has an intact copy of {lost}; {LAST_RESORT}")
+            }
+            silent => {
+                format!("missing: {lost}; no answer from {silent} (down, or of an older release)")
+            }
         }
     }
 }

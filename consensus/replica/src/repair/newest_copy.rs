@@ -1,14 +1,17 @@
 //! Continues from the newest copy after the volume snapshots of all members were put back.
 //!
-//! The snapshots are of different moments. The newest copy remembers more of the other members than their copies hold,
-//! so those members ask for a repair. They are a majority, and may have committed entries by themselves after the
-//! newest copy was made. [`inference`](super::inference) would wait for these entries for ever.
+//! The snapshots are of different moments. The newest copy remembers more of the other members than
+//! their copies hold, so those members ask for a repair. They are a majority, and may have
+//! committed entries by themselves after the newest copy was made. [`inference`](super::inference)
+//! would wait for these entries for ever.
 //!
-//! If every voter has answered and no voter's files are damaged, the members have nothing more than they have shown.
-//! Each member with an older copy then takes the newest promises and the most advanced log of all, including its own.
-//! That log has every entry that any copy knows to be committed, so no member has to undo a command.
+//! If every voter has answered and no voter's files are damaged, the members have nothing more than
+//! they have shown. Each member with an older copy then takes the newest promises and the most
+//! advanced log of all, including its own. That log has every entry that any copy knows to be
+//! committed, so no member has to undo a command.
 //!
-//! Damaged files are different: the lost end may still be on that disk or in a copy, so the operator decides.
+//! Damaged files are different: the lost end may still be on that disk or in a copy, so the
+//! operator decides.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +41,8 @@ impl Repair {
         self.older_copy = Some(OlderCopy { outline: self.outline.clone(), unapplied });
     }
 
-    /// The last index of the newest copy, if this repair has accepted the loss of whatever came after it.
+    /// The last index of the newest copy, if this repair has accepted the loss of whatever came
+    /// after it.
     pub(crate) fn accepted_loss(&self) -> Option<Index> {
         let has_accepted = self.is_outlined && self.older_copy.is_some();
         has_accepted.then_some(self.outline.last().1)
@@ -70,8 +74,9 @@ impl Repair {
 
     /// Takes the member's own unapplied entries as the source for those that no peer supplies.
     ///
-    /// Two copies may have different entries with the same index and term: a leader that is reverted with its memory
-    /// fills the same positions again. So all members must take each entry from the same source.
+    /// Two copies may have different entries with the same index and term: a leader that is
+    /// reverted with its memory fills the same positions again. So all members must take each entry
+    /// from the same source.
     fn use_unapplied_entries(&mut self, peers: &BTreeSet<NodeId>) {
         let Some(copy) = &mut self.older_copy else { return };
         for entry in std::mem::take(&mut copy.unapplied) {
@@ -81,8 +86,8 @@ impl Repair {
         }
     }
 
-    /// Whether a peer supplies this entry. A peer that was not rolled back, or that has applied the entry, comes first.
-    /// Among the other peers, the one with the lowest ID does.
+    /// Whether a peer supplies this entry. A peer that was not rolled back, or that has applied the
+    /// entry, comes first. Among the other peers, the one with the lowest ID does.
     fn is_better_source(&self, peer: NodeId, entry: &Entry) -> bool {
         let inventory = &self.peers[&peer].inventory;
         let outline = &inventory.outline;

@@ -22,7 +22,8 @@ fn entries(terms: &[u64]) -> impl Iterator<Item = Entry> {
 
 /// Of a member in `term`, with entries of these terms.
 fn outline(term: u64, terms: &[u64]) -> Outline {
-    let mut outline = Outline { life: 1, promises: (term, None::<NodeId>).to_bytes(), ..Outline::default() };
+    let mut outline =
+        Outline { life: 1, promises: (term, None::<NodeId>).to_bytes(), ..Outline::default() };
     entries(terms).for_each(|entry| outline.apply(Layout::Chain, &Fact::Entry(entry)));
     outline
 }
@@ -44,8 +45,14 @@ fn peer(term: u64, terms: &[u64]) -> Inventory {
 /// A member with this log, of which only the first entry is readable.
 fn damaged(Inventory { outline, is_complete, .. }: Inventory) -> Repair {
     let (entries, none) = (entries(&[1]).collect(), Index::ZERO);
-    let salvaged =
-        SalvagedState { outline, is_complete, entries, snapshot: None, state_min: none, applied: none };
+    let salvaged = SalvagedState {
+        outline,
+        is_complete,
+        entries,
+        snapshot: None,
+        state_min: none,
+        applied: none,
+    };
     Repair::new(NodeId(1), RULES, &founders(), 0, salvaged)
 }
 
@@ -61,8 +68,9 @@ fn round(repair: &mut Repair, peers: &[Inventory]) {
 #[test]
 fn a_copy_has_the_same_term() {
     let wanted = damaged(peer(3, &[1, 3])).missing_spans();
-    let has_copy =
-        |terms: &[u64]| copies(Layout::Chain, &wanted, &outline(4, terms), entries(terms)).is_some();
+    let has_copy = |terms: &[u64]| {
+        copies(Layout::Chain, &wanted, &outline(4, terms), entries(terms)).is_some()
+    };
     assert_eq!([&[1, 2], &[1, 3], &[1, 4]].map(|terms| has_copy(terms)), [false, true, false]);
 }
 
@@ -76,7 +84,8 @@ fn only_a_later_leader_drops_an_entry() {
     assert!(repair.result().is_some() && repair.outline.last().1 == Index(1));
 }
 
-/// A member that has lost the end of its log hears every voter twice, and then cannot vote in the newest term.
+/// A member that has lost the end of its log hears every voter twice, and then cannot vote in the
+/// newest term.
 #[test]
 fn a_lost_end_needs_every_voter() {
     let mut repair = damaged(Inventory { is_complete: false, ..peer(1, &[1]) });
@@ -86,7 +95,10 @@ fn a_lost_end_needs_every_voter() {
     round(&mut repair, &peers);
     assert!(!repair.is_outlined);
     round(&mut repair, &peers);
-    assert_eq!((repair.missing.len(), repair.outline.promises), (2, (5u64, Some(NodeId(1))).to_bytes()));
+    assert_eq!(
+        (repair.missing.len(), repair.outline.promises),
+        (2, (5u64, Some(NodeId(1))).to_bytes())
+    );
 }
 
 /// Two of three that have lost their ends may have committed what the third has never seen.
@@ -96,7 +108,8 @@ fn two_lost_ends_are_refused() {
     let mut repair = damaged(cut.clone());
     (0..3).for_each(|_| round(&mut repair, &[cut.clone(), peer(1, &[1, 1])]));
     assert!(
-        repair.result().is_none() && repair.obstacle().contains("entries after 2 may have been committed")
+        repair.result().is_none()
+            && repair.obstacle().contains("entries after 2 may have been committed")
     );
 }
 
@@ -124,7 +137,8 @@ fn older_copies_continue_from_the_newest() {
     assert_eq!(repair.missing.len(), 2);
 }
 
-/// An older copy may have the longest log. It supplies the entries that the member which was not rolled back lacks.
+/// An older copy may have the longest log. It supplies the entries that the member which was not
+/// rolled back lacks.
 #[test]
 fn the_own_copy_may_be_the_newest() {
     let mut repair = rolled_back(1, &[1, 1, 1, 1]);

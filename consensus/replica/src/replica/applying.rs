@@ -6,22 +6,28 @@ use super::{Replica, work_in};
 use crate::mutants::Mutant;
 use crate::{Halt, World};
 
-/// How many commands ahead are passed to [`Tuning::expect`](synod_core::Tuning::expect): few enough that the prefetched memory is still
-/// cached when they are applied.
+/// How many commands ahead are passed to [`Tuning::expect`](synod_core::Tuning::expect): few enough
+/// that the prefetched memory is still cached when they are applied.
 const EXPECTED: usize = 64;
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
-    pub(super) fn apply_backlog<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
-        // Everything from the replica's own disk is applied in the first flush, so that clients never see an
-        // older state again.
+    pub(super) fn apply_backlog<W: World<P, M>>(
+        &mut self,
+        now: Time,
+        world: &mut W,
+    ) -> Result<(), Halt> {
+        // Everything from the replica's own disk is applied in the first flush, so that clients
+        // never see an older state again.
         let is_new = std::mem::take(&mut self.is_new);
-        let mut budget = if is_new && !P::HAS_ONE_ORDER { usize::MAX } else { self.limits.applies_max };
+        let mut budget =
+            if is_new && !P::HAS_ONE_ORDER { usize::MAX } else { self.limits.applies_max };
         while budget > 0
             && self.prefetch_next(now, world)
             && let Some(delivery) = self.backlog.pop_front()
         {
             match delivery {
-                Delivery::Batch { at, .. } | Delivery::Members { at, .. } if at <= self.repeats_upto => {}
+                Delivery::Batch { at, .. } | Delivery::Members { at, .. }
+                    if at <= self.repeats_upto => {}
                 Delivery::Batch { at, batch } => {
                     self.advance(at);
                     self.apply(at, &batch, world)?;
@@ -35,16 +41,18 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 }
                 Delivery::Restore(snapshot) => {
                     let at = snapshot.at;
-                    self.machine.restore(&snapshot).map_err(|source| Halt::Restore { at, source })?;
+                    self.machine
+                        .restore(&snapshot)
+                        .map_err(|source| Halt::Restore { at, source })?;
                     self.applied = at;
                     self.is_behind = false;
                     if let Some(history) = &mut self.history {
                         history.restart(at, self.machine.freeze(), self.id);
                         self.machine.taken_back();
                     }
-                    // Without a total order the snapshot may lack deliveries that were applied here. The
-                    // following ones bring them back; apply all at once, so that clients never see the state in
-                    // between.
+                    // Without a total order the snapshot may lack deliveries that were applied
+                    // here. The following ones bring them back; apply all at once, so that clients
+                    // never see the state in between.
                     budget = usize::MAX;
                 }
                 Delivery::Special(special) => {
@@ -67,7 +75,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.applied = at;
     }
 
-    fn apply<W: World<P, M>>(&mut self, at: Index, batch: &Batch, world: &mut W) -> Result<(), Halt> {
+    fn apply<W: World<P, M>>(
+        &mut self,
+        at: Index,
+        batch: &Batch,
+        world: &mut W,
+    ) -> Result<(), Halt> {
         self.count(batch);
         for commands in batch.chunks(EXPECTED) {
             if let Some(tuning) = self.machine.tuning() {
@@ -75,7 +88,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             }
             for command in commands {
                 let waits = command.id.origin == self.id
-                    && !self.history.as_mut().is_some_and(|history| history.was_answered(command.id));
+                    && !self
+                        .history
+                        .as_mut()
+                        .is_some_and(|history| history.was_answered(command.id));
                 let audience = if waits { Audience::Client } else { Audience::None };
                 let reply = self.machine.apply(at, command, audience);
                 self.check_known(at, &reply)?;
@@ -87,14 +103,15 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         Ok(())
     }
 
-    /// Counts a batch that is about to be applied. The protocol may drop it now, while its record still holds it.
+    /// Counts a batch that is about to be applied. The protocol may drop it now, while its record
+    /// still holds it.
     pub(super) fn count(&mut self, batch: &Batch) {
         let bytes = self.snapshots.growth.applied(batch);
         self.hold(bytes);
     }
 
-    /// Where peers may lie, or anybody may mine a block, one of them could stop all others with a command that nobody
-    /// knows. There it is refused like an invalid one.
+    /// Where peers may lie, or anybody may mine a block, one of them could stop all others with a
+    /// command that nobody knows. There it is refused like an invalid one.
     pub(super) fn check_known(&self, at: Index, reply: &M::Reply) -> Result<(), Halt> {
         if M::is_unreadable(reply) {
             return Err(Halt::Unreadable { at });

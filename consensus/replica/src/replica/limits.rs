@@ -12,19 +12,21 @@ pub struct Limits {
     pub batch_bytes_max: usize,
     /// Commands waiting for the next flush; beyond it `Replica::submit` refuses with `Busy`.
     pub pending_max: usize,
-    /// Commands applied in one flush; a long one counts once for each KiB. The next flush is then due at once
-    /// and applies more. This keeps heartbeats and answers going while a replica catches up.
+    /// Commands applied in one flush; a long one counts once for each KiB. The next flush is then
+    /// due at once and applies more. This keeps heartbeats and answers going while a replica
+    /// catches up.
     pub applies_max: usize,
     /// When snapshots are taken.
     pub compaction: CompactionPolicy,
-    /// The memory that writes may hold while they wait for the disk. Beyond it, the replica ignores its peers and
-    /// refuses commands until the disk has caught up.
+    /// The memory that writes may hold while they wait for the disk. Beyond it, the replica ignores
+    /// its peers and refuses commands until the disk has caught up.
     pub unsynced_bytes_max: usize,
     /// How snapshots are sent to peers.
     pub transfer: TransferLimits,
 }
 
-/// Bytes of writes that wait for the disk; a member with more accepts nothing new until the disk has caught up.
+/// Bytes of writes that wait for the disk; a member with more accepts nothing new until the disk
+/// has caught up.
 const DISK_QUEUE_BYTES_MAX: usize = 128 << 20;
 
 impl Default for Limits {

@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use synod_core::{
-    Answer, Awaiting, Batch, Change, Command, Config, Delivery, Hint, Index, Input, Lsn, Machine, NodeId,
-    Output, Protocol, ReadId, Recovered, Refusal, Role, SendCondition, SnapshotRef, Special, Status, Time,
-    batch_bytes,
+    Answer, Awaiting, Batch, Change, Command, Config, Delivery, Hint, Index, Input, Lsn, Machine,
+    NodeId, Output, Protocol, ReadId, Recovered, Refusal, Role, SendCondition, SnapshotRef,
+    Special, Status, Time, batch_bytes,
 };
 
 pub use self::limits::Limits;
@@ -35,8 +35,8 @@ fn work_in(batch: &Batch) -> usize {
 
 /// A replica: a protocol, a state machine and the effects in between.
 ///
-/// Invariant: deliveries are applied in order and without gaps: `applied` grows by one, jumps to a restored
-/// snapshot, or goes back by a rewind, never below what is settled.
+/// Invariant: deliveries are applied in order and without gaps: `applied` grows by one, jumps to a
+/// restored snapshot, or goes back by a rewind, never below what is settled.
 pub struct Replica<P: Protocol, M: Machine> {
     id: NodeId,
     config: Config<P::Options>,
@@ -61,8 +61,8 @@ pub struct Replica<P: Protocol, M: Machine> {
     /// The history, if the protocol may undo deliveries.
     history: Option<History<M::Frozen>>,
     snapshots: Snapshots<P>,
-    /// The log stands on a snapshot that the machine has not restored yet: until then the machine's state
-    /// belongs to no log.
+    /// The log stands on a snapshot that the machine has not restored yet: until then the machine's
+    /// state belongs to no log.
     is_behind: bool,
     /// Set until damaged files are repaired.
     repairing: Option<Box<RepairState>>,
@@ -70,15 +70,16 @@ pub struct Replica<P: Protocol, M: Machine> {
     is_paused: bool,
     /// After a repair, the protocol delivers again what the machine has applied up to here.
     repeats_upto: Index,
-    /// Whether [`Replica::begin_repair`] has asked for a snapshot. It asks once, because the disk may be full.
+    /// Whether [`Replica::begin_repair`] has asked for a snapshot. It asks once, because the disk
+    /// may be full.
     has_tried_snapshot_for_repair: bool,
     /// See [`Replica::take_accepted_loss`].
     accepted_loss: Option<Index>,
 }
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
-    /// Opens a replica with the state from its disk. The machine is restored from the snapshot first, which may
-    /// take long; `clock` is read after that.
+    /// Opens a replica with the state from its disk. The machine is restored from the snapshot
+    /// first, which may take long; `clock` is read after that.
     ///
     /// # Errors
     /// If the machine cannot read the snapshot, and no peer can replace it.
@@ -134,12 +135,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         })
     }
 
-    /// Serves clients from the start, without a read barrier: for scripted runs, which have no clients.
+    /// Serves clients from the start, without a read barrier: for scripted runs, which have no
+    /// clients.
     pub fn open_at_once(&mut self) {
         self.opener = Opener::opened();
     }
 
-    /// Holds back proposals, reads and the protocol's timeouts. What was delivered is still applied.
+    /// Holds back proposals, reads and the protocol's timeouts. What was delivered is still
+    /// applied.
     pub fn pause(&mut self) {
         self.is_paused = true;
     }
@@ -179,8 +182,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         Ok(())
     }
 
-    /// Starts a linearizable read, which [`World::readable`] or [`World::unreadable`] answers. All reads before
-    /// a flush share one read barrier.
+    /// Starts a linearizable read, which [`World::readable`] or [`World::unreadable`] answers. All
+    /// reads before a flush share one read barrier.
     pub fn read(&mut self, read: ReadId) {
         self.reads.ask(read);
     }
@@ -206,7 +209,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         }
     }
 
-    /// Changes the configuration. [`World::declined`] reports a change that was refused before it began.
+    /// Changes the configuration. [`World::declined`] reports a change that was refused before it
+    /// began.
     pub fn reconfigure(&mut self, now: Time, changes: Vec<Change>) {
         self.step(now, Input::Reconfigure(changes));
     }
@@ -248,8 +252,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             .min()
     }
 
-    /// Whether a message or a decision waits for the disk. If so, call [`Replica::durable`] without delay;
-    /// otherwise it may wait until the next input.
+    /// Whether a message or a decision waits for the disk. If so, call [`Replica::durable`] without
+    /// delay; otherwise it may wait until the next input.
     pub fn awaits_disk(&self) -> bool {
         !self.awaiting.is_empty() || self.protocol.awaits_disk() || self.is_saturated()
     }
@@ -257,7 +261,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Whether so much waits for the disk that the replica accepts nothing new.
     pub fn is_saturated(&self) -> bool {
         let queued = self.prefetch.as_ref().map_or(0, |prefetch| prefetch.queued_bytes);
-        self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max && !Mutant::QueuesForTheDisk.is_on()
+        self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max
+            && !Mutant::QueuesForTheDisk.is_on()
             || self.unsynced.is_overflowing
             || self.machine.is_saturated()
             || self.prefetch.as_ref().is_some_and(|prefetch| prefetch.is_overdue)
@@ -338,8 +343,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         &self.machine
     }
 
-    /// The state machine, to change what is not replicated (a watcher, a counter). Changing replicated state
-    /// through it makes the replicas diverge.
+    /// The state machine, to change what is not replicated (a watcher, a counter). Changing
+    /// replicated state through it makes the replicas diverge.
     pub fn machine_mut(&mut self) -> &mut M {
         &mut self.machine
     }
@@ -401,8 +406,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let mut bytes = 0;
         for command in commands {
             let length = command.payload.len();
-            let full =
-                batch.len() >= self.limits.batch_commands_max || bytes + length > self.limits.batch_bytes_max;
+            let full = batch.len() >= self.limits.batch_commands_max
+                || bytes + length > self.limits.batch_bytes_max;
             if full && !batch.is_empty() {
                 propose(self, Arc::from(std::mem::take(&mut batch)));
                 bytes = 0;
@@ -415,8 +420,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         }
     }
 
-    /// Drains the lanes: records first, then the messages that wait for nothing, then those whose records were
-    /// durable already.
+    /// Drains the lanes: records first, then the messages that wait for nothing, then those whose
+    /// records were durable already.
     fn let_out<W: World<P, M>>(&mut self, now: Time, world: &mut W) {
         self.hold(self.out.records.len() * Unsynced::RECORD_BYTES);
         self.write_records(world);
@@ -428,7 +433,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             debug_assert_ne!(to, self.id, "a replica does not talk to itself");
             match outbound.condition {
                 SendCondition::Early => world.io().send(to, Packet::Protocol(message)),
-                SendCondition::LowPriority => world.io().send_low_priority(to, Packet::Protocol(message)),
+                SendCondition::LowPriority => {
+                    world.io().send_low_priority(to, Packet::Protocol(message))
+                }
                 SendCondition::Durable(_) if Mutant::PromisesEarly.is_on() => {
                     world.io().send(to, Packet::Protocol(message));
                 }

@@ -1,7 +1,7 @@
 //! Holds a batch back while another thread reads what the machine needs to apply it.
 //!
-//! Later deliveries wait behind it; messages, votes and the log do not. A batch waits as a whole, so that the machine's
-//! state always belongs to a position.
+//! Later deliveries wait behind it; messages, votes and the log do not. A batch waits as a whole,
+//! so that the machine's state always belongs to a position.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use super::Replica;
 use crate::fetch::Fetch;
 use crate::world::{Io, World};
 
-/// How long applying may wait for one read. After that the member ignores its peers until the read ends, so that a leader
-/// with a hanging disk is replaced.
+/// How long applying may wait for one read. After that the member ignores its peers until the read
+/// ends, so that a leader with a hanging disk is replaced.
 const PREFETCH_MAX: Duration = Duration::from_secs(10);
 
 /// The read for the first batch of the backlog.
@@ -36,23 +36,26 @@ impl Prefetch {
 }
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
-    /// Starts the read for the next delivery, if it needs one. True if the delivery must be applied now.
+    /// Starts the read for the next delivery, if it needs one. True if the delivery must be applied
+    /// now.
     pub(super) fn prefetch_next<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> bool {
         if self.prefetch.is_none()
             && let Some(Delivery::Batch { batch, .. }) = self.backlog.front()
             && let Some(work) = self.machine.tuning().and_then(|tuning| tuning.prefetch(batch))
         {
             let (read, job) = Fetch::of(work);
-            self.prefetch = Some(Prefetch { read, queued_bytes: 0, begun_at: now, is_overdue: false });
+            self.prefetch =
+                Some(Prefetch { read, queued_bytes: 0, begun_at: now, is_overdue: false });
             world.io().fetch(job);
         }
         self.prefetch.take_if(|prefetch| prefetch.read.take().is_some());
         let Some(prefetch) = &mut self.prefetch else { return true };
-        if now.since(prefetch.begun_at) >= PREFETCH_MAX && !std::mem::replace(&mut prefetch.is_overdue, true)
+        if now.since(prefetch.begun_at) >= PREFETCH_MAX
+            && !std::mem::replace(&mut prefetch.is_overdue, true)
         {
-            world
-                .io()
-                .note("a read from the disk has stalled; replication is paused until it ends".to_owned());
+            world.io().note(
+                "a read from the disk has stalled; replication is paused until it ends".to_owned(),
+            );
         }
         false
     }

@@ -1,4 +1,5 @@
-//! A replica's side of a [repair](crate::repair): its own, during which the protocol gets no input, and its peers'.
+//! A replica's side of a [repair](crate::repair): its own, during which the protocol gets no input,
+//! and its peers'.
 
 use std::sync::Arc;
 
@@ -15,11 +16,13 @@ use crate::world::{Io, Packet, World};
 
 /// Rounds of a repair in one [`TransferLimits::patience`](crate::TransferLimits::patience).
 const ROUNDS_IN_PATIENCE: u32 = 4;
-/// A repair without progress is reported after so many rounds, and then at this interval or when its obstacle changes.
+/// A repair without progress is reported after so many rounds, and then at this interval or when
+/// its obstacle changes.
 const ROUNDS_BEFORE_REPORT: u64 = 8;
 const ROUNDS_BETWEEN_REPORTS: u64 = 240;
 
-/// A repair without progress for so many rounds may end in a replacement. A peer that only restarts is back by then.
+/// A repair without progress for so many rounds may end in a replacement. A peer that only restarts
+/// is back by then.
 const ROUNDS_BEFORE_REPLACEMENT: u64 = 60;
 
 /// The state of a replica while it is repaired.
@@ -35,7 +38,11 @@ pub(super) struct RepairState {
 }
 
 /// Adds records to an outline, and returns their entries.
-fn replay<P: Protocol>(protocol: &Repairable<P>, outline: &mut Outline, records: &[P::Record]) -> Vec<Entry> {
+fn replay<P: Protocol>(
+    protocol: &Repairable<P>,
+    outline: &mut Outline,
+    records: &[P::Record],
+) -> Vec<Entry> {
     let entry = |record| {
         let fact = (protocol.fact)(record, &outline.promises);
         outline.apply(protocol.rules.layout, &fact);
@@ -57,7 +64,9 @@ pub(super) fn restore<P: Protocol>(
             Condition::Intact if is_damage(&source) => {
                 let cause = source.to_string();
                 // The rest is advice for a member that cannot be repaired.
-                Condition::Damaged(Salvage::of_state(cause.split("; ").next().unwrap_or_default().to_owned()))
+                Condition::Damaged(Salvage::of_state(
+                    cause.split("; ").next().unwrap_or_default().to_owned(),
+                ))
             }
             Condition::Damaged(_) if is_damage(&source) => condition,
             _ => return Err(Halt::Restore { at: state_min, source }),
@@ -69,9 +78,11 @@ pub(super) fn restore<P: Protocol>(
     };
     let protocol = P::REPAIR.expect("only a protocol that can be repaired is given damaged files");
     let mut entries = replay(&protocol, &mut outline, &std::mem::take(&mut found.records));
-    entries.extend(others.iter().filter_map(|record| match (protocol.fact)(record, &outline.promises) {
-        Fact::Entry(entry) => Some(entry),
-        _ => None,
+    entries.extend(others.iter().filter_map(|record| {
+        match (protocol.fact)(record, &outline.promises) {
+            Fact::Entry(entry) => Some(entry),
+            _ => None,
+        }
     }));
     let (snapshot, applied) = (found.snapshot.clone(), found.applied);
     let salvaged = SalvagedState { outline, is_complete, entries, snapshot, state_min, applied };
@@ -79,11 +90,22 @@ pub(super) fn restore<P: Protocol>(
 }
 
 impl RepairState {
-    fn new<O>(config: &Config<O>, rules: Rules, salvaged: SalvagedState, cause: String) -> Box<RepairState> {
+    fn new<O>(
+        config: &Config<O>,
+        rules: Rules,
+        salvaged: SalvagedState,
+        cause: String,
+    ) -> Box<RepairState> {
         let salt = synod_core::Rng::new(config.seed).next_u64();
         Box::new(RepairState {
             restored: salvaged.snapshot.clone(),
-            repair: Repair::new(config.id, rules, &Arc::new(config.members.clone()), salt, salvaged),
+            repair: Repair::new(
+                config.id,
+                rules,
+                &Arc::new(config.members.clone()),
+                salt,
+                salvaged,
+            ),
             peers: Vec::new(),
             round_at: Some(Time::ZERO),
             report: cause,
@@ -97,31 +119,38 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.repairing.as_ref().map(|repairing| repairing.report.as_str())
     }
 
-    /// What a repair has long been waiting for, if the other members can continue without this one's files.
+    /// What a repair has long been waiting for, if the other members can continue without this
+    /// one's files.
     pub fn avoidable_obstacle(&self) -> Option<String> {
         let repair = &self.repairing.as_ref().filter(|it| it.round_at.is_some())?.repair;
         (repair.rounds_stalled() >= ROUNDS_BEFORE_REPLACEMENT && repair.is_dispensable())
             .then(|| repair.obstacle())
     }
 
-    /// Treats the log as one that has lost its end, although it is intact. Call it on a [paused](Replica::pause) replica
-    /// after each flush, until it returns true: work in progress ends first.
+    /// Treats the log as one that has lost its end, although it is intact. Call it on a
+    /// [paused](Replica::pause) replica after each flush, until it returns true: work in progress
+    /// ends first.
     pub fn begin_repair(&mut self, now: Time, cause: &str) -> bool {
-        assert!(self.is_paused, "the protocol takes no part from the moment that the loss is known");
+        assert!(
+            self.is_paused,
+            "the protocol takes no part from the moment that the loss is known"
+        );
         let protocol = P::REPAIR.expect("only a protocol that can be repaired is asked to");
         if let Some(repairing) = &mut self.repairing {
             repairing.repair.distrust_end();
             return repairing.round_at.is_some();
         }
-        let is_idle =
-            self.out.written() == self.durable && self.out.deliveries.is_empty() && self.snapshots.is_idle();
+        let is_idle = self.out.written() == self.durable
+            && self.out.deliveries.is_empty()
+            && self.snapshots.is_idle();
         if !is_idle || !self.has_applied_all() {
             return false;
         }
         let RepairSource { inventory: Inventory { outline, .. }, entries, mut snapshot } =
             self.repair_source(&protocol, self.id);
-        // The log in memory may begin after the last snapshot. A new snapshot closes that gap. Without it the repair
-        // needs a peer's snapshot, and no peer has one if this member has the newest of several older copies.
+        // The log in memory may begin after the last snapshot. A new snapshot closes that gap.
+        // Without it the repair needs a peer's snapshot, and no peer has one if this member has the
+        // newest of several older copies.
         let snapshot_end = snapshot.as_ref().map_or(Index::ZERO, |(_, base)| base.at);
         let has_gap = snapshot_end < outline.base.at && !self.protocol.may_lose_decisions();
         if has_gap && !self.has_tried_snapshot_for_repair {
@@ -130,7 +159,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             return false;
         }
         self.has_tried_snapshot_for_repair = false;
-        // The peers agree with what it has applied. A later entry may be of a term that has had another leader.
+        // The peers agree with what it has applied. A later entry may be of a term that has had
+        // another leader.
         let (entries, unapplied) = entries.into_iter().partition(|entry| entry.at <= self.applied);
         let needs_state = outline.base.at > Index::ZERO || self.protocol.may_lose_decisions();
         snapshot.take_if(|_| self.protocol.may_lose_decisions());
@@ -144,18 +174,21 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         };
         // Answers to an earlier repair must match no round of this one.
         self.config.seed = self.config.seed.wrapping_add(1);
-        let mut repairing = RepairState::new(&self.config, protocol.rules, salvaged, cause.to_owned());
+        let mut repairing =
+            RepairState::new(&self.config, protocol.rules, salvaged, cause.to_owned());
         repairing.repair.mark_as_older_copy(unapplied);
         self.repairing = Some(repairing);
         self.protocol = Self::idle_protocol(&self.config, now);
         self.out.messages.clear();
         self.snapshots.forget_retry();
         self.opener.ask_again();
-        self.out.note(format!("{cause}; this member is repaired from its peers before it takes part"));
+        self.out
+            .note(format!("{cause}; this member is repaired from its peers before it takes part"));
         true
     }
 
-    /// Returns the last index of the newest copy, once, if the last repair has accepted the loss of later entries.
+    /// Returns the last index of the newest copy, once, if the last repair has accepted the loss of
+    /// later entries.
     pub fn take_accepted_loss(&mut self) -> Option<Index> {
         self.accepted_loss.take()
     }
@@ -181,9 +214,13 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                     repairing.repair.on_snapshot(from, snapshot, base);
                 }
             }
-            // Only the repaired log is written, and a protocol takes all that it starts with for durable.
+            // Only the repaired log is written, and a protocol takes all that it starts with for
+            // durable.
             Input::Durable(_) => {
-                assert!(repairing.round_at.is_none(), "nothing is written before the repair is complete");
+                assert!(
+                    repairing.round_at.is_none(),
+                    "nothing is written before the repair is complete"
+                );
                 self.repairing = None;
                 self.out.note("the files are repaired; this member takes part again".to_owned());
                 self.protocol.flush(now, &mut self.out);
@@ -201,9 +238,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Takes a flush in the protocol's place.
-    pub(super) fn flush_repair<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
-        let (Some(repairing), Some(protocol)) = (&mut self.repairing, P::REPAIR) else { return Ok(()) };
-        let RepairState { repair, round_at: Some(round_at), report, peers, .. } = &mut **repairing else {
+    pub(super) fn flush_repair<W: World<P, M>>(
+        &mut self,
+        now: Time,
+        world: &mut W,
+    ) -> Result<(), Halt> {
+        let (Some(repairing), Some(protocol)) = (&mut self.repairing, P::REPAIR) else {
+            return Ok(());
+        };
+        let RepairState { repair, round_at: Some(round_at), report, peers, .. } = &mut **repairing
+        else {
             return Ok(());
         };
         if *round_at <= now {
@@ -231,10 +275,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             self.snapshots.stand_on(new.clone());
         }
         let base = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
-        assert!((base..=applied).contains(&self.applied), "the repaired log leads to the machine's state");
+        assert!(
+            (base..=applied).contains(&self.applied),
+            "the repaired log leads to the machine's state"
+        );
         self.repeats_upto = if self.applied > base { self.applied } else { Index::ZERO };
         let records = facts.into_iter().flat_map(protocol.records).collect();
-        let found = Recovered { records, snapshot: snapshot.clone(), applied, ..Recovered::default() };
+        let found =
+            Recovered { records, snapshot: snapshot.clone(), applied, ..Recovered::default() };
         self.protocol = P::open(&self.config, found, now, &mut self.out);
         // The checkpoint covers what the opening has written.
         self.out.records.clear();
@@ -246,7 +294,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         Ok(())
     }
 
-    /// A protocol for the time of a repair. It only gives a status: a follower that knows no leader.
+    /// A protocol for the time of a repair. It only gives a status: a follower that knows no
+    /// leader.
     pub(super) fn idle_protocol(config: &Config<P::Options>, now: Time) -> P {
         P::open(config, Recovered::default(), now, &mut Output::default())
     }
@@ -257,7 +306,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             (RepairMessage::Inventory { round, inventory }, Some(own)) => {
                 return own.repair.on_inventory(from, round, *inventory);
             }
-            (RepairMessage::Copies(entries), Some(own)) => return own.repair.on_copies(from, entries),
+            (RepairMessage::Copies(entries), Some(own)) => {
+                return own.repair.on_copies(from, entries);
+            }
             (RepairMessage::Inventory { .. } | RepairMessage::Copies(_), None) => None,
             (RepairMessage::Survey { round }, _) => Some(RepairMessage::Inventory {
                 round,
@@ -268,14 +319,25 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 copies(protocol.rules.layout, &wanted, &inventory.outline, entries.into_iter())
             }
             (RepairMessage::FetchSnapshot(needed), _) => {
-                match self.repair_source(&protocol, from).snapshot.filter(|(_, base)| base.at >= needed) {
+                match self
+                    .repair_source(&protocol, from)
+                    .snapshot
+                    .filter(|(_, base)| base.at >= needed)
+                {
                     Some((snapshot, base)) => {
                         let whole = || self.machine.for_peer_job(&snapshot);
-                        self.snapshots.transfers.start(now, from, &snapshot, whole, (protocol.install)(base));
+                        self.snapshots.transfers.start(
+                            now,
+                            from,
+                            &snapshot,
+                            whole,
+                            (protocol.install)(base),
+                        );
                     }
                     None => {
                         (protocol.extend)(&mut self.protocol, needed);
-                        self.snapshots.is_wanted |= self.snapshots.writing.is_none() && self.applied >= needed
+                        self.snapshots.is_wanted |=
+                            self.snapshots.writing.is_none() && self.applied >= needed
                     }
                 }
                 None

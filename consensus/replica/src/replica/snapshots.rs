@@ -1,12 +1,13 @@
-//! The snapshots of a replica: when to take one, which one the log stands on, and transfers to and from peers.
+//! The snapshots of a replica: when to take one, which one the log stands on, and transfers to and
+//! from peers.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use synod_core::repair::LogNeed;
 use synod_core::{
-    Delivery, Index, Input, Lsn, Machine, NodeId, Protocol, SnapshotPlaces, SnapshotRef, SnapshotSource,
-    Special, Time,
+    Delivery, Index, Input, Lsn, Machine, NodeId, Protocol, SnapshotPlaces, SnapshotRef,
+    SnapshotSource, Special, Time,
 };
 
 use super::{Limits, Replica};
@@ -18,8 +19,8 @@ use crate::retention::LaggingPeers;
 use crate::transfer::{Transfers, WINDOW_CHUNKS};
 use crate::world::{Chunk, Io, Packet, Piece, TransferId, World};
 
-/// The delay before a failed snapshot is tried again: short enough to use freed disk space soon, long enough
-/// not to burden a full disk.
+/// The delay before a failed snapshot is tried again: short enough to use freed disk space soon,
+/// long enough not to burden a full disk.
 const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The state of a replica's snapshots.
@@ -128,10 +129,15 @@ impl<P: Protocol> Snapshots<P> {
         if is_writing || !P::HAS_ONE_ORDER {
             return;
         }
-        let in_use: Vec<_> =
-            self.received.iter().filter(|(_, it)| it.strong_count() > 0).map(|(at, _)| *at).collect();
+        let in_use: Vec<_> = self
+            .received
+            .iter()
+            .filter(|(_, it)| it.strong_count() > 0)
+            .map(|(at, _)| *at)
+            .collect();
         for (at, _) in self.received.extract_if(.., |(at, _)| !in_use.contains(at)) {
-            if !self.bases.contains(at) && self.newest.as_ref().is_none_or(|newest| newest.at < at) {
+            if !self.bases.contains(at) && self.newest.as_ref().is_none_or(|newest| newest.at < at)
+            {
                 io.discard(at);
             }
         }
@@ -145,19 +151,29 @@ impl<P: Protocol> Snapshots<P> {
 
 impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Processes a packet of a snapshot transfer.
-    pub(super) fn on_snapshot_packet(&mut self, now: Time, from: NodeId, packet: Packet<P::Message>) {
+    pub(super) fn on_snapshot_packet(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        packet: Packet<P::Message>,
+    ) {
         match packet {
             Packet::Chunk(chunk) if self.is_taken(chunk.at) => {
                 self.snapshots.packets.push((from, Packet::Rejected { transfer: chunk.transfer }));
             }
             // The disk is far behind: the sender tries again.
-            Packet::Chunk(Chunk { transfer, .. }) if self.snapshots.unstaged as u64 >= 2 * WINDOW_CHUNKS => {
+            Packet::Chunk(Chunk { transfer, .. })
+                if self.snapshots.unstaged as u64 >= 2 * WINDOW_CHUNKS =>
+            {
                 let given = self.snapshots.incoming.given(from, transfer);
-                self.snapshots.packets.extend(given.map(|upto| (from, Packet::Held { transfer, upto })));
+                self.snapshots
+                    .packets
+                    .extend(given.map(|upto| (from, Packet::Held { transfer, upto })));
             }
             Packet::Chunk(chunk) => {
                 let transfer = chunk.transfer;
-                let is_leader = || P::PEERS_ARE_HONEST && self.protocol.status().leader == Some(from);
+                let is_leader =
+                    || P::PEERS_ARE_HONEST && self.protocol.status().leader == Some(from);
                 match self.snapshots.incoming.on_chunk(now, from, chunk, is_leader) {
                     ChunkAction::Stage(piece) => self.snapshots.pieces.push(piece),
                     ChunkAction::Tell { upto } => {
@@ -166,9 +182,15 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                     ChunkAction::Ignored => {}
                 }
             }
-            Packet::Held { transfer, upto } => self.snapshots.transfers.on_held(now, from, transfer, upto),
-            Packet::Arrived { transfer } => self.snapshots.transfers.on_arrived(now, from, transfer),
-            Packet::Rejected { transfer } => self.snapshots.transfers.on_rejected(now, from, transfer),
+            Packet::Held { transfer, upto } => {
+                self.snapshots.transfers.on_held(now, from, transfer, upto)
+            }
+            Packet::Arrived { transfer } => {
+                self.snapshots.transfers.on_arrived(now, from, transfer)
+            }
+            Packet::Rejected { transfer } => {
+                self.snapshots.transfers.on_rejected(now, from, transfer)
+            }
             Packet::Protocol(_) | Packet::Repair(_) => {}
         }
     }
@@ -191,18 +213,20 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         {
             return;
         }
-        let retention = lagging_peers.update(now, transfers.in_progress(), || self.protocol.status());
+        let retention =
+            lagging_peers.update(now, transfers.in_progress(), || self.protocol.status());
         self.protocol.retain(retention);
     }
 
-    /// Whether the log stands, or may stand after a crash, on a snapshot at this position that may hold another
-    /// state.
+    /// Whether the log stands, or may stand after a crash, on a snapshot at this position that may
+    /// hold another state.
     fn is_taken(&self, at: Index) -> bool {
         if P::HAS_ONE_ORDER && (P::PEERS_ARE_HONEST || Mutant::LiarReplacesSnapshot.is_on()) {
             return false;
         }
         let own = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
-        // A snapshot that the protocol adopted in this turn becomes the newest one with the next flush.
+        // A snapshot that the protocol adopted in this turn becomes the newest one with the next
+        // flush.
         let taken_over = self.out.deliveries.iter().any(|delivery| match delivery {
             Delivery::Special(Special::Adopt(snapshot))
             | Delivery::Restore(snapshot)
@@ -215,9 +239,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             || taken_over
     }
 
-    /// Reserves this position for the snapshot that the log will stand on. If peers may lie, an incoming
-    /// snapshot with the same position is aborted. The disk already has its earlier pieces and processes them
-    /// first, so it cannot replace the new file.
+    /// Reserves this position for the snapshot that the log will stand on. If peers may lie, an
+    /// incoming snapshot with the same position is aborted. The disk already has its earlier pieces
+    /// and processes them first, so it cannot replace the new file.
     fn claim_place(&mut self, at: Index) {
         if !P::PEERS_ARE_HONEST
             && !Mutant::LiarReplacesSnapshot.is_on()
@@ -233,8 +257,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         !P::HAS_ONE_ORDER && self.snapshots.incoming.position() == Some(at)
     }
 
-    /// The checkpoint requested by [`Io::checkpoint`] is durable: the log now stands on the snapshot at
-    /// `at`, and every record up to `upto` is durable.
+    /// The checkpoint requested by [`Io::checkpoint`] is durable: the log now stands on the
+    /// snapshot at `at`, and every record up to `upto` is durable.
     pub fn checkpointed(&mut self, now: Time, at: Index, upto: Lsn) {
         self.snapshots.bases.finished(at);
         self.durable(now, upto);
@@ -255,16 +279,18 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.snapshots.growth.measured(snapshot.bytes);
         self.snapshots.newest = Some(snapshot.clone());
         self.snapshots.checkpoint_due = true;
-        if let Some(end) = self.machine.tuning().map(|it| it.obsolete_log()).filter(|end| *end <= snapshot.at)
+        if let Some(end) =
+            self.machine.tuning().map(|it| it.obsolete_log()).filter(|end| *end <= snapshot.at)
         {
             self.protocol.forget_log(end);
         }
         self.step(now, Input::Snapshot(snapshot));
     }
 
-    /// The snapshot could not be written, for example because the disk is full. The log keeps growing, and the
-    /// write is retried after `SAVE_AGAIN_AFTER`. The retry must not wait until a snapshot is due again: the
-    /// protocol's memory may be full, and it refuses proposals until there is a snapshot.
+    /// The snapshot could not be written, for example because the disk is full. The log keeps
+    /// growing, and the write is retried after `SAVE_AGAIN_AFTER`. The retry must not wait until a
+    /// snapshot is due again: the protocol's memory may be full, and it refuses proposals until
+    /// there is a snapshot.
     pub fn save_failed(&mut self) {
         self.snapshots.writing = None;
         self.snapshots.write_failed = true;
@@ -278,13 +304,19 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// A peer's snapshot is complete, verified and saved under its own name.
-    pub fn installed(&mut self, now: Time, from: NodeId, transfer: TransferId, snapshot: SnapshotRef) {
+    pub fn installed(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        transfer: TransferId,
+        snapshot: SnapshotRef,
+    ) {
         self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);
         self.snapshots.packets.push((from, Packet::Arrived { transfer }));
         let newest = self.snapshots.newest.as_ref().map(|newest| newest.at);
-        self.snapshots
-            .received
-            .retain(|(at, source)| source.strong_count() > 0 || Some(*at) > newest && *at != snapshot.at);
+        self.snapshots.received.retain(|(at, source)| {
+            source.strong_count() > 0 || Some(*at) > newest && *at != snapshot.at
+        });
         self.snapshots.received.push((snapshot.at, Arc::downgrade(&snapshot.source)));
         if let Some(message) = self.snapshots.incoming.finish(from, transfer) {
             self.step(now, Input::Installed { from, message, snapshot });
@@ -298,14 +330,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.snapshots.packets.push((from, Packet::Rejected { transfer }));
     }
 
-    /// Passes the records to the disk, either as they are or as the checkpoint above a new snapshot.
+    /// Passes the records to the disk, either as they are or as the checkpoint above a new
+    /// snapshot.
     pub(super) fn write_records<W: World<P, M>>(&mut self, world: &mut W) {
         // An adopted snapshot has its checkpoint already; restoring it needs no other.
         let known = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
         let restored = self.out.deliveries.iter().rev().find_map(|delivery| match delivery {
-            Delivery::Restore(snapshot) | Delivery::Special(Special::Adopt(snapshot)) => {
-                Some(Some(snapshot.clone()).filter(|snapshot| P::HAS_ONE_ORDER || known != Some(snapshot.at)))
-            }
+            Delivery::Restore(snapshot) | Delivery::Special(Special::Adopt(snapshot)) => Some(
+                Some(snapshot.clone())
+                    .filter(|snapshot| P::HAS_ONE_ORDER || known != Some(snapshot.at)),
+            ),
             Delivery::Special(Special::Replace(snapshot)) => Some(Some(snapshot.clone())),
             _ => None,
         });
@@ -318,9 +352,13 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             self.snapshots.adopted_by = Lsn(self.out.written().0 + u64::from(awaits_next));
         }
         let upto = self.out.written();
-        let due =
-            self.snapshots.newest.as_ref().filter(|_| std::mem::take(&mut self.snapshots.checkpoint_due));
-        let ahead = due.and_then(|snapshot| self.snapshots.ahead.take().filter(|(at, _)| *at == snapshot.at));
+        let due = self
+            .snapshots
+            .newest
+            .as_ref()
+            .filter(|_| std::mem::take(&mut self.snapshots.checkpoint_due));
+        let ahead = due
+            .and_then(|snapshot| self.snapshots.ahead.take().filter(|(at, _)| *at == snapshot.at));
         match (due, ahead) {
             (Some(snapshot), Some((_, records))) => {
                 if !self.out.records.is_empty() {
@@ -340,7 +378,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                 self.snapshots.bases.begun(snapshot.at);
                 world.io().checkpoint(snapshot, records, upto);
             }
-            (None, _) if !self.out.records.is_empty() => world.io().persist(&mut self.out.records, upto),
+            (None, _) if !self.out.records.is_empty() => {
+                world.io().persist(&mut self.out.records, upto)
+            }
             (None, _) => {}
         }
     }
@@ -370,10 +410,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         // Deliveries that may be undone are not part of a snapshot: an earlier view is written.
         let at = match &self.history {
             None => self.applied,
-            Some(history) => match self.protocol.settled().and_then(|settled| history.view(settled)) {
-                Some((at, _)) => *at,
-                None => return,
-            },
+            Some(history) => {
+                match self.protocol.settled().and_then(|settled| history.view(settled)) {
+                    Some((at, _)) => *at,
+                    None => return,
+                }
+            }
         };
         if self.is_arriving(at) {
             return;
@@ -382,8 +424,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         if !newer {
             self.snapshots.write_again_at = None;
         }
-        // While a restore is queued or waits for the disk, the machine is behind the log: do not take a
-        // snapshot.
+        // While a restore is queued or waits for the disk, the machine is behind the log: do not
+        // take a snapshot.
         if !newer
             || self.snapshots.writing.is_some()
             || self.is_behind && !Mutant::SnapshotReplacesAdopted.is_on()
@@ -399,7 +441,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         }
         self.snapshots.write_again_at = None;
         let is_needed = is_wanted || again || frees_space;
-        let is_held = match self.machine.tuning().map_or(LogNeed::None, |tuning| tuning.log_need()) {
+        let is_held = match self.machine.tuning().map_or(LogNeed::None, |tuning| tuning.log_need())
+        {
             LogNeed::None => false,
             LogNeed::Precaution => !is_needed && self.snapshots.growth.may_hold_log(),
             LogNeed::LastCopy => true,
@@ -419,14 +462,15 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let at = if Mutant::SnapshotBehindItself.is_on() && at.0 > 1 { at.previous() } else { at };
         self.step(now, Input::Freezing(at));
         let mut records = Vec::new();
-        self.snapshots.ahead =
-            (self.protocol.checkpoint_ahead(&mut records) && world.io().begin_checkpoint()).then(|| {
-                self.protocol.checkpoint_begun();
-                if Mutant::CheckpointForgets.is_on() {
-                    records.pop();
-                }
-                (at, records)
-            });
+        self.snapshots.ahead = (self.protocol.checkpoint_ahead(&mut records)
+            && world.io().begin_checkpoint())
+        .then(|| {
+            self.protocol.checkpoint_begun();
+            if Mutant::CheckpointForgets.is_on() {
+                records.pop();
+            }
+            (at, records)
+        });
         let frozen = match &mut self.history {
             None => self.machine.freeze(),
             Some(history) => history.forget_before(at),

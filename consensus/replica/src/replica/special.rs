@@ -1,5 +1,6 @@
-//! Deliveries that only one protocol makes: asynchronous primary-backup and proof of work may undo applied
-//! commands; causal broadcast has no total order; PBFT takes snapshots at the same positions on every replica.
+//! Deliveries that only one protocol makes: asynchronous primary-backup and proof of work may undo
+//! applied commands; causal broadcast has no total order; PBFT takes snapshots at the same
+//! positions on every replica.
 
 use synod_core::{
     Audience, Batch, Delivery, Index, Machine, Protocol, Refusal, Special, Stamp, Stamped, Time,
@@ -34,16 +35,24 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                     Stamped::Members(members) => world.members(at, &members),
                 }
             }
-            Special::Merge { at, .. } if self.snapshots.writing.is_some() || self.is_arriving(at) => {
+            Special::Merge { at, .. }
+                if self.snapshots.writing.is_some() || self.is_arriving(at) =>
+            {
                 // Only one snapshot is written at a time: this delivery and all later ones wait.
                 self.backlog.push_front(Delivery::Special(special));
                 return Ok(None);
             }
             Special::Merge { at, snapshot } => {
-                let (frozen_at, failed) = (snapshot.at, |source| Halt::Restore { at: snapshot.at, source });
-                debug_assert!(at > self.applied && at > frozen_at, "a merged state holds more than either");
-                let merging =
-                    self.machine.merging().ok_or_else(|| failed(std::io::ErrorKind::Unsupported.into()))?;
+                let (frozen_at, failed) =
+                    (snapshot.at, |source| Halt::Restore { at: snapshot.at, source });
+                debug_assert!(
+                    at > self.applied && at > frozen_at,
+                    "a merged state holds more than either"
+                );
+                let merging = self
+                    .machine
+                    .merging()
+                    .ok_or_else(|| failed(std::io::ErrorKind::Unsupported.into()))?;
                 let merged = merging.merge(&snapshot, at).map_err(failed)?;
                 self.snapshots.writing = Some(at);
                 world.io().save(at, merged);
@@ -60,7 +69,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             }
             Special::Rewind { at } => self.rewind(at)?,
             Special::Freeze { at } => {
-                debug_assert_eq!(at, self.applied, "a snapshot is taken right behind what was delivered");
+                debug_assert_eq!(
+                    at, self.applied,
+                    "a snapshot is taken right behind what was delivered"
+                );
                 if self.snapshots.writing.is_none()
                     && self.snapshots.newest.as_ref().is_none_or(|newest| newest.at < at)
                 {
@@ -100,7 +112,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             let waits = command.id.origin == self.id;
             let audience = if waits { Audience::Client } else { Audience::None };
             let reply = match self.machine.merging() {
-                Some(merging) => merging.apply_stamped(at, &stamp.of_command(place), command, audience),
+                Some(merging) => {
+                    merging.apply_stamped(at, &stamp.of_command(place), command, audience)
+                }
                 None => self.machine.apply(at, command, audience),
             };
             self.check_known(at, &reply)?;

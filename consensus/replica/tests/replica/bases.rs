@@ -1,12 +1,12 @@
-//! Snapshots of different states may have the same position: a peer's snapshot must not replace one that a
-//! restart may need.
+//! Snapshots of different states may have the same position: a peer's snapshot must not replace one
+//! that a restart may need.
 
 use std::io;
 
 use bytes::Bytes;
 use synod_core::{
-    Audience, Command, CommandId, Config, Frozen, Index, Lsn, Machine, Members, NodeId, Protocol, ReadId,
-    Recovered, Refusal, SnapshotRef, Time, Vector,
+    Audience, Command, CommandId, Config, Frozen, Index, Lsn, Machine, Members, NodeId, Protocol,
+    ReadId, Recovered, Refusal, SnapshotRef, Time, Vector,
 };
 use synod_protocols::causal::{Causal, Membership, Message, Options, Record};
 use synod_replica::{Chunk, CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};
@@ -90,7 +90,8 @@ fn opened() -> Replica<Causal, Nothing> {
     let config = Config { id: NodeId(1), members, seed: 1, options: Options::default() };
     let compaction = CompactionPolicy::every(1);
     let limits = Limits { compaction, ..Limits::default() };
-    Replica::open(&config, limits, Recovered::default(), Nothing, || NOW).expect("nothing to restore")
+    Replica::open(&config, limits, Recovered::default(), Nothing, || NOW)
+        .expect("nothing to restore")
 }
 
 /// What one flush asked for.
@@ -100,7 +101,8 @@ fn flushed(replica: &mut Replica<Causal, Nothing>) -> Asked {
     asked
 }
 
-/// Delivers one more command and saves a snapshot; returns the checkpoint that the disk is to write.
+/// Delivers one more command and saves a snapshot; returns the checkpoint that the disk is to
+/// write.
 fn saves_another(replica: &mut Replica<Causal, Nothing>, number: u64) -> (Index, Lsn) {
     let id = CommandId { origin: NodeId(1), number };
     replica.submit(Command { id, payload: Bytes::from_static(b"x") }).expect("there is room");
@@ -113,27 +115,41 @@ fn saves_another(replica: &mut Replica<Causal, Nothing>, number: u64) -> (Index,
 }
 
 /// The whole snapshot of a peer that has delivered `at` messages of its own.
-fn snapshot_of(peer: u64, at: u64, transfer: u64) -> (NodeId, Packet<<Causal as Protocol>::Message>) {
+fn snapshot_of(
+    peer: u64,
+    at: u64,
+    transfer: u64,
+) -> (NodeId, Packet<<Causal as Protocol>::Message>) {
     let vector = Vector::from_iter([(NodeId(peer), at)]);
     let data = Bytes::from_static(b"+");
-    let end =
-        Some((crc32c::crc32c(&data), Message::State { vector, clock: 1, members: Membership::default() }));
+    let end = Some((
+        crc32c::crc32c(&data),
+        Message::State { vector, clock: 1, members: Membership::default() },
+    ));
     let chunk = Chunk { transfer, at: Index(at), total: 1, offset: 0, data, compressed: None, end };
     (NodeId(peer), Packet::Chunk(chunk))
 }
 
 /// Whether the replica accepts the snapshot for its disk.
-fn takes(replica: &mut Replica<Causal, Nothing>, (from, packet): (NodeId, Packet<Message>)) -> bool {
+fn takes(
+    replica: &mut Replica<Causal, Nothing>,
+    (from, packet): (NodeId, Packet<Message>),
+) -> bool {
     let Packet::Chunk(Chunk { transfer, .. }) = packet else { unreachable!("it is a chunk") };
     replica.receive(NOW, from, packet);
     let asked = flushed(replica);
     let staged = asked.staged.iter().any(|piece| (piece.from, piece.transfer) == (from, transfer));
-    assert_ne!(staged, asked.rejected.contains(&transfer), "it is taken, or its sender hears that it is not");
+    assert_ne!(
+        staged,
+        asked.rejected.contains(&transfer),
+        "it is taken, or its sender hears that it is not"
+    );
     staged
 }
 
-/// A newer snapshot is saved, but its checkpoint is not durable yet, so a crash leads back to the previous one.
-/// A peer's snapshot with the previous one's position is rejected until the checkpoint is durable.
+/// A newer snapshot is saved, but its checkpoint is not durable yet, so a crash leads back to the
+/// previous one. A peer's snapshot with the previous one's position is rejected until the
+/// checkpoint is durable.
 #[test]
 fn what_a_restart_would_build_upon_keeps_its_name() {
     let mut replica = opened();
@@ -151,7 +167,8 @@ fn what_a_restart_would_build_upon_keeps_its_name() {
     assert!(takes(&mut replica, snapshot_of(2, 2, 15)), "nothing leads back to this any more");
 }
 
-/// A peer's snapshot is adopted, and in the same turn another peer sends one with the same position.
+/// A peer's snapshot is adopted, and in the same turn another peer sends one with the same
+/// position.
 #[test]
 fn what_was_just_taken_over_keeps_its_name() {
     let mut replica = opened();

@@ -1,15 +1,17 @@
-//! A compact form of many events for a page: columns of numbers in base 64, and texts whose numbers are taken out.
+//! A compact form of many events for a page: columns of numbers in base 64, and texts whose numbers
+//! are taken out.
 //!
-//! Most texts of a run differ in their numbers only: `applies n1#7 at @9`. Such a text is a form, which the page
-//! holds once, and a few numbers. A number takes seven bits a byte, the lowest first; the eighth bit says that more
-//! follow (LEB128).
+//! Most texts of a run differ in their numbers only: `applies n1#7 at @9`. Such a text is a form,
+//! which the page holds once, and a few numbers. A number takes seven bits a byte, the lowest
+//! first; the eighth bit says that more follow (LEB128).
 
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// A place for a number in a form. Texts do not contain it: recorded events escape control characters.
+/// A place for a number in a form. Texts do not contain it: recorded events escape control
+/// characters.
 pub const HOLE: char = '\u{1}';
 
 /// Longer numbers stay in the form: the page calculates with 53 bits.
@@ -96,7 +98,10 @@ fn taken_apart(text: &str) -> (String, Vec<u64>) {
 }
 
 fn push_plain(form: &mut String, text: &str) {
-    form.extend(text.chars().map(|letter| if letter == HOLE { char::REPLACEMENT_CHARACTER } else { letter }));
+    form.extend(
+        text.chars()
+            .map(|letter| if letter == HOLE { char::REPLACEMENT_CHARACTER } else { letter }),
+    );
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The same page for a run of real processes, which has named rows and log lines, but no roles or leaders.
+//! The same page for a run of real processes, which has named rows and log lines, but no roles or
+//! leaders.
 
 use std::time::Duration;
 
@@ -95,8 +96,11 @@ impl ExternalRun {
             let rows = (row(event.row), row(event.to));
             columns.push(nanos(event.at), event.kind as u64, rows, nanos(event.took), &event.text);
         }
-        let ends =
-            self.events.iter().map(|event| event.at + event.took).chain(self.faults.iter().map(|it| it.to));
+        let ends = self
+            .events
+            .iter()
+            .map(|event| event.at + event.took)
+            .chain(self.faults.iter().map(|it| it.to));
         let end = ends.max().unwrap_or_default();
         // The page draws a row's line while it has a role, and shows the gaps as downtime.
         let mut uptimes = Vec::new();
@@ -112,7 +116,10 @@ impl ExternalRun {
             .story
             .iter()
             .map(|(text, time)| json!([text, time.map(|(from, to)| [nanos(from), nanos(to)])]));
-        let faults = self.faults.iter().map(|it| json!([row(it.row), nanos(it.from), nanos(it.to), it.name]));
+        let faults = self
+            .faults
+            .iter()
+            .map(|it| json!([row(it.row), nanos(it.from), nanos(it.to), it.name]));
         let mut data = json!({
             "command": self.command,
             "verdict": self.verdict,

@@ -1,10 +1,13 @@
-//! Renders a recorded run as one HTML page that works offline: the verdict, the [story], and a picture of all events.
+//! Renders a recorded run as one HTML page that works offline: the verdict, the [story], and a
+//! picture of all events.
 //!
-//! In the picture replicas are lines and time runs to the right. From afar it shows who leads, what fails, and how
-//! much is sent, lost and applied; from near every message is an arrow, as in Lamport's space-time diagrams, and every
-//! event is told in [words](crate::phrasebook). A canvas shows the visible part alone, so the page copes with a million events.
+//! In the picture replicas are lines and time runs to the right. From afar it shows who leads, what
+//! fails, and how much is sent, lost and applied; from near every message is an arrow, as in
+//! Lamport's space-time diagrams, and every event is told in [words](crate::phrasebook). A canvas
+//! shows the visible part alone, so the page copes with a million events.
 //!
-//! `page.html` is the template; `data.js` reads the [columns], `picture.js` draws, `page.js` reacts.
+//! `page.html` is the template; `data.js` reads the [columns], `picture.js` draws, `page.js`
+//! reacts.
 
 pub mod columns;
 pub mod external;
@@ -39,10 +42,21 @@ pub struct Run<'a> {
 }
 
 /// The kinds of events on the page, as `data.js` numbers them: messages first.
-const KINDS: [&str; 10] =
-    ["message", "lost", "applied", "synced", "records", "stands", "client", "fault", "note", "violation"];
+const KINDS: [&str; 10] = [
+    "message",
+    "lost",
+    "applied",
+    "synced",
+    "records",
+    "stands",
+    "client",
+    "fault",
+    "note",
+    "violation",
+];
 
-/// The page for a run. The filter picks events of the picture; the story is always that of the whole run.
+/// The page for a run. The filter picks events of the picture; the story is always that of the
+/// whole run.
 #[must_use]
 pub fn page(run: &Run<'_>, filter: &Filter) -> String {
     page_with_phrases(run, filter, &[])
@@ -56,12 +70,14 @@ pub fn page_with_phrases(run: &Run<'_>, filter: &Filter, phrases: &[Phrase]) -> 
 
 /// The template, filled with a run's data.
 fn fill(data: &serde_json::Value) -> String {
-    // A text may hold anything, also "</script>"; in JSON text "<" may be written as an escape everywhere.
+    // A text may hold anything, also "</script>"; in JSON text "<" may be written as an escape
+    // everywhere.
     let data = data.to_string().replace('<', "\\u003c");
     let template = include_str!("page.html");
     let mut page = String::with_capacity(template.len() + data.len() + 64 * 1024);
     for (place, part) in template.split("{{").enumerate() {
-        let (name, rest) = if place == 0 { ("", part) } else { part.split_once("}}").unwrap_or(("", part)) };
+        let (name, rest) =
+            if place == 0 { ("", part) } else { part.split_once("}}").unwrap_or(("", part)) };
         match name {
             "style" => page.push_str(include_str!("page.css")),
             "data" => page.push_str(&data),
@@ -81,11 +97,18 @@ fn data(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> serde_json::Value 
     let timeline = Timeline::of(run.happenings);
     let story = story::tell(run, &timeline);
     let row = |node: Option<NodeId>| {
-        node.and_then(|node| timeline.nodes.binary_search(&node).ok()).map_or(0, |place| place as u64 + 1)
+        node.and_then(|node| timeline.nodes.binary_search(&node).ok())
+            .map_or(0, |place| place as u64 + 1)
     };
     let mut columns = Columns::default();
     for event in events(run, filter, book) {
-        columns.push(event.at, event.kind, (row(event.node), row(event.to)), event.took, &event.text);
+        columns.push(
+            event.at,
+            event.kind,
+            (row(event.node), row(event.to)),
+            event.took,
+            &event.text,
+        );
     }
     let period = |it: &timeline::RolePeriod| {
         let rank = if is_leader(&it.role) { 2 } else { u64::from(it.role.ends_with("Candidate")) };
@@ -127,7 +150,8 @@ struct Columns {
 }
 
 impl Columns {
-    /// Appends an event that is not earlier than the last one. Only a message has a second row and a flight time.
+    /// Appends an event that is not earlier than the last one. Only a message has a second row and
+    /// a flight time.
     fn push(&mut self, at: u64, kind: u64, (from, to): (u64, u64), took: u64, text: &str) {
         self.count += 1;
         self.at.push(at - std::mem::replace(&mut self.last, at));
@@ -144,7 +168,8 @@ impl Columns {
         data["count"] = json!(self.count);
         data["forms"] = json!(self.texts.forms());
         let columns = [&self.at, &self.kind, &self.from, &self.to, &self.took, &self.texts.column];
-        for (name, column) in ["at", "kind", "from", "to", "took", "texts"].into_iter().zip(columns) {
+        for (name, column) in ["at", "kind", "from", "to", "took", "texts"].into_iter().zip(columns)
+        {
             data[name] = column.encoded().into();
         }
     }
@@ -176,7 +201,10 @@ fn events(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> Vec<Event> {
         let (at, shows) = (happening.at.0, filter.shows(happening));
         match &happening.what {
             TraceKind::Sent { flight, to, text } => {
-                flights.insert(*flight, Flight { place: events.len(), is_over: false, is_shown: shows });
+                flights.insert(
+                    *flight,
+                    Flight { place: events.len(), is_over: false, is_shown: shows },
+                );
                 let text = book.message(text);
                 let event = Event {
                     at,
@@ -243,7 +271,8 @@ mod tests {
     use synod_core::Time;
 
     fn happenings() -> Vec<TraceEvent> {
-        let happening = |at, node, what| TraceEvent { at: Time(at), node: Some(NodeId(node)), what };
+        let happening =
+            |at, node, what| TraceEvent { at: Time(at), node: Some(NodeId(node)), what };
         let (from, to, text) = (NodeId(1), NodeId(2), || "Vote <b>{ term: 3 }".to_owned());
         vec![
             happening(1_000, 1, TraceKind::Sent { flight: 1, to, text: text() }),
@@ -256,7 +285,8 @@ mod tests {
         ]
     }
 
-    /// Each message is there once for each arrival, a lost one with its reason, and marks follow by time.
+    /// Each message is there once for each arrival, a lost one with its reason, and marks follow by
+    /// time.
     #[test]
     fn messages_meet_their_ends() {
         let run = Run {
@@ -268,8 +298,10 @@ mod tests {
         };
         let book = Phrasebook::new(&[]);
         let events = events(&run, &Filter::default(), &book);
-        let told: Vec<_> =
-            events.iter().map(|it| (it.at, it.took, KINDS[it.kind as usize], it.text.as_str())).collect();
+        let told: Vec<_> = events
+            .iter()
+            .map(|it| (it.at, it.took, KINDS[it.kind as usize], it.text.as_str()))
+            .collect();
         let text = "Vote <b>{ term: 3 }";
         assert_eq!(
             told,
@@ -296,8 +328,13 @@ mod tests {
             happenings: &happenings(),
         };
         let page = page(&run, &Filter::default());
-        assert!(page.starts_with("<!doctype html>") && !page.contains("{{") && !page.contains("http:"));
-        assert_eq!(page.matches("</script>").count(), include_str!("page.html").matches("</script>").count());
+        assert!(
+            page.starts_with("<!doctype html>") && !page.contains("{{") && !page.contains("http:")
+        );
+        assert_eq!(
+            page.matches("</script>").count(),
+            include_str!("page.html").matches("</script>").count()
+        );
         assert!(!page.contains("<img") && !page.contains("<b>"));
     }
 }

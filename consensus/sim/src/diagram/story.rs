@@ -1,4 +1,5 @@
-//! The story of a recorded run in a few sentences: elections, faults, the longest time without a leader.
+//! The story of a recorded run in a few sentences: elections, faults, the longest time without a
+//! leader.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -50,9 +51,10 @@ pub fn tell(run: &Run<'_>, timeline: &Timeline) -> Story {
     let Run { protocol, violation, happenings, .. } = *run;
     let (verdict, evidence) = match violation {
         None => (format!("Passed: the cluster kept every promise of {protocol}."), String::new()),
-        Some(Violation { property, what, at }) => {
-            (format!("Failed after {}: {property} is violated.", seconds(at.since(Time::ZERO))), what.clone())
-        }
+        Some(Violation { property, what, at }) => (
+            format!("Failed after {}: {property} is violated.", seconds(at.since(Time::ZERO))),
+            what.clone(),
+        ),
     };
     let mut lines = Vec::new();
     let mut say = |line: Option<Line>| lines.extend(line);
@@ -101,11 +103,15 @@ fn before(violation: &Violation, run: &Run<'_>) -> Option<Line> {
             let ends = [": ", "; ", " for "].into_iter().filter_map(|end| text.find(end));
             let brief = &text[..ends.min().unwrap_or(text.len())];
             let ago = violation.at.since(turn.at);
-            let when = if ago.is_zero() { "then".to_owned() } else { format!("{} before", seconds(ago)) };
+            let when =
+                if ago.is_zero() { "then".to_owned() } else { format!("{} before", seconds(ago)) };
             format!("{who}{brief} ({when})")
         })
         .collect();
-    Some(Line { text: format!("Preceding events: {}.", told.join("; ")), at: Some((first, violation.at)) })
+    Some(Line {
+        text: format!("Preceding events: {}.", told.join("; ")),
+        at: Some((first, violation.at)),
+    })
 }
 
 fn cluster(happenings: &[TraceEvent], timeline: &Timeline) -> Line {
@@ -145,7 +151,8 @@ fn elections(timeline: &Timeline) -> Line {
 }
 
 fn without_leader(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line> {
-    let (from, to) = timeline.interregnums().into_iter().max_by_key(|(from, to)| to.since(*from))?;
+    let (from, to) =
+        timeline.interregnums().into_iter().max_by_key(|(from, to)| to.since(*from))?;
     let time = to.since(from);
     if time < WORTH_TELLING {
         return None;
@@ -155,12 +162,19 @@ fn without_leader(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line
         None => ", until the first was elected".to_owned(),
         Some(reign) => {
             let went = happenings.iter().any(|it| {
-                it.at == from && it.node == Some(reign.node) && matches!(it.what, TraceKind::Down(_))
+                it.at == from
+                    && it.node == Some(reign.node)
+                    && matches!(it.what, TraceKind::Down(_))
             });
-            format!(", after {:?} {}", reign.node, if went { "went down" } else { "had stepped down" })
+            format!(
+                ", after {:?} {}",
+                reign.node,
+                if went { "went down" } else { "had stepped down" }
+            )
         }
     };
-    let text = format!("The longest time without a leader: {} from {}{why}.", seconds(time), moment(from));
+    let text =
+        format!("The longest time without a leader: {} from {}{why}.", seconds(time), moment(from));
     Some(Line { text, at: Some((from, to)) })
 }
 
@@ -210,7 +224,8 @@ fn faults(timeline: &Timeline) -> Option<Line> {
     counts.sort_by_key(|(name, count)| (std::cmp::Reverse(*count), *name));
     let rest: u64 = counts.iter().skip(KINDS_NAMED_MAX).map(|(_, count)| count).sum();
     counts.truncate(KINDS_NAMED_MAX);
-    let mut named: Vec<String> = counts.iter().map(|(name, count)| format!("{count} × {name}")).collect();
+    let mut named: Vec<String> =
+        counts.iter().map(|(name, count)| format!("{count} × {name}")).collect();
     if rest > 0 {
         named.push(format!("{rest} others"));
     }
@@ -276,7 +291,8 @@ fn healing(happenings: &[TraceEvent]) -> Option<Line> {
         |it: &TraceEvent| matches!(&it.what, TraceKind::Mended { links, .. } if links.is_empty());
     let place = happenings.iter().position(is_healing)?;
     let (before, after) = happenings.split_at(place);
-    let position = |it: &TraceEvent| if let TraceKind::Applied { at, .. } = it.what { at } else { 0 };
+    let position =
+        |it: &TraceEvent| if let TraceKind::Applied { at, .. } = it.what { at } else { 0 };
     let highest = before.iter().map(position).max().unwrap_or_default();
     let healed = after.first()?.at;
     let next = after.iter().find(|it| position(it) > highest).map(|it| it.at);
@@ -356,7 +372,11 @@ mod tests {
     }
 
     fn has(story: &Story, text: &str) {
-        assert!(story.lines.iter().any(|line| line.text == text), "{text}\nis not among\n{:#?}", story.lines);
+        assert!(
+            story.lines.iter().any(|line| line.text == text),
+            "{text}\nis not among\n{:#?}",
+            story.lines
+        );
     }
 
     /// A run with one crash of the leader: who led, how long none did, and what failed.
@@ -383,7 +403,10 @@ mod tests {
         );
         assert_eq!(story.verdict, "Passed: the cluster kept every promise of raft.");
         has(&story, "2 replicas ran for 2.50 s of simulated time; the history reached position 2.");
-        has(&story, "The leader changed 1 time. The first was n1; n2 served longest, 1.05 s in all.");
+        has(
+            &story,
+            "The leader changed 1 time. The first was n1; n2 served longest, 1.05 s in all.",
+        );
         has(&story, "The longest time without a leader: 1.25 s from 0.20 s, after n1 went down.");
         has(&story, "The longest time without a new decision: 1.35 s from 0.15 s.");
         has(&story, "1 fault: 1 × kill.");
@@ -393,16 +416,21 @@ mod tests {
     /// A failure comes first, with what led to it.
     #[test]
     fn a_violation_is_told_first() {
-        let violation =
-            Violation { property: "agreement", what: "n1 and n2 differ".to_owned(), at: Time(500_000_000) };
-        let story = told(Some(&violation), &[stands(100, 1, "Leader", 1), stands(400, 2, "Leader", 2)]);
+        let violation = Violation {
+            property: "agreement",
+            what: "n1 and n2 differ".to_owned(),
+            at: Time(500_000_000),
+        };
+        let story =
+            told(Some(&violation), &[stands(100, 1, "Leader", 1), stands(400, 2, "Leader", 2)]);
         assert_eq!(story.verdict, "Failed after 500 ms: agreement is violated.");
         assert_eq!(story.evidence, "n1 and n2 differ");
         let first = "Preceding events: n1: is the leader in term 1 (400 ms before); n2: is the leader in term 2 (100 ms before).";
         assert_eq!(story.lines[0].text, first);
     }
 
-    /// A run without events, one without leaders, and one whose recording was full have stories, too.
+    /// A run without events, one without leaders, and one whose recording was full have stories,
+    /// too.
     #[test]
     fn odd_runs_have_stories() {
         has(&told(None, &[]), "Nothing was ever decided.");
@@ -419,7 +447,8 @@ mod tests {
             (number(0), number(1_234_567), number(100)),
             ("0".into(), "1,234,567".into(), "100".into())
         );
-        let written = [123_456, 12_345, 1_234, 123, 9].map(|millis| seconds(Duration::from_millis(millis)));
+        let written =
+            [123_456, 12_345, 1_234, 123, 9].map(|millis| seconds(Duration::from_millis(millis)));
         assert_eq!(written, ["123 s", "12.3 s", "1.23 s", "123 ms", "9.0 ms"]);
     }
 }

@@ -1,4 +1,5 @@
-//! A run's course from afar: who leads when, which role each replica has, and how long each fault lasts.
+//! A run's course from afar: who leads when, which role each replica has, and how long each fault
+//! lasts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,7 +112,8 @@ impl Timeline {
         timeline
     }
 
-    /// Finds the present leader: of those that take themselves for one, the one with the highest term.
+    /// Finds the present leader: of those that take themselves for one, the one with the highest
+    /// term.
     fn crown(&mut self, current: &BTreeMap<NodeId, usize>, leader: &mut Option<usize>, at: Time) {
         let leading = current.values().copied().filter(|place| is_leader(&self.roles[*place].role));
         let now = leading.max_by_key(|place| (self.roles[*place].term, *place));
@@ -161,8 +163,8 @@ mod tests {
         happening(millis, node, TraceKind::Stands { role: role.to_owned(), term })
     }
 
-    /// A newer leader takes over from one that still believes to lead; a crash ends a reign, a restart does not
-    /// begin one.
+    /// A newer leader takes over from one that still believes to lead; a crash ends a reign, a
+    /// restart does not begin one.
     #[test]
     fn one_leads_at_a_time() {
         let timeline = Timeline::of(&[
@@ -182,7 +184,8 @@ mod tests {
         assert_eq!((second[0].to, second[1].from), (at(500), at(700)));
     }
 
-    /// A partition ends when its links are mended, a pause when it was meant to, and none after the run.
+    /// A partition ends when its links are mended, a pause when it was meant to, and none after the
+    /// run.
     #[test]
     fn faults_last() {
         let links = |from, to| vec![(NodeId(from), NodeId(to))];

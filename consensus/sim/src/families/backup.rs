@@ -1,9 +1,12 @@
-//! Primary-backup in the simulator: synchronous and asynchronous in one family, because the seed chooses.
+//! Primary-backup in the simulator: synchronous and asynchronous in one family, because the seed
+//! chooses.
 
 use std::time::Duration;
 
 use synod_core::{Index, Rng, Role};
-use synod_protocols::backup::{AfterLoss, Ballot, Message, Options, PrimaryBackup, Replication, ViewNumber};
+use synod_protocols::backup::{
+    AfterLoss, Ballot, Message, Options, PrimaryBackup, Replication, ViewNumber,
+};
 
 use super::{Simulated, clocks_for_leases, log_entry, shrink, shrink_memory};
 use crate::family::{Clocks, Consistency, Family, Finality, LogEntry, Promise};
@@ -12,8 +15,8 @@ impl Family for Simulated<PrimaryBackup> {
     type Protocol = PrimaryBackup;
     const LEVEL: Consistency = Consistency::Linearizable;
 
-    /// What a message promises. For the view after each view: what was promised and accepted. For a view: that it has
-    /// begun, once its primary sends messages in it.
+    /// What a message promises. For the view after each view: what was promised and accepted. For a
+    /// view: that it has begun, once its primary sends messages in it.
     fn promise(message: &Message, _: &PrimaryBackup) -> Option<Promise> {
         let (view, ballot, accepts) = match message {
             Message::Replicate { view, .. } => {
@@ -46,8 +49,11 @@ impl Family for Simulated<PrimaryBackup> {
             ));
         }
         let (_, by) = promised.holds?;
-        let what =
-            || format!("it has accepted ballot {by} about the view after {view:?}, and holds {accepted:?}");
+        let what = || {
+            format!(
+                "it has accepted ballot {by} about the view after {view:?}, and holds {accepted:?}"
+            )
+        };
         accepted.is_none_or(|accepted| number(accepted) < by).then(what)
     }
 
@@ -59,7 +65,8 @@ impl Family for Simulated<PrimaryBackup> {
         }
     }
 
-    /// After a failover that may have lost writes, reads are refused unless the operator accepts the loss.
+    /// After a failover that may have lost writes, reads are refused unless the operator accepts
+    /// the loss.
     fn serves_only_linearizable_reads(options: &Options) -> bool {
         options.replication == Replication::Sync || options.after_loss == AfterLoss::Refuse
     }
@@ -78,7 +85,8 @@ impl Family for Simulated<PrimaryBackup> {
     }
 
     fn options(rng: &mut Rng) -> Options {
-        let election = Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
+        let election =
+            Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
         let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];
         let mut options = Options::timed(heartbeat, election);
         // The narrower the range, the more often two candidates compete.
@@ -92,7 +100,8 @@ impl Family for Simulated<PrimaryBackup> {
             options.after_loss = AfterLoss::Serve;
         }
         // Small limits, so that windows and messages often reach them.
-        let small = [(&mut options.replicate_bytes_max, 1..=2_000), (&mut options.inflight_max, 1..=4)];
+        let small =
+            [(&mut options.replicate_bytes_max, 1..=2_000), (&mut options.inflight_max, 1..=4)];
         shrink(rng, 0.3, small);
         shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options
@@ -119,10 +128,12 @@ impl Family for Simulated<PrimaryBackup> {
     }
 
     fn log(protocol: &PrimaryBackup, entries: &mut Vec<LogEntry>) {
-        if protocol.view().replication == Replication::Async || protocol.view().loss > ViewNumber(0) {
+        if protocol.view().replication == Replication::Async || protocol.view().loss > ViewNumber(0)
+        {
             return; // Whose log is complete, and for how long, is not promised.
         }
-        entries.extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.view.0, &entry.body)));
+        entries
+            .extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.view.0, &entry.body)));
     }
 
     fn clocks(options: &Options) -> Clocks {

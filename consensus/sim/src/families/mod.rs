@@ -1,7 +1,8 @@
-//! What the simulator needs for each protocol in addition to its description: the options that a run may draw, the
-//! promises in a message, and how a Byzantine replica changes it.
+//! What the simulator needs for each protocol in addition to its description: the options that a
+//! run may draw, the promises in a message, and how a Byzantine replica changes it.
 //!
-//! There is a module with `impl Family for Simulated<P>` for each protocol of [`synod_protocols::each_protocol!`].
+//! There is a module with `impl Family for Simulated<P>` for each protocol of
+//! [`synod_protocols::each_protocol!`].
 
 mod backup;
 mod causal;
@@ -40,7 +41,11 @@ pub type CausalFamily = Simulated<synod_protocols::causal::Causal>;
 pub type PowFamily = Simulated<synod_protocols::pow::Pow>;
 
 /// With this chance, limits so small that runs often reach them.
-fn shrink<const N: usize>(rng: &mut Rng, chance: f64, limits: [(&mut usize, RangeInclusive<u64>); N]) {
+fn shrink<const N: usize>(
+    rng: &mut Rng,
+    chance: f64,
+    limits: [(&mut usize, RangeInclusive<u64>); N],
+) {
     if rng.chance(chance) {
         for (limit, range) in limits {
             *limit = rng.between(*range.start(), *range.end()) as usize;
@@ -48,8 +53,8 @@ fn shrink<const N: usize>(rng: &mut Rng, chance: f64, limits: [(&mut usize, Rang
     }
 }
 
-/// With this chance, bounds for delivered entries and for all in memory that are so small that even a short absence needs a
-/// snapshot.
+/// With this chance, bounds for delivered entries and for all in memory that are so small that even
+/// a short absence needs a snapshot.
 fn shrink_memory(rng: &mut Rng, chance: f64, delivered: &mut usize, all: &mut usize) {
     if rng.chance(chance) {
         *delivered = 100 << rng.below(8);
@@ -63,12 +68,15 @@ fn log_entry(at: Index, term: u64, body: &Body) -> LogEntry {
         Body::Batch(batch) => batch
             .iter()
             .fold(term, |digest, command| mix(mix(digest, command.id.origin.0), command.id.number)),
-        Body::Members(members) => members.all().fold(mix(term, 1), |digest, node| mix(digest, node.0)),
+        Body::Members(members) => {
+            members.all().fold(mix(term, 1), |digest, node| mix(digest, node.0))
+        }
     };
     LogEntry { at, term, digest }
 }
 
-/// How much clock rates may differ: a lease is shorter than the election timeout by the tolerated drift.
+/// How much clock rates may differ: a lease is shorter than the election timeout by the tolerated
+/// drift.
 fn clocks_for_leases(drift: Duration, election_timeout: Duration) -> Clocks {
     Clocks::Bounded((drift.as_secs_f64() / election_timeout.as_secs_f64() * 900_000.0) as u32)
 }

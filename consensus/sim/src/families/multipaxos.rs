@@ -12,13 +12,16 @@ impl Family for Simulated<MultiPaxos> {
     type Protocol = MultiPaxos;
     const LEVEL: Consistency = Consistency::Linearizable;
 
-    /// What a message promises: an acceptor's ballot and values, and the ballot that a proposer has begun (PMMC,
-    /// figures 4 and 6).
+    /// What a message promises: an acceptor's ballot and values, and the ballot that a proposer has
+    /// begun (PMMC, figures 4 and 6).
     fn promise(message: &Message, sender: &MultiPaxos) -> Option<Promise> {
         let (ballot, through) = match message {
-            Message::Prepare { ballot, .. } | Message::Promise { ballot, .. } => (*ballot, Index::ZERO),
+            Message::Prepare { ballot, .. } | Message::Promise { ballot, .. } => {
+                (*ballot, Index::ZERO)
+            }
             Message::Accepted { ballot, through, .. } => (*ballot, *through),
-            // The message does not wait for the disk, so only the durable position in it is a promise.
+            // The message does not wait for the disk, so only the durable position in it is a
+            // promise.
             Message::HeartbeatAck { ballot, durable, .. } if *durable > sender.decided() => {
                 (*ballot, *durable)
             }
@@ -32,16 +35,21 @@ impl Family for Simulated<MultiPaxos> {
     fn forgot(promised: &Promise, protocol: &MultiPaxos) -> Option<String> {
         let (_, now) = Self::role_and_term(protocol);
         if now < promised.term {
-            return Some(format!("it has promised ballot {}, and is in ballot {now}", promised.term));
+            return Some(format!(
+                "it has promised ballot {}, and is in ballot {now}",
+                promised.term
+            ));
         }
         let (at, ballot) = promised.holds.filter(|(at, _)| *at > protocol.base())?;
         let held = protocol.accepted_at(at);
-        let what = || format!("it has accepted {at:?} in ballot {ballot}, and holds there {held:?}");
+        let what =
+            || format!("it has accepted {at:?} in ballot {ballot}, and holds there {held:?}");
         held.is_none_or(|held| number(held) < ballot).then(what)
     }
 
     fn options(rng: &mut Rng) -> Options {
-        let election = Duration::from_millis([150, 300, 500, 1000, 1000, 2000][rng.below(6) as usize]);
+        let election =
+            Duration::from_millis([150, 300, 500, 1000, 1000, 2000][rng.below(6) as usize]);
         let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];
         let mut options = Options::timed(heartbeat, election);
         options.lease_reads = rng.chance(0.3);
@@ -88,8 +96,8 @@ impl Family for Simulated<MultiPaxos> {
 /// More than the replicas of a simulated cluster.
 const BALLOTS_PER_ROUND: u64 = 1000;
 
-/// A ballot as one number. It consists of a round and a replica: two replicas may lead in one round, one after the
-/// other.
+/// A ballot as one number. It consists of a round and a replica: two replicas may lead in one
+/// round, one after the other.
 fn number(ballot: Ballot) -> u64 {
     ballot.round.saturating_mul(BALLOTS_PER_ROUND).saturating_add(ballot.node.0)
 }

@@ -12,8 +12,8 @@ impl Family for Simulated<Paxos> {
     type Protocol = Paxos;
     const LEVEL: Consistency = Consistency::Linearizable;
 
-    /// What a message promises for each slot: the acceptor's durable state (2.5), and the ballot that a proposer has
-    /// begun.
+    /// What a message promises for each slot: the acceptor's durable state (2.5), and the ballot
+    /// that a proposer has begun.
     fn promise(message: &Message, _: &Paxos) -> Option<Promise> {
         let (slot, ballot, accepts) = match message {
             Message::Prepare { slot, ballot } | Message::Promise { slot, ballot, .. } => {
@@ -26,7 +26,8 @@ impl Family for Simulated<Paxos> {
         Some(Promise { place: Some(slot), term, holds: accepts.then_some((slot, term)) })
     }
 
-    /// The promise hides the accepted value, so the proposer knows as little as it would without phase 1.
+    /// The promise hides the accepted value, so the proposer knows as little as it would without
+    /// phase 1.
     fn forge(message: &Message) -> Option<Message> {
         let Message::Promise { slot, ballot, accepted: Some(_) } = message else { return None };
         Some(Message::Promise { slot: *slot, ballot: *ballot, accepted: None })
@@ -42,7 +43,8 @@ impl Family for Simulated<Paxos> {
             return Some(format!("it has promised {begun:?} in {slot:?}, and stands at {now:?}"));
         }
         let (_, by) = promised.holds?;
-        let what = || format!("it has accepted {begun:?} in {slot:?}, and holds there {accepted:?}");
+        let what =
+            || format!("it has accepted {begun:?} in {slot:?}, and holds there {accepted:?}");
         accepted.is_none_or(|accepted| number(accepted) < by).then(what)
     }
 
@@ -53,15 +55,17 @@ impl Family for Simulated<Paxos> {
         options.backoff_min = options.retry / rng.between(2, 40) as u32;
         options.inflight_max = rng.between(1, 8) as usize;
         // Small limits for messages, so that runs often reach them.
-        let small = [(&mut options.batch_bytes_max, 1..=500), (&mut options.learn_bytes_max, 1..=2_000)];
+        let small =
+            [(&mut options.batch_bytes_max, 1..=500), (&mut options.learn_bytes_max, 1..=2_000)];
         shrink(rng, 0.3, small);
         shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options
     }
 
     fn election_timeout(options: &Options) -> Duration {
-        // There are no elections: this is how long a slot may stay open before another replica proposes in it, with a
-        // second attempt; doubled, because with several competing proposers one may lose for long.
+        // There are no elections: this is how long a slot may stay open before another replica
+        // proposes in it, with a second attempt; doubled, because with several competing proposers
+        // one may lose for long.
         options.patience * 10
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use synod_core::{Index, NodeId, Rng, Role};
 use synod_protocols::pbft::{
-    Base, Certificate, Digest, Keys, Message, NewView, Options, Pbft, Point, Proposal, Request, Sealed,
-    Signature, Subject, View, ViewChange, digest,
+    Base, Certificate, Digest, Keys, Message, NewView, Options, Pbft, Point, Proposal, Request,
+    Sealed, Signature, Subject, View, ViewChange, digest,
 };
 
 use super::Simulated;
@@ -18,8 +18,8 @@ impl Family for Simulated<Pbft> {
     const LEVEL: Consistency = Consistency::Linearizable;
     const STATES: States = States::Bent;
 
-    /// What a message promises. For each sequence number: the view in which it was agreed to, and what prepared there.
-    /// In general: which views are over.
+    /// What a message promises. For each sequence number: the view in which it was agreed to, and
+    /// what prepared there. In general: which views are over.
     fn promise(sealed: &Sealed, _: &Pbft) -> Option<Promise> {
         let (place, view, prepared) = match &sealed.message {
             Message::PrePrepare { view, at, .. } | Message::Prepare { view, at, .. } => {
@@ -46,10 +46,14 @@ impl Family for Simulated<Pbft> {
             ));
         }
         let (_, digest) = promised.holds?;
-        let what =
-            || format!("it has committed to {digest:x} at {at:?} in view {view}, and knows of {prepared:?}");
-        let is_there =
-            |(in_view, what): (View, Digest)| in_view.0 > view || in_view.0 == view && short(&what) == digest;
+        let what = || {
+            format!(
+                "it has committed to {digest:x} at {at:?} in view {view}, and knows of {prepared:?}"
+            )
+        };
+        let is_there = |(in_view, what): (View, Digest)| {
+            in_view.0 > view || in_view.0 == view && short(&what) == digest
+        };
         (!prepared.is_some_and(is_there)).then(what)
     }
 
@@ -58,7 +62,8 @@ impl Family for Simulated<Pbft> {
     }
 
     fn options(rng: &mut Rng) -> Options {
-        let view_timeout = Duration::from_millis([300, 500, 1000, 1000, 2000][rng.below(5) as usize]);
+        let view_timeout =
+            Duration::from_millis([300, 500, 1000, 1000, 2000][rng.below(5) as usize]);
         let mut options = Options {
             view_timeout,
             heartbeat: view_timeout / [4, 8, 10, 20][rng.below(4) as usize],
@@ -92,8 +97,8 @@ impl Family for Simulated<Pbft> {
         (role, view.0)
     }
 
-    /// A new view that omits decided requests needs more than a Byzantine primary: all lies about such a view, and in
-    /// it, are consistent.
+    /// A new view that omits decided requests needs more than a Byzantine primary: all lies about
+    /// such a view, and in it, are consistent.
     fn lie_frequency(sealed: &Sealed) -> LieFrequency {
         let view = match &sealed.message {
             Message::ViewChange(said) => said.view,
@@ -104,8 +109,13 @@ impl Family for Simulated<Pbft> {
         if is_plotted(view) { LieFrequency::Always } else { LieFrequency::Sometimes }
     }
 
-    /// One heartbeat in fifty carries a state slightly ahead of its receiver, for which no other replica vouches.
-    fn unasked_state(sealed: &Sealed, lie: Lie<'_, Sealed>, rng: &mut Rng) -> Option<(Index, Sealed)> {
+    /// One heartbeat in fifty carries a state slightly ahead of its receiver, for which no other
+    /// replica vouches.
+    fn unasked_state(
+        sealed: &Sealed,
+        lie: Lie<'_, Sealed>,
+        rng: &mut Rng,
+    ) -> Option<(Index, Sealed)> {
         let Message::Status(_) = &sealed.message else { return None };
         if !rng.chance(0.02) {
             return None;
@@ -165,7 +175,13 @@ fn bend(message: &Message, lie: &Lie<'_, Sealed>, keys: &Keys, rng: &mut Rng) ->
             let number = request.number + rng.below(3);
             let batch = request.batch.iter().skip(1).cloned().collect();
             let only_in = request.only_in.map(|view| View(view.0 + number - request.number));
-            Message::Request(Arc::new(Request::received(only_in, origin, number, batch, request.signature)))
+            Message::Request(Arc::new(Request::received(
+                only_in,
+                origin,
+                number,
+                batch,
+                request.signature,
+            )))
         }
         Message::Checkpoint { point, .. } => {
             let at = Index(point.at.0 + rng.below(2) * 1_000);
@@ -174,12 +190,16 @@ fn bend(message: &Message, lie: &Lie<'_, Sealed>, keys: &Keys, rng: &mut Rng) ->
             let signature = keys.sign(Subject::Checkpoint, point.digest());
             Message::Checkpoint { point, signature }
         }
-        Message::Stable(certificate) => Message::Stable(Arc::new(forged(certificate, lie.from, rng))),
+        Message::Stable(certificate) => {
+            Message::Stable(Arc::new(forged(certificate, lie.from, rng)))
+        }
         Message::Saved { at, .. } => {
             let state = fancy(rng);
             Message::Saved { at: *at, state, signature: keys.sign(Subject::Saved, state) }
         }
-        Message::ViewChange(said) => Message::ViewChange(Arc::new(bend_view_change(said, lie, rng))),
+        Message::ViewChange(said) => {
+            Message::ViewChange(Arc::new(bend_view_change(said, lie, rng)))
+        }
         Message::NewView(new_view) => Message::NewView(Arc::new(bend_new_view(new_view, lie))),
         Message::Status(progress) => {
             let mut progress = *progress;
@@ -197,12 +217,14 @@ fn bend(message: &Message, lie: &Lie<'_, Sealed>, keys: &Keys, rng: &mut Rng) ->
                     *proposal = Arc::new(other);
                 }
             }
-            // With contents that fit the lie, or only with digests that the other Byzantine replicas also send.
-            let digests = digests.iter().enumerate().map(|(place, digest)| match proposals.get(place) {
-                Some(proposal) => proposal.digest(),
-                None if rng.chance(0.5) => Proposal::null().digest(),
-                None => *digest,
-            });
+            // With contents that fit the lie, or only with digests that the other Byzantine
+            // replicas also send.
+            let digests =
+                digests.iter().enumerate().map(|(place, digest)| match proposals.get(place) {
+                    Some(proposal) => proposal.digest(),
+                    None if rng.chance(0.5) => Proposal::null().digest(),
+                    None => *digest,
+                });
             let digests = digests.collect();
             Message::Decided { from: *from, digests, proposals }
         }
@@ -215,8 +237,8 @@ fn bend(message: &Message, lie: &Lie<'_, Sealed>, keys: &Keys, rng: &mut Rng) ->
     })
 }
 
-/// Another proposal for the same sequence number: fewer requests, or those of another proposal. They carry valid
-/// signatures, so a backup cannot detect it alone.
+/// Another proposal for the same sequence number: fewer requests, or those of another proposal.
+/// They carry valid signatures, so a backup cannot detect it alone.
 fn another(proposal: &Proposal, heard: &SharedInbox<Sealed>, rng: &mut Rng) -> Option<Proposal> {
     if proposal.requests.len() > 1 && rng.chance(0.5) {
         let mut requests = proposal.requests.clone();
@@ -277,7 +299,8 @@ fn fancy(rng: &mut Rng) -> Digest {
     digest(&[&rng.next_u64().to_le_bytes()])
 }
 
-/// An invalid certificate: one signer many times, an unknown signer, another subject, or too few signatures.
+/// An invalid certificate: one signer many times, an unknown signer, another subject, or too few
+/// signatures.
 fn forged(certificate: &Certificate, liar: NodeId, rng: &mut Rng) -> Certificate {
     let mut certificate = certificate.clone();
     match rng.below(4) {
@@ -297,8 +320,8 @@ fn forged(certificate: &Certificate, liar: NodeId, rng: &mut Rng) -> Certificate
 fn bend_view_change(said: &ViewChange, lie: &Lie<'_, Sealed>, rng: &mut Rng) -> ViewChange {
     let mut bent = said.clone();
     if is_plotted(said.view) {
-        // Null requests prepared everywhere, in the latest possible view. The same for all receivers, and correctly
-        // signed.
+        // Null requests prepared everywhere, in the latest possible view. The same for all
+        // receivers, and correctly signed.
         for claim in bent.prepared.iter_mut().chain(&mut bent.pre_prepared) {
             claim.digest = Proposal::null().digest();
             claim.view = View(bent.view.0 - 1);

@@ -1,9 +1,9 @@
 //! Proof of work in the simulator, with its Byzantine replicas.
 //!
-//! Commits are only probable, so the simulator checks what a replica can know by itself, whenever its best chain
-//! changes (`Pow::examine`): the chain is valid and has the most work; the delivered blocks are its beginning, have
-//! their confirmations, and are on disk. At the end all replicas have the same chain, and acknowledged commands of
-//! orphaned blocks have been mined again.
+//! Commits are only probable, so the simulator checks what a replica can know by itself, whenever
+//! its best chain changes (`Pow::examine`): the chain is valid and has the most work; the delivered
+//! blocks are its beginning, have their confirmations, and are on disk. At the end all replicas
+//! have the same chain, and acknowledged commands of orphaned blocks have been mined again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +22,8 @@ impl Family for Simulated<Pow> {
     const SCRIPTS: Order = Order::Causal;
     const LEVEL: Consistency = Consistency::Eventual;
     const READS: Reads = Reads::Local;
-    /// Negligible compared with the two hours that the protocol allows, but not with the interval between difficulty
-    /// adjustments, which is seconds here.
+    /// Negligible compared with the two hours that the protocol allows, but not with the interval
+    /// between difficulty adjustments, which is seconds here.
     const CLOCKS_APART: Duration = Duration::from_millis(500);
 
     fn finality(_: &Options) -> Finality {
@@ -39,7 +39,8 @@ impl Family for Simulated<Pow> {
         options.gossip_every = spacing * [1, 1, 2, 4][rng.below(4) as usize] / 2;
         let fewest = 4_000u64.div_ceil(spacing.as_millis() as u64);
         options.retarget_blocks = fewest + rng.below(20);
-        options.settled_after = options.confirmations + [5, 20, 40, 60, 60, 100][rng.below(6) as usize];
+        options.settled_after =
+            options.confirmations + [5, 20, 40, 60, 60, 100][rng.below(6) as usize];
         if rng.chance(0.4) {
             // After a long absence, the missing blocks are pruned, and a snapshot is needed.
             options.past_bytes_max = rng.between(1, 2_000) as usize;
@@ -65,7 +66,8 @@ impl Family for Simulated<Pow> {
         options.spacing * 8 * (options.confirmations as u32 + 2)
     }
 
-    /// Replicas whose clocks differ by more than two hours do not agree: clocks may drift, but not jump.
+    /// Replicas whose clocks differ by more than two hours do not agree: clocks may drift, but not
+    /// jump.
     fn clocks(_: &Options) -> Clocks {
         Clocks::Bounded(20_000)
     }
@@ -99,8 +101,8 @@ impl Family for Simulated<Pow> {
                 let known = known.iter().copied().skip(rng.below(3) as usize).collect();
                 Some(Message::Want { known, root_height: *root_height })
             }
-            // Client commands are unsigned: the protocol has no defence against invented ones, nor against lies about
-            // blocks before a snapshot.
+            // Client commands are unsigned: the protocol has no defence against invented ones, nor
+            // against lies about blocks before a snapshot.
             Message::Commands(_) | Message::Root(_) | Message::Apart { .. } => None,
         }
     }
@@ -117,7 +119,10 @@ fn bend(block: &Block, lie: &Lie<'_, Message>, rng: &mut Rng) -> Option<Block> {
         1 => bent.header.time = bent.header.time.saturating_add(10_000),
         2 => bent.header.bits = FREE_BITS,
         // Two or more times as easy as required, or harder, which is invalid too.
-        3 => bent.header.bits = bent.header.bits.wrapping_add(1 << (24 * rng.below(2))).min(0x207f_ffff),
+        3 => {
+            bent.header.bits =
+                bent.header.bits.wrapping_add(1 << (24 * rng.below(2))).min(0x207f_ffff)
+        }
         4 => bent.height += 1 + rng.below(2),
         5 => {
             bent.header.nonce = bent.header.nonce.wrapping_add(1);
@@ -130,7 +135,8 @@ fn bend(block: &Block, lie: &Lie<'_, Message>, rng: &mut Rng) -> Option<Block> {
         }
         _ => {
             // A command that is already in the chain, or twice in the block.
-            let again = heard(lie).find(|other| !other.batch.is_empty() && other.height < bent.height)?;
+            let again =
+                heard(lie).find(|other| !other.batch.is_empty() && other.height < bent.height)?;
             bent.batch = bent.batch.iter().chain(again.batch.iter()).cloned().collect();
         }
     }

@@ -13,14 +13,20 @@ impl Family for Simulated<Raft> {
     const LEVEL: Consistency = Consistency::Linearizable;
     const ELECTS_BY_LOG: bool = true;
 
-    /// What a message promises: "Persistent state on all servers, updated on stable storage before responding to RPCs"
-    /// (figure 2).
+    /// What a message promises: "Persistent state on all servers, updated on stable storage before
+    /// responding to RPCs" (figure 2).
     fn promise(message: &Message, sender: &Raft) -> Option<Promise> {
         let (term, holds) = match message {
-            Message::Vote { term, granted: true, purpose } if *purpose != Purpose::Probe => (*term, None),
+            Message::Vote { term, granted: true, purpose } if *purpose != Purpose::Probe => {
+                (*term, None)
+            }
             // Without a match it only informs an old leader of a new term, and promises nothing.
-            Message::Appended { term, matched } if *matched > Index::ZERO => (*term, Some(*matched)),
-            Message::HeartbeatAck { term, durable, .. } if *durable > Index::ZERO => (*term, Some(*durable)),
+            Message::Appended { term, matched } if *matched > Index::ZERO => {
+                (*term, Some(*matched))
+            }
+            Message::HeartbeatAck { term, durable, .. } if *durable > Index::ZERO => {
+                (*term, Some(*durable))
+            }
             _ => return None,
         };
         let (_, now) = sender.role_and_term();
@@ -29,8 +35,8 @@ impl Family for Simulated<Raft> {
         Some(Promise { place: None, term: term.0, holds: held })
     }
 
-    /// The candidate claims an entry of the term that it asks for. No voter has a newer one, so the comparison of logs
-    /// (5.4.1) always passes.
+    /// The candidate claims an entry of the term that it asks for. No voter has a newer one, so the
+    /// comparison of logs (5.4.1) always passes.
     fn forge(message: &Message) -> Option<Message> {
         let Message::RequestVote { term, last, purpose } = message else { return None };
         let last = Position { index: last.index, term: *term };
@@ -40,7 +46,10 @@ impl Family for Simulated<Raft> {
     fn forgot(promised: &Promise, protocol: &Raft) -> Option<String> {
         let (_, now) = protocol.role_and_term();
         if now.0 < promised.term {
-            return Some(format!("it took part in term {}, and is back in term {}", promised.term, now.0));
+            return Some(format!(
+                "it took part in term {}, and is back in term {}",
+                promised.term, now.0
+            ));
         }
         let (at, made_in) = promised.holds.filter(|_| now.0 == promised.term)?;
         let back = protocol.term_at(at).map(|term| term.0);
@@ -56,11 +65,13 @@ impl Family for Simulated<Raft> {
 
     fn durable(protocol: &Raft) -> Option<(Index, Members)> {
         let durable = protocol.durable();
-        (durable.next() >= protocol.first()).then(|| (durable, protocol.members_at(durable).clone()))
+        (durable.next() >= protocol.first())
+            .then(|| (durable, protocol.members_at(durable).clone()))
     }
 
     fn options(rng: &mut Rng) -> Options {
-        let election = Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
+        let election =
+            Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
         let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];
         let mut options = Options::timed(heartbeat, election);
         // The narrower the range, the more often two candidates compete in one term.
@@ -92,9 +103,14 @@ impl Family for Simulated<Raft> {
     }
 
     fn disruption(options: &Options) -> Disruption {
-        // Without both, an isolated replica may campaign forever and disrupt the others, and a leader without a quorum
-        // does not step down: Ongaro's thesis, 9.6; the Cloudflare incident of 2020.
-        if options.pre_vote && options.check_quorum { Disruption::Harmless } else { Disruption::Harmful }
+        // Without both, an isolated replica may campaign forever and disrupt the others, and a
+        // leader without a quorum does not step down: Ongaro's thesis, 9.6; the Cloudflare incident
+        // of 2020.
+        if options.pre_vote && options.check_quorum {
+            Disruption::Harmless
+        } else {
+            Disruption::Harmful
+        }
     }
 
     fn role_and_term(protocol: &Raft) -> (Role, u64) {
@@ -103,7 +119,8 @@ impl Family for Simulated<Raft> {
     }
 
     fn log(protocol: &Raft, entries: &mut Vec<LogEntry>) {
-        entries.extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.term.0, &entry.body)));
+        entries
+            .extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.term.0, &entry.body)));
     }
 
     fn clocks(options: &Options) -> Clocks {

@@ -1,7 +1,8 @@
-//! Leaders and logs: the properties of Raft's figure 3 that can be checked before entries are applied.
+//! Leaders and logs: the properties of Raft's figure 3 that can be checked before entries are
+//! applied.
 //!
-//! Election safety is checked at every change of role; log matching and leader completeness at every election,
-//! over all in-memory logs. Protocols without terms or logs have nothing to check.
+//! Election safety is checked at every change of role; log matching and leader completeness at
+//! every election, over all in-memory logs. Protocols without terms or logs have nothing to check.
 
 use std::collections::BTreeMap;
 
@@ -23,9 +24,9 @@ pub struct Leaders {
 struct Committed {
     made_in: u64,
     digest: u64,
-    /// It was decided in this term or before: the lowest term of the replicas that knew of it. An entry may be
-    /// decided long after the term that created it (figure 8), and a leader of a term in between may still win
-    /// an election, with votes that were in flight.
+    /// It was decided in this term or before: the lowest term of the replicas that knew of it. An
+    /// entry may be decided long after the term that created it (figure 8), and a leader of a term
+    /// in between may still win an election, with votes that were in flight.
     decided_by: u64,
 }
 
@@ -55,8 +56,8 @@ impl Leaders {
         self.by_term.len()
     }
 
-    /// Records the decided entries of a log whose owner, in this term, knows everything up to `decided` to be
-    /// decided.
+    /// Records the decided entries of a log whose owner, in this term, knows everything up to
+    /// `decided` to be decided.
     ///
     /// # Errors
     /// If a different entry was decided at an index.
@@ -74,7 +75,10 @@ impl Leaders {
             if (known.made_in, known.digest) != (entry.term, entry.digest) {
                 return Err((
                     "state machine safety",
-                    format!("{node:?} holds another decided entry at {:?} than was decided before", entry.at),
+                    format!(
+                        "{node:?} holds another decided entry at {:?} than was decided before",
+                        entry.at
+                    ),
                 ));
             }
             if self.committed.contains_key(&entry.at.previous()) && entry.at.0 % 16 != 0 {
@@ -88,8 +92,8 @@ impl Leaders {
         Ok(())
     }
 
-    /// Leader completeness: a new leader has every entry decided so far (Raft 5.4.3). Entries before its log
-    /// are in its snapshot, which the ledger checks.
+    /// Leader completeness: a new leader has every entry decided so far (Raft 5.4.3). Entries
+    /// before its log are in its snapshot, which the ledger checks.
     ///
     /// # Errors
     /// If one is missing.

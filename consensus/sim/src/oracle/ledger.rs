@@ -1,10 +1,11 @@
 //! The ledger of decided commands, which checks agreement.
 //!
-//! With a total order of final decisions ([`Judging::Places`]), the first replica that applies a command at a
-//! position writes it into the ledger, and every other replica must apply the same there. Entries are never
-//! removed, so a decision that all replicas lost in a crash is detected as soon as another one takes its place.
-//! Where orders may differ, or decisions be undone, every state machine records the IDs of its commands
-//! ([`Judging::Sets`]), and the sets are compared once the cluster is idle.
+//! With a total order of final decisions ([`Judging::Places`]), the first replica that applies a
+//! command at a position writes it into the ledger, and every other replica must apply the same
+//! there. Entries are never removed, so a decision that all replicas lost in a crash is detected as
+//! soon as another one takes its place. Where orders may differ, or decisions be undone, every
+//! state machine records the IDs of its commands ([`Judging::Sets`]), and the sets are compared
+//! once the cluster is idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,8 +30,8 @@ struct Submitted {
     fate: CommandState,
     /// Whether its client got a reply.
     acknowledged: bool,
-    /// What its replica had applied when it was submitted, without a total order: its client may have seen
-    /// that.
+    /// What its replica had applied when it was submitted, without a total order: its client may
+    /// have seen that.
     seen: Option<Box<Vector>>,
 }
 
@@ -132,8 +133,10 @@ impl Ledger {
             known.fate = CommandState::Open;
             return;
         }
-        self.submitted
-            .insert(id, Submitted { payload, fate: CommandState::Open, acknowledged: false, seen: None });
+        self.submitted.insert(
+            id,
+            Submitted { payload, fate: CommandState::Open, acknowledged: false, seen: None },
+        );
     }
 
     /// Records what the replica of a submitted command had applied.
@@ -146,12 +149,15 @@ impl Ledger {
     /// A state machine that had applied `past` applies a command.
     ///
     /// # Errors
-    /// If the submitting client may have seen commands that are not in `past`: causal delivery is broken.
+    /// If the submitting client may have seen commands that are not in `past`: causal delivery is
+    /// broken.
     pub fn depends(&mut self, node: NodeId, id: CommandId, past: &Vector) -> Result<(), Broken> {
         match self.submitted(id).and_then(|submitted| submitted.seen.as_deref()) {
             Some(seen) if !past.dominates(seen) => Err((
                 "causal delivery",
-                format!("{node:?} applies {id:?} behind {past:?}, but its client may have seen {seen:?}"),
+                format!(
+                    "{node:?} applies {id:?} behind {past:?}, but its client may have seen {seen:?}"
+                ),
             )),
             _ => Ok(()),
         }
@@ -223,7 +229,10 @@ impl Ledger {
     fn first_time(&mut self, node: NodeId, applied: &Applied) -> Result<(), Broken> {
         let (id, payload, judging) = (applied.id, applied.payload, self.judging);
         let Some(submitted) = self.submitted(id) else {
-            return Err(("validity", format!("{node:?} applies {id:?}, which no client submitted")));
+            return Err((
+                "validity",
+                format!("{node:?} applies {id:?}, which no client submitted"),
+            ));
         };
         if submitted.payload != payload {
             return Err((
@@ -232,12 +241,16 @@ impl Ledger {
             ));
         }
         match submitted.fate {
-            // With sets, every replica applies every command once, which its own state machine checks.
+            // With sets, every replica applies every command once, which its own state machine
+            // checks.
             CommandState::Decided if judging == Judging::Sets => Ok(()),
-            CommandState::Decided => {
-                Err(("integrity", format!("{node:?} applies {id:?} at {:?} for the second time", applied.at)))
+            CommandState::Decided => Err((
+                "integrity",
+                format!("{node:?} applies {id:?} at {:?} for the second time", applied.at),
+            )),
+            CommandState::Refused => {
+                Err(("validity", format!("{node:?} applies {id:?}, which was refused")))
             }
-            CommandState::Refused => Err(("validity", format!("{node:?} applies {id:?}, which was refused"))),
             CommandState::Open => {
                 submitted.fate = CommandState::Decided;
                 self.different += usize::from(judging == Judging::Sets);
@@ -253,7 +266,9 @@ impl Ledger {
     pub fn stands<M>(&self, node: NodeId, machine: &Audited<M>) -> Result<(), Broken> {
         if self.judging == Judging::Sets {
             return match machine.doubled {
-                Some(id) => Err(("integrity", format!("{node:?} applies {id:?} for the second time"))),
+                Some(id) => {
+                    Err(("integrity", format!("{node:?} applies {id:?} for the second time")))
+                }
                 None => Ok(()),
             };
         }
@@ -267,7 +282,10 @@ impl Ledger {
                     machine.count
                 ),
             )),
-            None => Err(("validity", format!("{node:?} stands behind more commands than were ever decided"))),
+            None => Err((
+                "validity",
+                format!("{node:?} stands behind more commands than were ever decided"),
+            )),
         }
     }
 
@@ -281,9 +299,10 @@ impl Ledger {
             return Ok(());
         }
         match self.members.get(&at) {
-            Some((first, known)) if known != members => {
-                Err(("agreement", format!("{node:?} and {first:?} deliver different members at {at:?}")))
-            }
+            Some((first, known)) if known != members => Err((
+                "agreement",
+                format!("{node:?} and {first:?} deliver different members at {at:?}"),
+            )),
             Some(_) => Ok(()),
             None => {
                 self.members.insert(at, (node, members.clone()));

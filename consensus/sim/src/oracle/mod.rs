@@ -1,7 +1,8 @@
-//! The oracles: safety properties that hold under any faults, and liveness once enough replicas are healthy.
+//! The oracles: safety properties that hold under any faults, and liveness once enough replicas are
+//! healthy.
 //!
-//! The oracles have a global view, unlike any replica: the submitted commands, the commands applied by every
-//! replica at each position, all leaders, and every log. They check:
+//! The oracles have a global view, unlike any replica: the submitted commands, the commands applied
+//! by every replica at each position, all leaders, and every log. They check:
 //!
 //! | property | here |
 //! |---|---|

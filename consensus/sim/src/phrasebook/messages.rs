@@ -2,7 +2,8 @@
 
 use super::Phrase;
 
-/// All tables. The patterns of different protocols differ in their fields, so a page can use all of them.
+/// All tables. The patterns of different protocols differ in their fields, so a page can use all of
+/// them.
 pub(super) const TABLES: [&[Phrase]; 8] =
     [RAFT, MULTI_PAXOS, PAXOS, PRIMARY_BACKUP, PBFT, PROOF_OF_WORK, CAUSAL, SHARED];
 
@@ -16,7 +17,10 @@ const RAFT: &[Phrase] = &[
         "RequestVote { term: t<term>, last: @<last>, <_> }",
         "asks for a vote in term <term>; its log ends at <last:position>",
     ),
-    ("Vote { term: t<term>, purpose: Probe, granted: true }", "would vote for the candidate in term <term>"),
+    (
+        "Vote { term: t<term>, purpose: Probe, granted: true }",
+        "would vote for the candidate in term <term>",
+    ),
     (
         "Vote { term: t<term>, purpose: Probe, granted: false }",
         "would not vote for the candidate; its own term is <term>",
@@ -85,10 +89,14 @@ const MULTI_PAXOS: &[Phrase] = &[
     ("Install { <_>, at: @<slot>, <_> }", "sends a snapshot up to slot <slot>"),
     ("Invite { ballot: b<ballot> }", "the leader of ballot <ballot> hands over: take the lead now"),
     ("Seal { <_> }", "asks the leader to settle the proposals of earlier ballots"),
-    ("Sealed { <_>, through: @<slot> }", "no proposal of an earlier ballot can be decided after slot <slot>"),
+    (
+        "Sealed { <_>, through: @<slot> }",
+        "no proposal of an earlier ballot can be decided after slot <slot>",
+    ),
 ];
 
-/// The messages of Basic Paxos. Their ballots are written as those of Multi-Paxos: round, dot, proposer.
+/// The messages of Basic Paxos. Their ballots are written as those of Multi-Paxos: round, dot,
+/// proposer.
 const PAXOS: &[Phrase] = &[
     (
         "Prepare { slot: @<slot>, ballot: b<round>n<by> }",
@@ -152,7 +160,10 @@ const PRIMARY_BACKUP: &[Phrase] = &[
         "Promise { view: v<view>, ballot: b<ballot>, <_> }",
         "promises ballot <ballot> for the view after view <view>",
     ),
-    ("Accept { view: <_>, ballot: b<ballot>, next: v<next> }", "proposes <next:view> in ballot <ballot>"),
+    (
+        "Accept { view: <_>, ballot: b<ballot>, next: v<next> }",
+        "proposes <next:view> in ballot <ballot>",
+    ),
     (
         "Accepted { view: v<view>, ballot: b<ballot> }",
         "has accepted the proposal of ballot <ballot> for the view after view <view>",

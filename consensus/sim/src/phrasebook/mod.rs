@@ -1,10 +1,13 @@
 //! Events in words, for the page of a run.
 //!
-//! A recording holds each event as short debug text, such as `Vote { term: t3, purpose: Election, granted: true }`.
-//! That form is fixed, because traces are compared as text. The page translates it with a table of [`Phrase`]s, into
-//! `Vote: grants its vote in term 3`. A message keeps its name in front, so that a reader finds it in the papers.
+//! A recording holds each event as short debug text, such as
+//! `Vote { term: t3, purpose: Election, granted: true }`. That form is fixed, because traces are
+//! compared as text. The page translates it with a table of [`Phrase`]s, into
+//! `Vote: grants its vote in term 3`. A message keeps its name in front, so that a reader finds it
+//! in the papers.
 //!
-//! A text without a phrase, such as a message of a user's own protocol, is shown as it was recorded.
+//! A text without a phrase, such as a message of a user's own protocol, is shown as it was
+//! recorded.
 
 mod messages;
 mod notes;
@@ -16,17 +19,20 @@ use crate::trace::TraceKind;
 
 /// A pattern of recorded text, and the words that replace it.
 ///
-/// In the pattern, `<name>` stands for the shortest text with balanced brackets after which the rest matches. In the
-/// words, `<name>` is that text, and `<name:style>` is that text in one of the styles of the module `styles`.
+/// In the pattern, `<name>` stands for the shortest text with balanced brackets after which the
+/// rest matches. In the words, `<name>` is that text, and `<name:style>` is that text in one of the
+/// styles of the module `styles`.
 pub type Phrase = (&'static str, &'static str);
 
-/// The phrases of a page, by the first word of their patterns. The first phrase that matches is used.
+/// The phrases of a page, by the first word of their patterns. The first phrase that matches is
+/// used.
 pub struct Phrasebook {
     by_first_word: BTreeMap<&'static str, Vec<Phrase>>,
 }
 
 impl Phrasebook {
-    /// The phrases for Synod's protocols and for the simulator, after `own` phrases for a state machine's operations.
+    /// The phrases for Synod's protocols and for the simulator, after `own` phrases for a state
+    /// machine's operations.
     #[must_use]
     pub fn new(own: &[Phrase]) -> Phrasebook {
         let mut by_first_word: BTreeMap<&str, Vec<Phrase>> = BTreeMap::new();
@@ -47,7 +53,8 @@ impl Phrasebook {
         }
     }
 
-    /// Any other event in words. `term_name` gives the protocol's name for a term, such as `view 3`.
+    /// Any other event in words. `term_name` gives the protocol's name for a term, such as
+    /// `view 3`.
     #[must_use]
     pub fn event(&self, what: &TraceKind, term_name: fn(u64) -> String) -> String {
         if let TraceKind::Stands { role, term } = what {
@@ -85,7 +92,9 @@ impl Phrasebook {
 fn role_in_words(role: &str, term: &str) -> String {
     match role {
         "Leader" | "Primary" => format!("is the {} in {term}", role.to_lowercase()),
-        "PreCandidate" => format!("is a pre-candidate in {term}: it asks whether it could win an election"),
+        "PreCandidate" => {
+            format!("is a pre-candidate in {term}: it asks whether it could win an election")
+        }
         // The protocols without a leader have no terms either.
         "Equal" => "is one of equal peers".to_owned(),
         "Proposer" | "Miner" => format!("is a {}", role.to_lowercase()),
@@ -93,7 +102,8 @@ fn role_in_words(role: &str, term: &str) -> String {
     }
 }
 
-/// The letters at the start of a text: `n` for a member's name such as `n2`, and nothing for a number.
+/// The letters at the start of a text: `n` for a member's name such as `n2`, and nothing for a
+/// number.
 fn first_word(text: &str) -> &str {
     let end = text.find(|letter: char| !letter.is_ascii_alphabetic()).unwrap_or(text.len());
     &text[..end]
@@ -106,7 +116,8 @@ fn next_hole(text: &str) -> Option<(&str, &str, &str)> {
     Some((before, hole, after))
 }
 
-/// Whether the whole text matches the pattern. If so, `holes` gets the name and the text of each hole.
+/// Whether the whole text matches the pattern. If so, `holes` gets the name and the text of each
+/// hole.
 fn matches<'a>(pattern: &'a str, text: &'a str, holes: &mut Vec<(&'a str, &'a str)>) -> bool {
     let Some((literal, name, pattern)) = next_hole(pattern) else { return pattern == text };
     let Some(text) = text.strip_prefix(literal) else { return false };

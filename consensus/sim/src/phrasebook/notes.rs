@@ -1,4 +1,5 @@
-//! The phrases for events other than messages. Many events are recorded in words already, and need none.
+//! The phrases for events other than messages. Many events are recorded in words already, and need
+//! none.
 
 use super::Phrase;
 
@@ -31,7 +32,10 @@ pub(super) const NOTES: &[Phrase] = &[
     ),
     // Requests to the leader, and their results.
     ("is asked for <edit>", "is asked to <edit:phrase>"),
-    ("is asked to change the members: <changes>", "is asked to change the membership of <changes:members>"),
+    (
+        "is asked to change the members: <changes>",
+        "is asked to change the membership of <changes:members>",
+    ),
     ("Change(MemberChange { edit: <edit>, guard: <_> })", "<edit:phrase>"),
     ("Add { id: <member>, <_>, is_learner: true }", "add <member> as a learner"),
     ("Add { id: <member>, <_> }", "add <member> as a voter"),
@@ -73,7 +77,10 @@ pub(super) const NOTES: &[Phrase] = &[
         "<count> blocks of its values are damaged; copies: <copies>",
         "<count> blocks of its values are damaged; copies: <copies:spaced>",
     ),
-    ("n<from> -> <to> is clogged for <time>", "the link from n<from> to <to> is clogged for <time:duration>"),
+    (
+        "n<from> -> <to> is clogged for <time>",
+        "the link from n<from> to <to> is clogged for <time:duration>",
+    ),
     ("its clock leaps ahead by <time>", "its clock leaps ahead by <time:duration>"),
     (
         "its disk takes <extra> longer for <time>",
@@ -89,6 +96,9 @@ pub(super) const NOTES: &[Phrase] = &[
         "loses its power <moment> <call> <file>",
         "loses its power <moment> the disk operation \"<call:spaced>\" on a file (<file>)",
     ),
-    ("the core [<members>] is healed", "the faults end for <members:members>, which must now make progress"),
+    (
+        "the core [<members>] is healed",
+        "the faults end for <members:members>, which must now make progress",
+    ),
     ("the cluster is scaled to <members>", "the cluster is scaled to <members:members>"),
 ];

@@ -68,15 +68,22 @@ fn members(text: &str) -> String {
 
 /// The IDs of commands anywhere in the text, without their payloads.
 fn commands(text: &str) -> String {
-    let is_id =
-        |word: &&str| word.split_once('#').is_some_and(|(origin, id)| is_number(origin) && is_number(id));
-    let ids: Vec<&str> =
-        text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '#').filter(is_id).collect();
+    let is_id = |word: &&str| {
+        word.split_once('#').is_some_and(|(origin, id)| is_number(origin) && is_number(id))
+    };
+    let ids: Vec<&str> = text
+        .split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '#')
+        .filter(is_id)
+        .collect();
     match ids.len() {
         0 => "no command".to_owned(),
         1 => format!("command {}", ids[0]),
         2..=COMMANDS_NAMED => format!("commands {}", listed(&ids)),
-        count => format!("commands {} and {} more", ids[..COMMANDS_NAMED].join(", "), count - COMMANDS_NAMED),
+        count => format!(
+            "commands {} and {} more",
+            ids[..COMMANDS_NAMED].join(", "),
+            count - COMMANDS_NAMED
+        ),
     }
 }
 
@@ -89,7 +96,8 @@ fn view(text: &str) -> String {
     format!("view {number} (primary: {primary}; backups: {backups})")
 }
 
-/// The items of a list that is written without its brackets. An item may have brackets with commas of its own.
+/// The items of a list that is written without its brackets. An item may have brackets with commas
+/// of its own.
 fn items(list: &str) -> Vec<&str> {
     let mut items = Vec::new();
     let mut depth = 0;

@@ -121,7 +121,9 @@ impl<P: Protocol> Disk<P> {
     /// The records of pending writes in their order; a crash loses them.
     pub fn pending(&self) -> impl Iterator<Item = &P::Record> {
         self.writes.iter().flat_map(|write| match write {
-            DiskWrite::Records(records, _) | DiskWrite::Checkpoint(_, records, _) => records.as_slice(),
+            DiskWrite::Records(records, _) | DiskWrite::Checkpoint(_, records, _) => {
+                records.as_slice()
+            }
             DiskWrite::Save(_) | DiskWrite::Stage(_) => &[],
         })
     }
@@ -162,7 +164,8 @@ impl<P: Protocol> Cluster<P> {
         });
         node.incarnation += 1;
         // A replica that joins later belongs to no configuration until the cluster adds it.
-        let members = if self.members.contains(id) { self.members.clone() } else { Members::default() };
+        let members =
+            if self.members.contains(id) { self.members.clone() } else { Members::default() };
         let seed = self.seed.wrapping_mul(1_000_003).wrapping_add(id.0 * 1009 + node.incarnation);
         let config = Config { id, members, seed, options: self.options.clone() };
         let found = Recovered {
@@ -173,7 +176,8 @@ impl<P: Protocol> Cluster<P> {
         let compaction = CompactionPolicy::every(self.snapshot_every);
         let limits = Limits { compaction, transfer: self.transfer, ..Limits::default() };
         let replica = Replica::open(&config, limits, found, Tally::default(), || self.now);
-        let mut replica = replica.expect("a scripted disk gives back the snapshots that it was given");
+        let mut replica =
+            replica.expect("a scripted disk gives back the snapshots that it was given");
         replica.open_at_once();
         node.replica = Some(replica);
         if let Some(oracle) = &mut self.oracle {
@@ -182,7 +186,8 @@ impl<P: Protocol> Cluster<P> {
         self.flush(id);
     }
 
-    /// Passes an input to a running replica and flushes it; a replica that is down or paused gets nothing.
+    /// Passes an input to a running replica and flushes it; a replica that is down or paused gets
+    /// nothing.
     pub fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Replica<P, Tally>, Time)) {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| !node.paused) else { return };
@@ -234,7 +239,8 @@ impl<P: Protocol> Cluster<P> {
         self.complete_writes(id, |_| true)
     }
 
-    /// Completes the pending writes of snapshot files, but not those of the log. A server writes the two independently.
+    /// Completes the pending writes of snapshot files, but not those of the log. A server writes
+    /// the two independently.
     pub(super) fn sync_snapshots(&mut self, id: NodeId) {
         self.complete_writes(id, |write| matches!(write, DiskWrite::Save(_) | DiskWrite::Stage(_)));
     }
@@ -242,7 +248,9 @@ impl<P: Protocol> Cluster<P> {
     /// Completes the selected pending writes in their order; returns whether there were any.
     fn complete_writes(&mut self, id: NodeId, is_selected: fn(&DiskWrite<P>) -> bool) -> bool {
         let now = self.now;
-        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.replica.is_some() && !node.paused) else {
+        let Some(node) =
+            self.nodes.get_mut(&id).filter(|node| node.replica.is_some() && !node.paused)
+        else {
             return false;
         };
         if node.disk.stuck || !node.disk.writes.iter().any(is_selected) {
@@ -284,8 +292,8 @@ impl<P: Protocol> Cluster<P> {
         true
     }
 
-    /// Delivers a packet. It is lost if the link is cut or the receiver is down, and put back if the receiver
-    /// is paused.
+    /// Delivers a packet. It is lost if the link is cut or the receiver is down, and put back if
+    /// the receiver is paused.
     pub fn deliver(&mut self, flight: Flight<P>) {
         let Flight { from, to, packet, number, .. } = flight;
         let is_up = |node: &Node<P>| node.replica.is_some();
@@ -321,7 +329,8 @@ impl<P: Protocol> Cluster<P> {
         let running: Vec<&Replica<P, Tally>> =
             self.nodes.values().filter_map(|node| node.replica.as_ref()).collect();
         oracle.check(&running)?;
-        // With too many faults nothing is guaranteed, but a script should still show where they split the cluster.
+        // With too many faults nothing is guaranteed, but a script should still show where they
+        // split the cluster.
         if oracle.is_agreement_void()
             && let Some(evidence) = self.disagreement()
         {
@@ -330,7 +339,8 @@ impl<P: Protocol> Cluster<P> {
         Ok(())
     }
 
-    /// The first two running replicas that hold different commands at one position, with the difference.
+    /// The first two running replicas that hold different commands at one position, with the
+    /// difference.
     fn disagreement(&self) -> Option<String> {
         let mut by_index: BTreeMap<(Index, usize), (NodeId, CommandId, Bytes)> = BTreeMap::new();
         for (id, node) in &self.nodes {
@@ -340,7 +350,8 @@ impl<P: Protocol> Cluster<P> {
             for (at, command, payload) in &replica.machine().applied {
                 nth = if *at == previous { nth + 1 } else { 0 };
                 previous = *at;
-                let said = by_index.entry((*at, nth)).or_insert_with(|| (*id, *command, payload.clone()));
+                let said =
+                    by_index.entry((*at, nth)).or_insert_with(|| (*id, *command, payload.clone()));
                 if (said.1, &said.2) != (*command, payload) {
                     return Some(format!(
                         "{:?} applied {:?} at {at:?} where {id:?} applied {command:?}",
@@ -354,7 +365,12 @@ impl<P: Protocol> Cluster<P> {
 }
 
 /// Writes a piece of a peer's snapshot, and returns the received length.
-fn stage<P: Protocol>(disk: &mut Disk<P>, piece: Piece, replica: &mut Replica<P, Tally>, now: Time) {
+fn stage<P: Protocol>(
+    disk: &mut Disk<P>,
+    piece: Piece,
+    replica: &mut Replica<P, Tally>,
+    now: Time,
+) {
     let staging = &mut disk.staging;
     let Piece { from, transfer, at, offset, data, sum, .. } = piece;
     if offset == 0 {
@@ -365,7 +381,8 @@ fn stage<P: Protocol>(disk: &mut Disk<P>, piece: Piece, replica: &mut Replica<P,
         None => replica.staged(from, transfer, offset + data.len() as u64),
         Some(sum) if crc32c::crc32c(staging) == sum => {
             let snapshot = SnapshotRef::in_memory(at, staging.split().freeze());
-            // Snapshot files are named after their position, so this one replaces an earlier one at that position.
+            // Snapshot files are named after their position, so this one replaces an earlier one at
+            // that position.
             if disk.snapshot.as_ref().is_some_and(|base| base.at == at) {
                 disk.snapshot = Some(snapshot.clone());
             }
@@ -422,7 +439,9 @@ impl<P: Protocol> Io<P, Tally> for ScriptWorld<'_, P> {
 
     fn save(&mut self, at: Index, frozen: Tally) {
         self.says(format_args!("freezes at {at:?}"));
-        self.disk.writes.push_back(DiskWrite::Save(SnapshotRef::in_memory(at, frozen.into_bytes().into())));
+        self.disk
+            .writes
+            .push_back(DiskWrite::Save(SnapshotRef::in_memory(at, frozen.into_bytes().into())));
     }
 
     fn stage(&mut self, piece: Piece) {

@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, Status, Time};
+use synod_core::{
+    Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, Status, Time,
+};
 
 use super::cluster::Cluster;
 use super::guarantees::Guarantees;
@@ -58,8 +60,8 @@ impl<P: Protocol> Runner<P> {
         }
     }
 
-    /// Creates a runner for a protocol as the simulator knows it; where the protocol tolerates liars, a script may
-    /// have some.
+    /// Creates a runner for a protocol as the simulator knows it; where the protocol tolerates
+    /// liars, a script may have some.
     pub fn of<F: Family<Protocol = P>>() -> Self
     where
         P: Described,
@@ -99,9 +101,15 @@ impl<P: Protocol> Runner<P> {
     /// Executes one line and appends its effects.
     ///
     /// # Errors
-    /// [`ScriptError`] with line and column if the line is malformed or refers to something that does not exist,
-    /// or if the run violates a property. The effects that led to a violation are appended too.
-    pub fn line(&mut self, number: usize, text: &str, effects: &mut String) -> Result<(), ScriptError> {
+    /// [`ScriptError`] with line and column if the line is malformed or refers to something that
+    /// does not exist, or if the run violates a property. The effects that led to a violation are
+    /// appended too.
+    pub fn line(
+        &mut self,
+        number: usize,
+        text: &str,
+        effects: &mut String,
+    ) -> Result<(), ScriptError> {
         let (quiet, rest) = match text.strip_prefix("quietly ") {
             Some(rest) => (true, rest),
             None => (false, text),
@@ -136,26 +144,34 @@ impl<P: Protocol> Runner<P> {
 impl CommandLine<'_> {
     fn cluster<P: Protocol>(&self, runner: &Runner<P>) -> Result<Cluster<P>, ScriptError> {
         let text = self.word(1, "the number of replicas")?;
-        let voters: u64 =
-            text.parse().ok().filter(|n| (1..=9).contains(n)).ok_or_else(|| {
-                self.wrong(1, &format!("`{text}` replicas are not possible: 1 to 9 expected"))
-            })?;
+        let voters: u64 = text.parse().ok().filter(|n| (1..=9).contains(n)).ok_or_else(|| {
+            self.wrong(1, &format!("`{text}` replicas are not possible: 1 to 9 expected"))
+        })?;
         let mut members = Members::of((1..=voters).map(NodeId));
         let (mut options, mut seed, mut snapshot_every) = (P::Options::default(), 1, u64::MAX);
         let mut transfer = synod_replica::TransferLimits::default();
         for (word, (_, text)) in self.words.iter().enumerate().skip(2) {
-            let (key, value) = text.split_once('=').ok_or_else(|| self.wrong(word, "key=value expected"))?;
-            let number =
-                || value.parse::<u64>().map_err(|_| self.wrong(word, &format!("`{value}` is not a number")));
+            let (key, value) =
+                text.split_once('=').ok_or_else(|| self.wrong(word, "key=value expected"))?;
+            let number = || {
+                value
+                    .parse::<u64>()
+                    .map_err(|_| self.wrong(word, &format!("`{value}` is not a number")))
+            };
             match key {
                 "seed" => seed = number()?,
                 "snapshot-every" => snapshot_every = number()?,
                 "chunk-bytes" => transfer.chunk_bytes = number()?.clamp(1, 1 << 20) as usize,
                 "learners" => {
-                    members.learners = (voters + 1..=voters + number()?.min(9)).map(NodeId).collect()
+                    members.learners =
+                        (voters + 1..=voters + number()?.min(9)).map(NodeId).collect()
                 }
                 _ if (runner.options)(&mut options, key, value) => {}
-                _ => return Err(self.wrong(word, &format!("`{text}`: no such option, or not such a value"))),
+                _ => {
+                    return Err(
+                        self.wrong(word, &format!("`{text}`: no such option, or not such a value"))
+                    );
+                }
             }
         }
         if let Some(cause) = (runner.conflict_of)(&options) {
@@ -181,7 +197,8 @@ impl CommandLine<'_> {
             "submit" => self.submit(cluster)?,
             "read" => {
                 let id = self.node(1, cluster)?;
-                let read = cluster.read_id(id).ok_or_else(|| self.wrong(1, "there is no such node"))?;
+                let read =
+                    cluster.read_id(id).ok_or_else(|| self.wrong(1, "there is no such node"))?;
                 if let Some(oracle) = &mut cluster.oracle {
                     oracle.read_requested(id, read);
                 }
@@ -193,9 +210,11 @@ impl CommandLine<'_> {
             }
             "timeout" => {
                 let id = self.node(1, cluster)?;
-                let deadline = cluster.nodes[&id].replica.as_ref().and_then(|replica| replica.deadline());
-                cluster.now =
-                    cluster.now.max(deadline.ok_or_else(|| self.wrong(1, "the node waits for nothing"))?);
+                let deadline =
+                    cluster.nodes[&id].replica.as_ref().and_then(|replica| replica.deadline());
+                cluster.now = cluster
+                    .now
+                    .max(deadline.ok_or_else(|| self.wrong(1, "the node waits for nothing"))?);
                 cluster.with(id, |replica, now| replica.tick(now));
             }
             "deliver" | "drop" | "double" | "delay" | "flights" => self.packets(cluster)?,
@@ -219,9 +238,10 @@ impl CommandLine<'_> {
             "liar" | "honest" => {
                 let id = self.node(1, cluster)?;
                 if cluster.liars.bend.is_none() {
-                    return Err(
-                        self.wrong(0, "this protocol tolerates no liars: its replicas trust one another")
-                    );
+                    return Err(self.wrong(
+                        0,
+                        "this protocol tolerates no liars: its replicas trust one another",
+                    ));
                 }
                 if self.words[0].1 == "liar" {
                     cluster.liars.nodes.insert(id);
@@ -273,7 +293,9 @@ impl CommandLine<'_> {
                     "suspect" => vec![Hint::Unreachable(leader), Hint::LeaderLost { leader, term }],
                     _ => vec![Hint::Campaign { term }],
                 };
-                cluster.with(id, |replica, now| hints.into_iter().for_each(|hint| replica.hint(now, hint)));
+                cluster.with(id, |replica, now| {
+                    hints.into_iter().for_each(|hint| replica.hint(now, hint))
+                });
             }
             "pace" => {
                 let id = self.node(1, cluster)?;
@@ -303,8 +325,9 @@ impl CommandLine<'_> {
                 }
             }
             other => {
-                let problem =
-                    format!("`{other}` is not a command (the playground's manual lists the commands)");
+                let problem = format!(
+                    "`{other}` is not a command (the playground's manual lists the commands)"
+                );
                 return Err(self.wrong(0, &problem));
             }
         }
@@ -316,20 +339,24 @@ impl CommandLine<'_> {
         self.word(2, "what to submit")?;
         let mut commands = Vec::new();
         for (_, word) in &self.words[2..] {
-            let name = cluster.command_id(id).ok_or_else(|| self.wrong(1, "there is no such node"))?;
+            let name =
+                cluster.command_id(id).ok_or_else(|| self.wrong(1, "there is no such node"))?;
             commands.push(Command { id: name, payload: Bytes::copy_from_slice(word.as_bytes()) });
         }
         let mut refused = None;
         cluster.with(id, |replica, _| {
             refused = commands.into_iter().find_map(|command| replica.submit(command).err());
         });
-        refused.map_or(Ok(()), |reason| Err(self.wrong(1, &format!("the replica takes no more: {reason:?}"))))
+        refused.map_or(Ok(()), |reason| {
+            Err(self.wrong(1, &format!("the replica takes no more: {reason:?}")))
+        })
     }
 
     /// Fails unless the named replicas that are running have applied the same commands.
     fn converged<P: Protocol>(&self, cluster: &Cluster<P>) -> Result<(), ScriptError> {
         let ids = self.nodes(1, cluster)?;
-        let running: Vec<_> = ids.iter().filter_map(|id| cluster.nodes[id].replica.as_ref()).collect();
+        let running: Vec<_> =
+            ids.iter().filter_map(|id| cluster.nodes[id].replica.as_ref()).collect();
         check_convergence(&running).map_err(|violation| self.wrong(0, &violation.to_string()))
     }
 
@@ -356,18 +383,22 @@ impl CommandLine<'_> {
         self.settle(cluster)
     }
 
-    /// One round: disks complete their writes and what is in flight arrives; if there is nothing of either, time
-    /// passes until something happens.
+    /// One round: disks complete their writes and what is in flight arrives; if there is nothing of
+    /// either, time passes until something happens.
     fn step<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
         let count = match self.words.get(1) {
             None => 1,
-            Some((_, text)) => text.parse().map_err(|_| self.wrong(1, "a number of steps expected"))?,
+            Some((_, text)) => {
+                text.parse().map_err(|_| self.wrong(1, "a number of steps expected"))?
+            }
         };
         for _ in 0..count {
-            // Everybody hears what was sent before; what the disks' writes let go is for the next round.
+            // Everybody hears what was sent before; what the disks' writes let go is for the next
+            // round.
             let arrived = deliver_due(cluster);
             if !sync_all(cluster) && !arrived {
-                let next = next_event(cluster).ok_or_else(|| self.wrong(0, "nothing more will happen"))?;
+                let next =
+                    next_event(cluster).ok_or_else(|| self.wrong(0, "nothing more will happen"))?;
                 pass(cluster, later(cluster, next));
             }
             self.spend(cluster)?;
@@ -430,7 +461,8 @@ impl CommandLine<'_> {
 fn next_event<P: Protocol>(cluster: &Cluster<P>) -> Option<Time> {
     let awake = cluster.nodes.values().filter(|node| !node.paused);
     let deadlines = awake.filter_map(|node| node.replica.as_ref()?.deadline());
-    let delayed = cluster.flights.iter().map(|flight| flight.not_before).filter(|due| *due > cluster.now);
+    let delayed =
+        cluster.flights.iter().map(|flight| flight.not_before).filter(|due| *due > cluster.now);
     deadlines.chain(delayed).min()
 }
 
@@ -472,8 +504,12 @@ fn show_state<P: Protocol>(cluster: &mut Cluster<P>, id: NodeId) {
         let _ = writeln!(cluster.effects, "{id:?} is down");
         return;
     };
-    let applied: Vec<String> =
-        replica.machine().applied.iter().map(|(at, _, payload)| show_applied(*at, payload)).collect();
+    let applied: Vec<String> = replica
+        .machine()
+        .applied
+        .iter()
+        .map(|(at, _, payload)| show_applied(*at, payload))
+        .collect();
     let _ = writeln!(cluster.effects, "{id:?} applied {}", applied.join(" "));
 }
 

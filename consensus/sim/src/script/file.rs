@@ -11,7 +11,8 @@ use super::line::ScriptError;
 /// Replays a script and returns its text with the actual effects.
 ///
 /// # Errors
-/// [`ScriptError`] with line and column if the script is malformed or refers to something that does not exist.
+/// [`ScriptError`] with line and column if the script is malformed or refers to something that does
+/// not exist.
 pub fn replay<P: Protocol>(
     text: &str,
     order: Order,
@@ -87,9 +88,10 @@ fn finish(result: &mut String, effects: &mut String, commands: &mut usize) {
 /// If the file cannot be read, is malformed, or the effects differ: this is a test.
 #[expect(clippy::disallowed_methods, reason = "golden files are read and written by tests alone")]
 pub fn check_file<P: Protocol>(path: &Path, order: Order, options: OptionParser<P>) {
-    let text = std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let really =
-        replay::<P>(&text, order, options).unwrap_or_else(|error| panic!("{}:{error}", path.display()));
+    let text =
+        std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let really = replay::<P>(&text, order, options)
+        .unwrap_or_else(|error| panic!("{}:{error}", path.display()));
     if really == text {
         return;
     }
@@ -113,7 +115,8 @@ pub fn check_file<P: Protocol>(path: &Path, order: Order, options: OptionParser<
 /// # Panics
 /// As [`check_file`], and if the directory contains none.
 pub fn check_folder<P: Protocol>(folder: &Path, order: Order, options: OptionParser<P>) -> usize {
-    let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let entries =
+        std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut paths: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "trace"));
     paths.sort();

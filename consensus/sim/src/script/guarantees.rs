@@ -1,4 +1,5 @@
-//! The safety properties that a protocol guarantees with a script's options. The [oracle](super::oracle) checks only these.
+//! The safety properties that a protocol guarantees with a script's options. The
+//! [oracle](super::oracle) checks only these.
 
 use synod_core::{Described, Order, Protocol, Role};
 
@@ -8,8 +9,8 @@ use crate::family::{Family, Finality};
 pub(super) struct Guarantees<P: Protocol> {
     /// All replicas apply the same at each position, and never undo it.
     pub(super) agreement: bool,
-    /// A replica restarts with every command that it had applied. With a total order a replica may instead learn
-    /// decisions again from its peers, and `agreement` detects a lost one.
+    /// A replica restarts with every command that it had applied. With a total order a replica may
+    /// instead learn decisions again from its peers, and `agreement` detects a lost one.
     pub(super) local_durability: bool,
     /// A read sees every command that was applied before the read was requested.
     pub(super) linearizable_reads: bool,
@@ -34,14 +35,16 @@ impl<P: Protocol> Guarantees<P> {
             linearizable_reads: order == Order::Total,
             fencing: false,
             faulty_max: 0,
-            // The term in a protocol's status may have several leaders: Multi-Paxos reports only a ballot's round.
+            // The term in a protocol's status may have several leaders: Multi-Paxos reports only a
+            // ballot's round.
             leader_term: |_| None,
             term_name: |term| format!("term {term}"),
             examine: |_| Ok(()),
         }
     }
 
-    /// The guarantees of a protocol that the simulator knows, with these options and this number of voters.
+    /// The guarantees of a protocol that the simulator knows, with these options and this number of
+    /// voters.
     pub(super) fn of_family<F: Family<Protocol = P>>(options: &P::Options, voters: usize) -> Self
     where
         P: Described,

@@ -47,7 +47,14 @@ pub struct ToldLie {
 impl<M: Clone + std::fmt::Debug> Liars<M> {
     pub(super) fn new(seed: u64) -> Self {
         let (nodes, heard) = (BTreeSet::new(), SharedInbox::default());
-        Liars { nodes, bend: None, forge: |_| None, told: VecDeque::new(), heard, rng: Rng::new(seed) }
+        Liars {
+            nodes,
+            bend: None,
+            forge: |_| None,
+            told: VecDeque::new(),
+            heard,
+            rng: Rng::new(seed),
+        }
     }
 
     /// Remembers a message if a liar receives it.
@@ -70,7 +77,8 @@ impl<M: Clone + std::fmt::Debug> Liars<M> {
         if self.rng.chance(0.5) {
             return None;
         }
-        let lie = bend(message, Lie { from, to, heard: &self.heard }, &mut self.rng).map(Packet::Protocol);
+        let lie = bend(message, Lie { from, to, heard: &self.heard }, &mut self.rng)
+            .map(Packet::Protocol);
         // What a liar hears of itself it can tell others in another place.
         self.heard.hear(from, message.clone());
         let (lie, truth) = (lie?, show_packet(packet));

@@ -37,7 +37,10 @@ pub(super) struct CommandLine<'a> {
 impl<'a> CommandLine<'a> {
     pub(super) fn new(number: usize, text: &'a str) -> CommandLine<'a> {
         let column = |word: &str| word.as_ptr() as usize - text.as_ptr() as usize + 1;
-        CommandLine { number, words: text.split_whitespace().map(|word| (column(word), word)).collect() }
+        CommandLine {
+            number,
+            words: text.split_whitespace().map(|word| (column(word), word)).collect(),
+        }
     }
 
     pub(super) fn wrong(&self, word: usize, problem: &str) -> ScriptError {
@@ -54,11 +57,16 @@ impl<'a> CommandLine<'a> {
 
     pub(super) fn name(&self, word: usize) -> Result<NodeId, ScriptError> {
         let text = self.word(word, "a node")?;
-        parse_node(text)
-            .ok_or_else(|| self.wrong(word, &format!("`{text}` is not a node: n1, n2, ... expected")))
+        parse_node(text).ok_or_else(|| {
+            self.wrong(word, &format!("`{text}` is not a node: n1, n2, ... expected"))
+        })
     }
 
-    pub(super) fn node<P: Protocol>(&self, word: usize, cluster: &Cluster<P>) -> Result<NodeId, ScriptError> {
+    pub(super) fn node<P: Protocol>(
+        &self,
+        word: usize,
+        cluster: &Cluster<P>,
+    ) -> Result<NodeId, ScriptError> {
         let id = self.name(word)?;
         if cluster.nodes.contains_key(&id) {
             Ok(id)
@@ -81,9 +89,11 @@ impl<'a> CommandLine<'a> {
 
     pub(super) fn duration(&self, word: usize) -> Result<Duration, ScriptError> {
         let text = self.word(word, "a duration")?;
-        let number = |suffix: &str| text.strip_suffix(suffix).and_then(|number| number.parse::<u64>().ok());
-        let duration =
-            number("us").map(Duration::from_micros).or_else(|| number("ms").map(Duration::from_millis));
+        let number =
+            |suffix: &str| text.strip_suffix(suffix).and_then(|number| number.parse::<u64>().ok());
+        let duration = number("us")
+            .map(Duration::from_micros)
+            .or_else(|| number("ms").map(Duration::from_millis));
         let duration = duration.or_else(|| number("s").map(Duration::from_secs));
         duration.ok_or_else(|| {
             self.wrong(word, &format!("`{text}` is not a duration: 10ms, 2s or 50us expected"))

@@ -1,8 +1,9 @@
 //! Golden traces: scripted runs of a cluster as text files.
 //!
-//! A file is a sequence of blocks. A block is one or more commands, a line `---`, and one line for each effect.
-//! Lines that start with `#` before a block are comments. A test replays the commands and compares the effects;
-//! with `SYNOD_UPDATE=1` in the environment it updates the file instead, for review.
+//! A file is a sequence of blocks. A block is one or more commands, a line `---`, and one line for
+//! each effect. Lines that start with `#` before a block are comments. A test replays the commands
+//! and compares the effects; with `SYNOD_UPDATE=1` in the environment it updates the file instead,
+//! for review.
 //!
 //! ```text
 //! # Three replicas start; the first to time out asks for votes.
@@ -48,9 +49,9 @@
 //!
 //! # Properties
 //!
-//! An oracle watches the run. A command that violates a property fails with the error `PROPERTY is violated: WHAT
-//! HAPPENED`, which [`ScriptError::violated_property`] recognizes. A property is checked only if the protocol
-//! guarantees it with the script's options.
+//! An oracle watches the run. A command that violates a property fails with the error
+//! `PROPERTY is violated: WHAT HAPPENED`, which [`ScriptError::violated_property`] recognizes. A
+//! property is checked only if the protocol guarantees it with the script's options.
 //!
 //! | property | meaning | checked for |
 //! |---|---|---|
@@ -63,14 +64,15 @@
 //! | a replica's invariant | [`Family::examine`](crate::family::Family::examine): the best chain is valid and has the most work | proof of work |
 //! | convergence | the replicas have applied the same commands | the command `converged` |
 //!
-//! With a total order, a restarted replica may have to learn decisions again. A lost decision therefore shows as a
-//! violation of agreement when its position is reused, or as a stale read.
+//! With a total order, a restarted replica may have to learn decisions again. A lost decision
+//! therefore shows as a violation of agreement when its position is reused, or as a stale read.
 //!
-//! [`Runner::of`] checks all properties. [`Runner::new`] knows only the protocol's order, and checks the first three.
+//! [`Runner::of`] checks all properties. [`Runner::new`] knows only the protocol's order, and
+//! checks the first three.
 //!
-//! A replica that was ever named by `liar` or `wipe` is faulty, and the oracle ignores it. If more replicas are faulty
-//! than the protocol tolerates (for Raft, even one), nothing is guaranteed. The script then fails only if two running
-//! replicas hold different commands at one position.
+//! A replica that was ever named by `liar` or `wipe` is faulty, and the oracle ignores it. If more
+//! replicas are faulty than the protocol tolerates (for Raft, even one), nothing is guaranteed. The
+//! script then fails only if two running replicas hold different commands at one position.
 
 mod cluster;
 mod command;

@@ -1,7 +1,8 @@
 //! The oracle of scripts: it watches all replicas, and reports the first violated property.
 //!
-//! The oracle remembers what happened before a crash, so it detects a decision that is lost and then replaced. It has
-//! no influence on the run. The [module's documentation](super) lists the properties.
+//! The oracle remembers what happened before a crash, so it detects a decision that is lost and
+//! then replaced. It has no influence on the run. The [module's documentation](super) lists the
+//! properties.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -78,11 +79,13 @@ pub(super) struct Oracle<P: Protocol> {
     /// The entry at each position, with the first replica that applied it.
     log: BTreeMap<Index, (NodeId, Entry)>,
     leaders: BTreeMap<u64, NodeId>,
-    /// Every command that was ever applied, with the first replica that applied it. It only grows at its end.
+    /// Every command that was ever applied, with the first replica that applied it. It only grows
+    /// at its end.
     commands: Vec<(NodeId, Command)>,
     /// The replicas that have ever applied each command.
     applied_by: BTreeMap<CommandId, BTreeSet<NodeId>>,
-    /// For each pending read, the length of `commands` when it was requested. The read must see that prefix.
+    /// For each pending read, the length of `commands` when it was requested. The read must see
+    /// that prefix.
     reads: BTreeMap<(NodeId, ReadId), usize>,
     /// The first violation in a flush. It is reported when the script's command ends.
     violation: Option<Violation>,
@@ -118,7 +121,8 @@ impl<P: Protocol> Oracle<P> {
         self.reads.insert((id, read), self.commands.len());
     }
 
-    /// Whether the protocol would guarantee agreement, but more replicas are faulty than it tolerates.
+    /// Whether the protocol would guarantee agreement, but more replicas are faulty than it
+    /// tolerates.
     pub(super) fn is_agreement_void(&self) -> bool {
         self.guarantees.agreement && self.has_too_many_faults()
     }
@@ -131,8 +135,8 @@ impl<P: Protocol> Oracle<P> {
         !self.has_too_many_faults() && !self.faulty.contains(&id)
     }
 
-    /// Checks a replica after a flush. One command such as `run` has many flushes, and a stale read or a second leader
-    /// may be visible in only one of them.
+    /// Checks a replica after a flush. One command such as `run` has many flushes, and a stale read
+    /// or a second leader may be visible in only one of them.
     pub(super) fn observe(&mut self, replica: &Replica<P, Tally>, outputs: &FlushOutputs) {
         if self.violation.is_none() && self.covers(replica.id()) {
             self.violation = self.check_flush(replica, outputs).err();
@@ -156,8 +160,13 @@ impl<P: Protocol> Oracle<P> {
         Ok(())
     }
 
-    fn check_flush(&mut self, replica: &Replica<P, Tally>, outputs: &FlushOutputs) -> Result<(), Violation> {
-        let now = Progress { position: replica.applied(), commands: replica.machine().applied.len() };
+    fn check_flush(
+        &mut self,
+        replica: &Replica<P, Tally>,
+        outputs: &FlushOutputs,
+    ) -> Result<(), Violation> {
+        let now =
+            Progress { position: replica.applied(), commands: replica.machine().applied.len() };
         let before = self.progress.insert(replica.id(), now).unwrap_or_default();
         if let Some(term) = (self.guarantees.leader_term)(replica.protocol()) {
             self.check_election(replica.id(), term)?;
@@ -196,7 +205,8 @@ impl<P: Protocol> Oracle<P> {
         }
         let old = (self.guarantees.term_name)(term);
         let new = (self.guarantees.term_name)(*newest);
-        let evidence = format!("{id:?} decided a command in {old}, after {successor:?} took over in {new}");
+        let evidence =
+            format!("{id:?} decided a command in {old}, after {successor:?} took over in {new}");
         Err(Violation { property: FENCING, evidence })
     }
 
@@ -212,7 +222,8 @@ impl<P: Protocol> Oracle<P> {
             Some(members) => Entry::Configuration(members.clone()),
             None => Entry::Batch(commands_at(replica.machine(), at)),
         };
-        // A snapshot holds only commands, so it does not say whether a position without any was a configuration.
+        // A snapshot holds only commands, so it does not say whether a position without any was a
+        // configuration.
         let is_in_snapshot = replica.snapshot().is_some_and(|snapshot| at <= snapshot.at);
         let may_be_configuration = is_in_snapshot && entry == Entry::Batch(Vec::new());
         match self.log.get(&at) {
@@ -257,7 +268,8 @@ impl<P: Protocol> Oracle<P> {
             let command = Command { id: *command_id, payload: payload.clone() };
             if let Some(earlier) = positions.insert(command.id, at.0) {
                 let shown = show_command(&command);
-                let evidence = format!("{id:?} applied {shown} twice, at positions {earlier} and {}", at.0);
+                let evidence =
+                    format!("{id:?} applied {shown} twice, at positions {earlier} and {}", at.0);
                 return Err(Violation { property: INTEGRITY, evidence });
             }
             let replicas = self.applied_by.entry(command.id).or_default();
@@ -271,7 +283,8 @@ impl<P: Protocol> Oracle<P> {
         }
         for (_, command) in &self.commands {
             if self.applied_by[&command.id].contains(&id) && !positions.contains_key(&command.id) {
-                let evidence = format!("{id:?} had applied {}, and has lost it", show_command(command));
+                let evidence =
+                    format!("{id:?} had applied {}, and has lost it", show_command(command));
                 return Err(Violation { property: DURABILITY, evidence });
             }
         }
@@ -280,7 +293,9 @@ impl<P: Protocol> Oracle<P> {
 }
 
 /// Checks that these replicas have applied the same commands, in any order.
-pub(super) fn check_convergence<P: Protocol>(replicas: &[&Replica<P, Tally>]) -> Result<(), Violation> {
+pub(super) fn check_convergence<P: Protocol>(
+    replicas: &[&Replica<P, Tally>],
+) -> Result<(), Violation> {
     for replica in replicas {
         let visible = command_ids(replica.machine());
         for other in replicas {
@@ -296,7 +311,8 @@ pub(super) fn check_convergence<P: Protocol>(replicas: &[&Replica<P, Tally>]) ->
     Ok(())
 }
 
-/// The commands at one position. With a total order, a state machine's commands are sorted by position.
+/// The commands at one position. With a total order, a state machine's commands are sorted by
+/// position.
 fn commands_at(machine: &Tally, at: Index) -> Vec<Command> {
     let start = machine.applied.partition_point(|(position, _, _)| *position < at);
     let batch = machine.applied[start..].iter().take_while(|(position, _, _)| *position == at);
@@ -320,7 +336,9 @@ impl fmt::Display for Entry {
                 let shown: Vec<String> = commands.iter().map(show_command).collect();
                 f.write_str(&shown.join(" "))
             }
-            Entry::Configuration(members) => write!(f, "the configuration ({})", show_members(members)),
+            Entry::Configuration(members) => {
+                write!(f, "the configuration ({})", show_members(members))
+            }
         }
     }
 }

@@ -10,7 +10,8 @@ use super::cluster::{Cluster, Flight};
 use super::line::{CommandLine, ScriptError, parse_node};
 use crate::packet::{kind_of, show_packet};
 
-/// The packets in flight beyond which none is doubled: doubling again and again would fill the memory.
+/// The packets in flight beyond which none is doubled: doubling again and again would fill the
+/// memory.
 const DOUBLED_MAX: usize = 10_000;
 
 impl CommandLine<'_> {
@@ -31,7 +32,8 @@ impl CommandLine<'_> {
             "double" => {
                 for flight in self.take_flights(cluster, self.words.len())? {
                     if cluster.flights.len() > DOUBLED_MAX {
-                        return Err(self.wrong(0, &format!("more than {DOUBLED_MAX} packets are in flight")));
+                        return Err(self
+                            .wrong(0, &format!("more than {DOUBLED_MAX} packets are in flight")));
                     }
                     cluster.sent += 1;
                     let copy = Flight { number: cluster.sent, ..flight.clone() };
@@ -57,7 +59,8 @@ impl CommandLine<'_> {
         Ok(())
     }
 
-    /// Runs `forge`. The sender does not count as faulty, so the oracle reports the harm that the forgery does.
+    /// Runs `forge`. The sender does not count as faulty, so the oracle reports the harm that the
+    /// forgery does.
     pub(super) fn forge<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
         let mut has_forged = false;
         for mut flight in self.take_flights(cluster, self.words.len())? {
@@ -72,28 +75,29 @@ impl CommandLine<'_> {
             cluster.flights.push_back(flight);
         }
         if !has_forged {
-            let problem =
-                "nothing to forge: Raft's RequestVote, or a Paxos Promise with a value, expected in flight";
+            let problem = "nothing to forge: Raft's RequestVote, or a Paxos Promise with a value, expected in flight";
             return Err(self.wrong(0, problem));
         }
         Ok(())
     }
 
-    /// Removes the packets that the line describes from those in flight: `[FROM -> TO] [KIND] [#N] [max=N]`, from
-    /// the second word to `end`.
+    /// Removes the packets that the line describes from those in flight:
+    /// `[FROM -> TO] [KIND] [#N] [max=N]`, from the second word to `end`.
     fn take_flights<P: Protocol>(
         &self,
         cluster: &mut Cluster<P>,
         end: usize,
     ) -> Result<Vec<Flight<P>>, ScriptError> {
-        let (mut from, mut to, mut kind, mut number, mut left) = (None, None, None, None, usize::MAX);
+        let (mut from, mut to, mut kind, mut number, mut left) =
+            (None, None, None, None, usize::MAX);
         let mut word = 1;
         while word < end {
             let text = self.words[word].1;
             if let Some(max) = text.strip_prefix("max=") {
                 left = max.parse().map_err(|_| self.wrong(word, "max=N expected"))?;
             } else if let Some(digits) = text.strip_prefix('#') {
-                let wanted: u64 = digits.parse().map_err(|_| self.wrong(word, "a packet's #N expected"))?;
+                let wanted: u64 =
+                    digits.parse().map_err(|_| self.wrong(word, "a packet's #N expected"))?;
                 if !cluster.flights.iter().any(|flight| flight.number == wanted) {
                     return Err(self.wrong(word, &format!("packet {text} is not in flight")));
                 }
@@ -112,8 +116,12 @@ impl CommandLine<'_> {
         for flight in std::mem::take(&mut cluster.flights) {
             let fits = from.is_none_or(|from| from == flight.from)
                 && to.is_none_or(|to| to == flight.to)
-                && number.map_or(flight.not_before <= cluster.now, |number| number == flight.number);
-            if fits && kind.is_none_or(|kind| kind == kind_of(&show_packet(&flight.packet))) && left > 0 {
+                && number
+                    .map_or(flight.not_before <= cluster.now, |number| number == flight.number);
+            if fits
+                && kind.is_none_or(|kind| kind == kind_of(&show_packet(&flight.packet)))
+                && left > 0
+            {
                 left -= 1;
                 taken.push(flight);
             } else {
@@ -130,8 +138,8 @@ fn tell<P: Protocol>(cluster: &mut Cluster<P>, flight: &Flight<P>, what: &str) {
     let _ = writeln!(cluster.effects, "{from:?} -> {to:?} {what}{}", show_packet(packet));
 }
 
-/// Delivers a packet. For a paused receiver, or before its time, it stays in flight. Returns whether it was
-/// delivered or lost.
+/// Delivers a packet. For a paused receiver, or before its time, it stays in flight. Returns
+/// whether it was delivered or lost.
 pub(super) fn deliver_or_keep<P: Protocol>(cluster: &mut Cluster<P>, flight: Flight<P>) -> bool {
     if cluster.nodes.get(&flight.to).is_some_and(|node| node.paused) {
         cluster.flights.push_back(flight);

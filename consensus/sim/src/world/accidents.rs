@@ -1,15 +1,16 @@
-//! Operators' accidents with data directories, among all other faults: an older copy, a volume that is mounted late, a clone.
+//! Operators' accidents with data directories, among all other faults: an older copy, a volume that
+//! is mounted late, a clone.
 //!
-//! These happen only where every other voter can know, so all properties must hold, however the network behaves. The
-//! accidents that nobody present can see are in [`forks`](super::forks).
+//! These happen only where every other voter can know, so all properties must hold, however the
+//! network behaves. The accidents that nobody present can see are in [`forks`](super::forks).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_core::{Described, Index, Managed, Members, NodeId, Protocol};
 use synod_node::{
-    Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerReport, Promise,
-    Stop, Witnessed, read_witnessed,
+    Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerReport,
+    Promise, Stop, Witnessed, read_witnessed,
 };
 use synod_wal::sim_disk::{Loss, SimDisk};
 
@@ -42,7 +43,8 @@ impl<F: Family, S: Subject> World<F, S> {
             // Where peers may lie, one witness is not enough.
             FaultKind::Rollback if F::Protocol::liars_max(self.voters().len()) == 0 => {
                 let Some(copy) = self.copy_volume(id) else { return };
-                self.events.push(self.now + lasts, Event::Accident(Step::PutBack(id, Box::new(copy))));
+                self.events
+                    .push(self.now + lasts, Event::Accident(Step::PutBack(id, Box::new(copy))));
                 if draw.is_multiple_of(2) {
                     self.crash(id, None, lasts / 8);
                 }
@@ -93,7 +95,8 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// The directory of a founder before its first start.
     pub(super) fn empty_volume(&mut self) -> Volume {
-        let addresses = (1..=self.plan.nodes).map(NodeId).map(|id| (id, self.node(id).urls())).collect();
+        let addresses =
+            (1..=self.plan.nodes).map(NodeId).map(|id| (id, self.node(id).urls())).collect();
         Volume {
             disk: SimDisk::new(self.disk_rng.next_u64()),
             known: KnownPeers { addresses, ..KnownPeers::default() },
@@ -105,12 +108,14 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Whether no accident or change is in progress, and what each other voter remembers of this one passes `test`.
+    /// Whether no accident or change is in progress, and what each other voter remembers of this
+    /// one passes `test`.
     pub(super) fn is_witnessed(&mut self, id: NodeId, test: impl Fn(&Witnessed) -> bool) -> bool {
         let voters = self.voters();
         let members = Members::of(voters.iter().copied());
         let is_calm = self.nodes.iter().all(|node| node.has_own_volume());
-        let has_grown = !self.plan.faults.has(FaultKind::Growth) || voters.len() >= self.plan.grown_voters();
+        let has_grown =
+            !self.plan.faults.has(FaultKind::Growth) || voters.len() >= self.plan.grown_voters();
         let mut machines = self.nodes.iter().filter(|node| voters.contains(&node.id));
         is_calm
             && has_grown
@@ -131,9 +136,11 @@ impl<F: Family, S: Subject> World<F, S> {
             })
     }
 
-    /// Puts an older copy of a directory back, if all other voters have seen more; returns whether they have.
+    /// Puts an older copy of a directory back, if all other voters have seen more; returns whether
+    /// they have.
     pub(super) fn put_back(&mut self, id: NodeId, copy: VolumeCopy) -> bool {
-        let is_later = |seen: &Witnessed| seen.run.process != copy.process || seen.promise > copy.end;
+        let is_later =
+            |seen: &Witnessed| seen.run.process != copy.process || seen.promise > copy.end;
         let protocol = self.node(id).running.as_ref().map(|running| running.replica().protocol());
         let has_spare_copies = protocol.is_some_and(F::copies_on_majority) && copy.voters.len() > 2;
         if !has_spare_copies || copy.voters != self.voters() || !self.is_witnessed(id, is_later) {
@@ -184,7 +191,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.crash(id, None, Duration::ZERO);
         self.end_revert(id);
         if let Mounted::Stray(_, own) = std::mem::take(&mut self.node(id).mounted) {
-            self.recorder.note(self.now, Some(id), || TraceKind::Fault("its own volume is back".to_owned()));
+            self.recorder
+                .note(self.now, Some(id), || TraceKind::Fault("its own volume is back".to_owned()));
             self.swap_volume(id, *own);
         }
     }
@@ -202,13 +210,20 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         let (Mounted::OlderCopy(end) | Mounted::Stray(end, _)) = node.mounted else { return };
         if let Some(applied) = self.trail.iter().find(|it| it.at > end && it.id.origin != id) {
-            let property =
-                if end == Index::ZERO { "one history" } else { "a rolled-back member takes no part" };
-            self.broken((property, format!("{id:?} applies {:?} with a wrong directory", applied.id)));
+            let property = if end == Index::ZERO {
+                "one history"
+            } else {
+                "a rolled-back member takes no part"
+            };
+            self.broken((
+                property,
+                format!("{id:?} applies {:?} with a wrong directory", applied.id),
+            ));
         }
     }
 
-    /// Whether a founder with an empty directory starts, by what it hears from the members that it reaches.
+    /// Whether a founder with an empty directory starts, by what it hears from the members that it
+    /// reaches.
     pub(super) fn arrives(&mut self, id: NodeId) -> bool {
         let (mut reports, mut witness) = (Vec::new(), None);
         for peer in (1..=self.nodes.len() as u64).map(NodeId).filter(|peer| *peer != id) {
@@ -232,7 +247,10 @@ impl<F: Family, S: Subject> World<F, S> {
             TraceKind::Note(format!("has no data, hears {reports:?}: {arrival:?}"))
         });
         if let (Arrival::Create, Some(peer)) = (arrival, witness) {
-            self.broken(("one history", format!("{id:?} founds a second cluster while {peer:?} dials it")));
+            self.broken((
+                "one history",
+                format!("{id:?} founds a second cluster while {peer:?} dials it"),
+            ));
         }
         matches!(arrival, Arrival::Create | Arrival::Enter)
     }
@@ -240,15 +258,19 @@ impl<F: Family, S: Subject> World<F, S> {
     fn report_on_founder(&mut self, peer: NodeId, founder: NodeId) -> PeerReport {
         let node = self.node(peer);
         let Some(running) = &mut node.running else { return PeerReport::Unknown };
-        let stored =
-            running.member.machine_mut().with_state(|state| state.member_table().get(&founder.0).cloned());
-        let has_run = stored.is_some_and(|it| it.has_started()) || node.known.levels.contains_key(&founder);
+        let stored = running
+            .member
+            .machine_mut()
+            .with_state(|state| state.member_table().get(&founder.0).cloned());
+        let has_run =
+            stored.is_some_and(|it| it.has_started()) || node.known.levels.contains_key(&founder);
         let is_member = running.replica().protocol().members_in_force().contains(founder);
         let report = PeerReport::of(is_member.then_some(Listing { has_run, is_founder: true }));
         if running.member.is_open() { report } else { report.while_replaying() }
     }
 
-    /// A second process of a member connects to its peers from elsewhere; returns those that admit it.
+    /// A second process of a member connects to its peers from elsewhere; returns those that admit
+    /// it.
     pub(super) fn start_clone(&mut self, id: NodeId) -> Vec<NodeId> {
         self.fault(Some(id), FaultKind::Clone, FaultDuration::AMoment, || {
             "a copy of its directory is started elsewhere".to_owned()
@@ -256,7 +278,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let (process, mut peers) = (self.rng.next_u64(), self.voters());
         peers.retain(|&peer| {
             let (mut greeting, mut is_admitted) = (self.greeting(id, peer), false);
-            greeting.credentials = greeting.credentials.map(|original| Credentials { process, ..original });
+            greeting.credentials =
+                greeting.credentials.map(|original| Credentials { process, ..original });
             if peer != id && self.paused(peer).is_none() && greeting.credentials.is_some() {
                 self.with(peer, |member, now| is_admitted = member.admit(now, greeting).is_ok());
             }

@@ -1,7 +1,7 @@
 //! Machines without data that join by themselves, and scaling.
 //!
-//! A wiped machine continues as a new one at the same address, and applies until it is a member. It may be wiped again
-//! meanwhile, and sometimes the old disk was only detached, and returns.
+//! A wiped machine continues as a new one at the same address, and applies until it is a member. It
+//! may be wiped again meanwhile, and sometimes the old disk was only detached, and returns.
 
 use std::time::Duration;
 
@@ -72,7 +72,8 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Asks for a cluster of some of these voters.
     pub(super) fn scale_down(&mut self, members: &Members, draw: u64) {
-        let kept: Vec<NodeId> = members.voters.iter().copied().skip(1 + draw as usize % 2).collect();
+        let kept: Vec<NodeId> =
+            members.voters.iter().copied().skip(1 + draw as usize % 2).collect();
         self.fault(None, FaultKind::Members, FaultDuration::AMoment, || {
             format!("the cluster is scaled to {kept:?}")
         });
@@ -92,8 +93,9 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             Step::Return(id) if self.epoch == 0 => {
                 self.detach(self.occupant(id));
-                self.recorder
-                    .note(self.now, Some(id), || TraceKind::Fault("its old disk is back".to_owned()));
+                self.recorder.note(self.now, Some(id), || {
+                    TraceKind::Fault("its old disk is back".to_owned())
+                });
                 let node = self.node(id);
                 node.health = Health::Fine;
                 let address = node.address;
@@ -132,8 +134,11 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Deposed leaders are asked, too.
     pub(super) fn ask_leaders(&mut self, request: &MemberRequest) {
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
-            let leads =
-                self.node(id).running.as_ref().is_some_and(|it| it.member.status().leader == Some(id));
+            let leads = self
+                .node(id)
+                .running
+                .as_ref()
+                .is_some_and(|it| it.member.status().leader == Some(id));
             if leads && self.paused(id).is_none() {
                 self.with(id, |member, now| member.request(now, request.clone(), None));
             }
@@ -143,7 +148,8 @@ impl<F: Family, S: Subject> World<F, S> {
     /// The sound machines that stand in for a wiped voter, and have no vote.
     pub(super) fn unreplaced(&self) -> Vec<NodeId> {
         let voters = self.voters();
-        let lacks_vote = |id: &NodeId| self.is_sound(&self.nodes[id.0 as usize - 1]) && !voters.contains(id);
+        let lacks_vote =
+            |id: &NodeId| self.is_sound(&self.nodes[id.0 as usize - 1]) && !voters.contains(id);
         // Operators may have removed them.
         self.occupants
             .values()
@@ -162,7 +168,8 @@ impl<F: Family, S: Subject> World<F, S> {
             self.apply(id, urls);
             self.run_for(self.plan.election);
             if !self.voters().contains(&voter) {
-                return self.broken(("a live member is never replaced", format!("{voter:?} was removed")));
+                return self
+                    .broken(("a live member is never replaced", format!("{voter:?} was removed")));
             }
         }
     }

@@ -15,9 +15,9 @@ use crate::oracle::ledger::Judging;
 use crate::subject::{RecordOf, ReplyOf, Route, Subject};
 use crate::trace::TraceKind;
 
-/// Two clients that become active after each election and send a few requests in a row: one writes to the new
-/// leader, one reads from the previous one. Stale reads of a deposed leader happen in these milliseconds, and
-/// the other clients are too slow for them.
+/// Two clients that become active after each election and send a few requests in a row: one writes
+/// to the new leader, one reads from the previous one. Stale reads of a deposed leader happen in
+/// these milliseconds, and the other clients are too slow for them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ElectionClients {
     /// Their indices among the clients, the writer first; `None` in runs with a single client.
@@ -32,7 +32,10 @@ const READS_MAX: u32 = 8;
 
 impl ElectionClients {
     pub(super) fn hired<S: Subject>(clients: &mut Clients<S>) -> ElectionClients {
-        ElectionClients { places: Some((clients.hire(NodeId(1)), clients.hire(NodeId(1)))), left: (0, 0) }
+        ElectionClients {
+            places: Some((clients.hire(NodeId(1)), clients.hire(NodeId(1)))),
+            left: (0, 0),
+        }
     }
 
     fn has(&self, client: usize) -> bool {
@@ -43,7 +46,9 @@ impl ElectionClients {
 impl<F: Family, S: Subject> World<F, S> {
     /// Activates them after an election.
     pub(super) fn let_pass(&mut self) {
-        let Some((writer, reader)) = self.passers.places.filter(|_| self.deposed.is_some()) else { return };
+        let Some((writer, reader)) = self.passers.places.filter(|_| self.deposed.is_some()) else {
+            return;
+        };
         self.passers.left = (WRITES_MAX, READS_MAX);
         // The writer at once, before the new leader has committed an entry of its term.
         self.events.push(self.now, Event::Call { client: writer });
@@ -81,13 +86,16 @@ impl<F: Family, S: Subject> World<F, S> {
             Calling::Yes if self.clients.records.len() >= self.plan.operations_max => return,
             // In a long run most machines are retired, and clients know the present members.
             Calling::Yes if self.operator.is_some() => self.voters(),
-            Calling::Yes if self.reachable.is_empty() => self.nodes.iter().map(|node| node.id).collect(),
+            Calling::Yes if self.reachable.is_empty() => {
+                self.nodes.iter().map(|node| node.id).collect()
+            }
             Calling::Yes => self.reachable.clone(),
         };
         if self.clients.clients[client].open.is_some() {
             return;
         }
-        // Clients must trust the replica that they use: a liar may tell them anything (see the proxy of PBFT).
+        // Clients must trust the replica that they use: a liar may tell them anything (see the
+        // proxy of PBFT).
         candidates.retain(|id| !self.plan.liars.contains(id));
         if candidates.is_empty() {
             return;
@@ -104,13 +112,16 @@ impl<F: Family, S: Subject> World<F, S> {
                 }
                 _ => return,
             },
-            _ => match self.deposed.filter(|node| self.is_loyal(client) && candidates.contains(node)) {
-                Some(node) => {
-                    self.clients.clients[client].node = node;
-                    (node, self.subject.read(&mut self.clients.rng))
+            _ => {
+                match self.deposed.filter(|node| self.is_loyal(client) && candidates.contains(node))
+                {
+                    Some(node) => {
+                        self.clients.clients[client].node = node;
+                        (node, self.subject.read(&mut self.clients.rng))
+                    }
+                    None => self.clients.choose(&mut self.subject, client, &candidates),
                 }
-                None => self.clients.choose(&mut self.subject, client, &candidates),
-            },
+            }
         };
         if !self.is_open(node) || self.paused(node).is_some() && self.calling == Calling::Probing {
             // Connection refused: the client tries another replica after a while.
@@ -119,11 +130,12 @@ impl<F: Family, S: Subject> World<F, S> {
             return self.events.push(at, Event::Call { client });
         }
         if F::sessions(&self.plan.options) == Sessions::Carried && self.calling == Calling::Yes {
-            // The replica holds the request until it has applied everything in the token; or the client changes
-            // to another one.
+            // The replica holds the request until it has applied everything in the token; or the
+            // client changes to another one.
             let token = &self.clients.clients[client].token;
             if self.vector_of(node).is_some_and(|vector| !vector.dominates(token)) {
-                let at = self.now + self.clients.think(self.plan.think / 4) + Duration::from_millis(1);
+                let at =
+                    self.now + self.clients.think(self.plan.think / 4) + Duration::from_millis(1);
                 return self.events.push(at, Event::Call { client });
             }
         }
@@ -132,7 +144,10 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Whether this client keeps using the previous leader.
     fn is_loyal(&self, client: usize) -> bool {
-        self.plan.loyal && client == 0 && self.plan.clients > 1 && self.ledger.judging() == Judging::Places
+        self.plan.loyal
+            && client == 0
+            && self.plan.clients > 1
+            && self.ledger.judging() == Judging::Places
     }
 
     /// What a replica has applied, without a total order.
@@ -143,7 +158,8 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn ask(&mut self, client: usize, id: NodeId, ask: S::Ask) {
         let now = self.now;
         let turn = self.clients.begin(client, now, id, ask.clone());
-        self.recorder.note(now, Some(id), || TraceKind::Client(format!("client {client} asks {ask:?}")));
+        self.recorder
+            .note(now, Some(id), || TraceKind::Client(format!("client {client} asks {ask:?}")));
         let give_up = Event::GiveUp { client, turn };
         let patience = if self.is_loyal(client) || self.passers.has(client) {
             self.plan.election / 2
@@ -153,8 +169,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.events.push(now + patience.min(self.plan.patience), give_up);
         let life = self.node(id).life;
         match self.paused(id) {
-            // It waits in the machine's memory until the process resumes, even if the client has given up by
-            // then.
+            // It waits in the machine's memory until the process resumes, even if the client has
+            // given up by then.
             Some(until) => {
                 let at = super::turn_after_pause(until, super::Waits::Clients);
                 self.events.push(at, Event::Reaches { node: id, life, client, turn, ask });
@@ -170,10 +186,14 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         match S::route(&ask) {
-            Route::Read if F::READS == Reads::Fenced => self.with(id, |member, _| member.read(Some(ticket))),
+            Route::Read if F::READS == Reads::Fenced => {
+                self.with(id, |member, _| member.read(Some(ticket)))
+            }
             Route::Read => self.serve(id, ticket),
             Route::Renewal(lease) => {
-                self.with(id, |member, now| member.request(now, MemberRequest::Renew(lease), Some(ticket)));
+                self.with(id, |member, now| {
+                    member.request(now, MemberRequest::Renew(lease), Some(ticket))
+                });
             }
             Route::Command(payload) => self.propose(id, payload, Some(ticket)),
         }
@@ -247,7 +267,10 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Handles the end of an operation: checks its reply, and schedules the client's next one.
     pub(super) fn after(&mut self, client: usize, record: RecordOf<S>) {
         self.recorder.note(self.now, Some(record.node), || {
-            TraceKind::Client(format!("client {client} hears {:?} to {:?}", record.ended, record.ask))
+            TraceKind::Client(format!(
+                "client {client} hears {:?} to {:?}",
+                record.ended, record.ask
+            ))
         });
         self.subject.completed(client, &record);
         self.poll_subject();

@@ -1,7 +1,9 @@
-//! Connections between members, as in the server: each member dials its peers, and sends only after a handshake.
+//! Connections between members, as in the server: each member dials its peers, and sends only after
+//! a handshake.
 //!
-//! The receiver's node decides whom it admits. A connection closes when its receiver ends or drops the peer, when it is
-//! reset, and when pings stay unanswered. Packets in flight outlive it, which is harder on protocols than TCP.
+//! The receiver's node decides whom it admits. A connection closes when its receiver ends or drops
+//! the peer, when it is reset, and when pings stay unanswered. Packets in flight outlive it, which
+//! is harder on protocols than TCP.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +58,8 @@ enum Stage {
     /// The answer arrives.
     Answer(Result<Level, Rejection>),
     Closed,
-    /// The member is told that the connection has closed, or is up again, while it works all the time.
+    /// The member is told that the connection has closed, or is up again, while it works all the
+    /// time.
     FalseHint {
         is_up: bool,
     },
@@ -72,11 +75,14 @@ impl<F: Family, S: Subject> World<F, S> {
         self.connection(from, to).is_some_and(|connection| connection.state == State::Up)
     }
 
-    /// Whether the receiver has restarted unnoticed, so that it resets the connection at the next packet.
+    /// Whether the receiver has restarted unnoticed, so that it resets the connection at the next
+    /// packet.
     pub(super) fn is_orphaned(&mut self, from: NodeId, to: NodeId) -> bool {
         let life = self.node(to).life;
         self.compares_histories
-            && self.connection(from, to).is_some_and(|it| it.state == State::Up && it.receiver_life != life)
+            && self
+                .connection(from, to)
+                .is_some_and(|it| it.state == State::Up && it.receiver_life != life)
     }
 
     /// Whether a running member has another among its peers.
@@ -99,7 +105,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Begins a new attempt after `pause`; without one, the connection stays down until its peer starts.
+    /// Begins a new attempt after `pause`; without one, the connection stays down until its peer
+    /// starts.
     fn redial(&mut self, from: NodeId, to: NodeId, pause: Option<Duration>) {
         self.attempts += 1;
         let down = Connection {
@@ -135,7 +142,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// The receiver has admitted another process of the dialling member, and has closed this one's connection.
+    /// The receiver has admitted another process of the dialling member, and has closed this one's
+    /// connection.
     pub(super) fn displace(&mut self, from: NodeId, to: NodeId) {
         self.redial(from, to, None);
         self.schedule(from, to, Duration::ZERO, Stage::Closed);
@@ -202,16 +210,23 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// A node has new peers.
     pub(super) fn set_peers(&mut self, id: NodeId, known: KnownPeers, barred: &BTreeSet<NodeId>) {
-        let wanted: BTreeSet<NodeId> =
-            known.addresses.keys().copied().filter(|peer| *peer != id && !barred.contains(peer)).collect();
+        let wanted: BTreeSet<NodeId> = known
+            .addresses
+            .keys()
+            .copied()
+            .filter(|peer| *peer != id && !barred.contains(peer))
+            .collect();
         let node = self.node(id);
         let before = std::mem::replace(&mut node.known, known);
         let Some(running) = &mut node.running else { return };
         let is_stale = |peer: &NodeId| {
             !wanted.contains(peer) || before.addresses.get(peer) != node.known.addresses.get(peer)
         };
-        let dropped: Vec<NodeId> =
-            running.connections.extract_if(.., |peer, _| is_stale(peer)).map(|(peer, _)| peer).collect();
+        let dropped: Vec<NodeId> = running
+            .connections
+            .extract_if(.., |peer, _| is_stale(peer))
+            .map(|(peer, _)| peer)
+            .collect();
         dropped.into_iter().for_each(|peer| self.close(peer, id));
         for peer in wanted {
             if !self.wants(id, peer) {
@@ -226,17 +241,22 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         if let Some(until) = self.paused(if matches!(what, Stage::Hello) { to } else { from }) {
-            return self.events.push(turn_after_pause(until, Waits::Packets), Event::Connection(step));
+            return self
+                .events
+                .push(turn_after_pause(until, Waits::Packets), Event::Connection(step));
         }
         let backoff = Some(self.plan.election / 4);
         match what {
             Stage::Closed => {
                 self.redial(from, to, Some(Duration::ZERO));
-                self.connection(from, to).into_iter().for_each(|connection| connection.was_up = true);
+                self.connection(from, to)
+                    .into_iter()
+                    .for_each(|connection| connection.was_up = true);
                 self.with(from, |member, now| member.link(now, to, LinkEvent::Down));
             }
             Stage::FalseHint { is_up } => {
-                let event = if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Gone };
+                let event =
+                    if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Gone };
                 self.with(from, |member, now| member.link(now, to, event));
             }
             _ if self.node(to).running.is_none() => self.fail_attempt(from, to, None),
@@ -249,7 +269,9 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             Stage::Hello => self.greet(from, to),
             Stage::Answer(Ok(level)) => {
-                self.connection(from, to).into_iter().for_each(|connection| connection.state = State::Up);
+                self.connection(from, to)
+                    .into_iter()
+                    .for_each(|connection| connection.state = State::Up);
                 self.with(from, |member, now| member.link(now, to, LinkEvent::Up(level)));
             }
             Stage::Answer(Err(rejection)) => {
@@ -275,7 +297,10 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Changes at the protocol itself store no address, so a member is told one when it needs it.
     pub(super) fn tell_address(&mut self, id: NodeId, of: NodeId) {
-        if self.plan.changes == Changes::Direct && self.plan.changes_members() && !self.wants(id, of) {
+        if self.plan.changes == Changes::Direct
+            && self.plan.changes_members()
+            && !self.wants(id, of)
+        {
             let (greeting, now) = (self.greeting(of, id), self.now);
             let node = self.node(id);
             if let Some(running) = &mut node.running {
@@ -288,7 +313,9 @@ impl<F: Family, S: Subject> World<F, S> {
     fn greet(&mut self, from: NodeId, to: NodeId) {
         self.counts.handshakes += 1;
         let life = self.node(to).life;
-        self.connection(from, to).into_iter().for_each(|connection| connection.receiver_life = life);
+        self.connection(from, to)
+            .into_iter()
+            .for_each(|connection| connection.receiver_life = life);
         if let Some(revert) = &mut self.node(to).revert {
             revert.greeted_by.insert(from);
         }
@@ -297,7 +324,9 @@ impl<F: Family, S: Subject> World<F, S> {
         if self.restore_changes_id && self.node(from).is_restored != self.node(to).is_restored {
             let (caller, refusal) =
                 (Caller { cluster: !CLUSTER, to, greeting }, Err(Rejection::Unknown(from)));
-            self.with(to, |member, now| answer = member.greeted_by_other_cluster(now, &caller).and(refusal));
+            self.with(to, |member, now| {
+                answer = member.greeted_by_other_cluster(now, &caller).and(refusal)
+            });
         } else {
             self.with(to, |member, now| answer = member.admit(now, greeting).and(answer));
         }
@@ -307,8 +336,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// The time after which a peer counts as steadily connected. Runs without membership requests do not need that,
-    /// and save the pings.
+    /// The time after which a peer counts as steadily connected. Runs without membership requests
+    /// do not need that, and save the pings.
     pub(super) fn steady_after(&self) -> Duration {
         if self.has_requests() { self.plan.election * 2 } else { Duration::from_secs(1 << 27) }
     }
@@ -333,7 +362,8 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     fn is_ping_answered(&mut self, from: NodeId, to: NodeId) -> bool {
-        let answers = !self.is_parted(from, to) && self.wants(to, from) && self.paused(to).is_none();
+        let answers =
+            !self.is_parted(from, to) && self.wants(to, from) && self.paused(to).is_none();
         let Some(connection) = self.connection(from, to) else { return false };
         connection.silent_pings = if answers { 0 } else { connection.silent_pings + 1 };
         if connection.silent_pings == SILENT_PINGS {

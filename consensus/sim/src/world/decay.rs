@@ -1,7 +1,8 @@
 //! Damage that a cluster must repair by itself, on any number of replicas at once.
 //!
-//! Unlike after other corruption, a repaired replica must keep its promises, and the liveness phase needs
-//! all replicas back. What is damaged has a copy: each entry on another replica or in the newest snapshot.
+//! Unlike after other corruption, a repaired replica must keep its promises, and the liveness phase
+//! needs all replicas back. What is damaged has a copy: each entry on another replica or in the
+//! newest snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -39,7 +40,10 @@ fn identity(node: NodeId) -> Identity {
 
 /// The files with this prefix, and their lengths.
 pub(super) fn files(disk: &SimDisk, prefix: &str) -> Vec<(String, usize)> {
-    disk.files().into_iter().filter(|(name, length)| name.starts_with(prefix) && *length > 0).collect()
+    disk.files()
+        .into_iter()
+        .filter(|(name, length)| name.starts_with(prefix) && *length > 0)
+        .collect()
 }
 
 fn any_bit(bytes: &Range<usize>, rng: &mut Rng) -> usize {
@@ -67,7 +71,8 @@ impl<F: Family, S: Subject> World<F, S> {
             }
         };
         let mut stored = Vec::new();
-        for (file, batches) in synod_wal::batches_on(&self.disk(id).copy(0), identity(id)).unwrap_or_default()
+        for (file, batches) in
+            synod_wal::batches_on(&self.disk(id).copy(0), identity(id)).unwrap_or_default()
         {
             stored.extend(batches.into_iter().map(|batch| StoredBatch {
                 file: file.clone(),
@@ -84,7 +89,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.nodes[id.0 as usize - 1].running.as_ref()?.replica().repair_status()
     }
 
-    /// Stops a replica for this time, with all that it has written on its disk, so that the disk can be damaged.
+    /// Stops a replica for this time, with all that it has written on its disk, so that the disk
+    /// can be damaged.
     pub fn stop_for_damage(&mut self, id: NodeId, down: Duration) {
         let noted = self.node(id).running.as_ref().map(|running| running.storage.noted());
         self.crash(id, Some(Loss::Nothing), down);
@@ -150,7 +156,9 @@ impl<F: Family, S: Subject> World<F, S> {
                 disk.flip(&batch.file, bit);
             }
         }
-        for file in ["log-", "snapshot-", "values-", "outline"].iter().flat_map(|prefix| files(&disk, prefix))
+        for file in ["log-", "snapshot-", "values-", "outline"]
+            .iter()
+            .flat_map(|prefix| files(&disk, prefix))
         {
             // Without the outline, some losses at the end of a log look like a power failure.
             let is_evidence = file.0 == "outline"
@@ -166,7 +174,8 @@ impl<F: Family, S: Subject> World<F, S> {
         });
     }
 
-    /// With the end of its log, a replica may forget what nobody relies on: its own candidacy, or an undecided entry.
+    /// With the end of its log, a replica may forget what nobody relies on: its own candidacy, or
+    /// an undecided entry.
     pub(super) fn excuse_lost_end(&mut self, id: NodeId) {
         if self.salvage(id, self.disk(id)) == Some(false) {
             let decided = self.nodes.iter().map(|node| node.shown_upto).max().unwrap_or_default();
@@ -185,16 +194,20 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Stops all voters, and damages batches and snapshots of each, as long as one copy of every entry is left.
+    /// Stops all voters, and damages batches and snapshots of each, as long as one copy of every
+    /// entry is left.
     fn decay_everywhere(&mut self, voters: &[NodeId], down: Duration, rng: &mut Rng) {
         voters.iter().for_each(|id| self.stop_for_damage(*id, down));
         let logs: Vec<(NodeId, Vec<StoredBatch>)> =
             voters.iter().map(|id| (*id, self.stored_batches(*id))).collect();
         let snapshot_of = |id: NodeId| {
             let found = Log::examine(Arc::new(self.disk(id).copy(0)), identity(id)).ok();
-            found.and_then(|(found, _)| found.snapshot).map_or(Index::ZERO, |snapshot| snapshot.at())
+            found
+                .and_then(|(found, _)| found.snapshot)
+                .map_or(Index::ZERO, |snapshot| snapshot.at())
         };
-        let Some((mut covered, keeper)) = voters.iter().map(|id| (snapshot_of(*id), *id)).max() else {
+        let Some((mut covered, keeper)) = voters.iter().map(|id| (snapshot_of(*id), *id)).max()
+        else {
             return;
         };
         // Where decisions may be lost, that snapshot may be of another history.
@@ -218,24 +231,32 @@ impl<F: Family, S: Subject> World<F, S> {
             });
         }
         holders.retain(|(at, _), _| *at > covered);
-        let spared: BTreeSet<(NodeId, usize)> =
-            holders.values().map(|batches| batches[rng.below(batches.len() as u64) as usize]).collect();
+        let spared: BTreeSet<(NodeId, usize)> = holders
+            .values()
+            .map(|batches| batches[rng.below(batches.len() as u64) as usize])
+            .collect();
         let share = [0.05, 0.3, 1.0][rng.below(3) as usize];
         for (id, batches) in logs {
             let disk = self.disk(id).clone();
             let mut flips: Vec<(String, usize)> = Vec::new();
             for (number, StoredBatch { file, range, .. }) in batches.into_iter().enumerate() {
                 let bit = any_bit(&range, rng);
-                flips.extend((rng.chance(share) && !spared.contains(&(id, number))).then_some((file, bit)));
+                flips.extend(
+                    (rng.chance(share) && !spared.contains(&(id, number))).then_some((file, bit)),
+                );
             }
             flips.iter().for_each(|(file, bit)| disk.flip(file, *bit));
-            // The last writes may be in no outline yet. A majority that loses those cannot know what it has decided.
+            // The last writes may be in no outline yet. A majority that loses those cannot know
+            // what it has decided.
             while self.salvage(id, &disk) != Some(true) && !flips.is_empty() {
                 flips.drain(flips.len() * 3 / 4..).for_each(|(file, bit)| disk.flip(&file, bit));
             }
             let loses_state = id != keeper && covered > Index::ZERO && rng.chance(0.4);
             let prefix = if rng.chance(0.5) { "snapshot-" } else { "values-" };
-            files(&disk, prefix).iter().filter(|_| loses_state).for_each(|file| spoil(&disk, file, rng));
+            files(&disk, prefix)
+                .iter()
+                .filter(|_| loses_state)
+                .for_each(|file| spoil(&disk, file, rng));
             let state = if loses_state { ", and so is its state" } else { "" };
             let text = || format!("{} batches of its log are damaged{state}", flips.len());
             self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, text);
@@ -260,7 +281,10 @@ impl<F: Family, S: Subject> World<F, S> {
         });
         match self.scrub(id) {
             Some(_) => self.with(id, |member, _| member.rewrite_files()),
-            None => self.broken(("the scrub is right", format!("{id:?} does not find the damage in {file}"))),
+            None => self.broken((
+                "the scrub is right",
+                format!("{id:?} does not find the damage in {file}"),
+            )),
         }
     }
 
@@ -301,10 +325,15 @@ impl<F: Family, S: Subject> World<F, S> {
         let node = self.node(id);
         node.is_decayed = false;
         let Some(running) = node.running.as_ref().filter(|_| !node.harmed) else { return };
-        if let Some(what) =
-            node.promised.iter().find_map(|promised| F::forgot(promised, running.replica().protocol()))
+        if let Some(what) = node
+            .promised
+            .iter()
+            .find_map(|promised| F::forgot(promised, running.replica().protocol()))
         {
-            self.broken(("durability", format!("{id:?} has forgotten a promise in its repair: {what}")));
+            self.broken((
+                "durability",
+                format!("{id:?} has forgotten a promise in its repair: {what}"),
+            ));
         }
     }
 }

@@ -39,7 +39,8 @@ impl<F: Family, S: Subject> World<F, S> {
                 running.mark_due = true;
                 self.events.push(done, Event::LogDone { node: id, life });
             }
-            // A worker with jobs is idle at once only after it has found room, which the node must hear.
+            // A worker with jobs is idle at once only after it has found room, which the node must
+            // hear.
             Ok(Step::NoRoom | Step::Idle) => {
                 running.waits_for_room = true;
                 self.events.push(now + self.plan.election / 10, Event::LogRetry { node: id, life });
@@ -59,7 +60,8 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Passes on what the log worker has reported between two steps.
     fn report_late_events(&mut self, id: NodeId, life: u64) {
-        if self.node(id).running.as_mut().is_none_or(|running| running.storage.events().is_empty()) {
+        if self.node(id).running.as_mut().is_none_or(|running| running.storage.events().is_empty())
+        {
             return;
         }
         match self.paused(id) {
@@ -104,16 +106,17 @@ impl<F: Family, S: Subject> World<F, S> {
             return self.disk_failed_with(id, "the power is off");
         }
         let own = node.clock.shows(now);
-        // If a replica reports that it does not wait for its disk, notifications may be delayed without an
-        // effect.
+        // If a replica reports that it does not wait for its disk, notifications may be delayed
+        // without an effect.
         let is_due = running.member.deadline().is_some_and(|deadline| deadline <= own);
-        let nothing_else =
-            !notices.is_empty() && notices.iter().all(|notice| matches!(notice, DiskEvent::Durable(_)));
+        let nothing_else = !notices.is_empty()
+            && notices.iter().all(|notice| matches!(notice, DiskEvent::Durable(_)));
         // The steps of a membership change are polled in any flush.
         let polls = self.plan.changes_members();
         let expects_nothing = nothing_else && !is_due && !polls && !running.member.awaits_disk();
         let (mut installed, was_repairing) = (false, running.replica().repair_status().is_some());
-        let has_checkpoint = notices.iter().any(|notice| matches!(notice, DiskEvent::Checkpointed(..)));
+        let has_checkpoint =
+            notices.iter().any(|notice| matches!(notice, DiskEvent::Checkpointed(..)));
         for notice in notices {
             match &notice {
                 DiskEvent::Durable(Lsn(number)) | DiskEvent::Checkpointed(_, Lsn(number)) => {
@@ -122,11 +125,13 @@ impl<F: Family, S: Subject> World<F, S> {
                 }
                 DiskEvent::Saved(snapshot) => {
                     self.counts.saved += 1;
-                    self.recorder.note(now, Some(id), || TraceKind::Note(format!("saved {snapshot:?}")));
+                    self.recorder
+                        .note(now, Some(id), || TraceKind::Note(format!("saved {snapshot:?}")));
                 }
                 DiskEvent::Installed(.., snapshot) => {
                     self.counts.installed += 1;
-                    self.recorder.note(now, Some(id), || TraceKind::Note(format!("received {snapshot:?}")));
+                    self.recorder
+                        .note(now, Some(id), || TraceKind::Note(format!("received {snapshot:?}")));
                     installed = true;
                 }
                 DiskEvent::LogFull

@@ -1,5 +1,5 @@
-//! The effects of a member's flush: passes its state to the oracles, its packets to the network, and its replies to
-//! clients.
+//! The effects of a member's flush: passes its state to the oracles, its packets to the network,
+//! and its replies to clients.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use crate::machine::{Applied, mix};
 use crate::subject::Subject;
 use crate::trace::TraceKind;
 
-/// The writes that may wait for a disk beyond what a member's limit allows: those that its own timers cause.
+/// The writes that may wait for a disk beyond what a member's limit allows: those that its own
+/// timers cause.
 const QUEUE_SLACK: usize = 64;
 /// The least that a member counts for each of them.
 const WRITE_BYTES_MIN: usize = 256;
@@ -33,17 +34,27 @@ impl<F: Family, S: Subject> World<F, S> {
         let now = self.now;
         for flushes in 0.. {
             if flushes == ENDLESS_FLUSHES {
-                return self.broken(("termination", format!("{id:?} asks for one flush after another")));
+                return self
+                    .broken(("termination", format!("{id:?} asks for one flush after another")));
             }
             let node = &mut self.nodes[id.0 as usize - 1];
             let own = node.clock.shows(now);
             let Some(running) = &mut node.running else { return };
-            running.member.set_sync_time(if node.slow_until > now { node.slow } else { Duration::ZERO });
+            running.member.set_sync_time(if node.slow_until > now {
+                node.slow
+            } else {
+                Duration::ZERO
+            });
             if !expects_nothing {
                 crate::machine::Auditable::tend_volume(&mut running.member.machine_mut().inner);
             }
             let outcome = running.member.flush(own);
-            running.member.host_mut().run_writes.drain(..).for_each(|write| write.apply_or_log(&node.disk));
+            running
+                .member
+                .host_mut()
+                .run_writes
+                .drain(..)
+                .for_each(|write| write.apply_or_log(&node.disk));
             let is_removed = match outcome {
                 Ok(()) => false,
                 Err(Stop::Removed) => true,
@@ -58,7 +69,9 @@ impl<F: Family, S: Subject> World<F, S> {
             // The lanes of the last flush keep their allocations.
             std::mem::swap(&mut self.effects, running.member.host_mut());
             if std::mem::take(&mut expects_nothing) && self.effects.is_something() {
-                let what = format!("{id:?} said that it did not wait for its disk, and acts upon its news");
+                let what = format!(
+                    "{id:?} said that it did not wait for its disk, and acts upon its news"
+                );
                 self.broken(("waiting", what));
             }
             if self.is_judged(id) {
@@ -105,8 +118,8 @@ impl<F: Family, S: Subject> World<F, S> {
         (running.role, running.term) = (role, term);
         self.judge_mounted(id);
         let is_liar = self.plan.liars.contains(&id);
-        // Where decisions may be revoked, a primary decides alone. Once another one leads, it must not decide
-        // any more.
+        // Where decisions may be revoked, a primary decides alone. Once another one leads, it must
+        // not decide any more.
         let newest = self.leaders.newest();
         if role == Role::Primary
             && term < newest
@@ -115,7 +128,9 @@ impl<F: Family, S: Subject> World<F, S> {
         {
             self.broken((
                 "fencing",
-                format!("{id:?} keeps deciding in term {term}, although another leads in term {newest}"),
+                format!(
+                    "{id:?} keeps deciding in term {term}, although another leads in term {newest}"
+                ),
             ));
         }
         let mut trail = std::mem::take(&mut self.trail);
@@ -133,8 +148,12 @@ impl<F: Family, S: Subject> World<F, S> {
                 break;
             }
             if let Some(running) = &self.nodes[id.0 as usize - 1].running
-                && let Err(broken) =
-                    self.subject.applied(self.now, id, applied.id, &running.replica().machine().inner)
+                && let Err(broken) = self.subject.applied(
+                    self.now,
+                    id,
+                    applied.id,
+                    &running.replica().machine().inner,
+                )
             {
                 self.broken(broken);
             }
@@ -160,7 +179,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         if changed {
             self.stir(term << 8 | role as u64);
-            self.recorder.note(self.now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
+            self.recorder
+                .note(self.now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
             if matches!(role, Role::Leader | Role::Primary) {
                 if let Some((_, before, _)) = self.elected.filter(|(_, before, _)| *before != id) {
                     self.deposed = Some(before);
@@ -182,10 +202,10 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Checks that a replica's state, from applied commands, a peer's snapshot or its own disk, is one that
-    /// some correct replica has had or will reach. The ledger only holds what correct replicas applied: a liar
-    /// may be the first to learn of a decision, and restart from a snapshot after it before the others have
-    /// learned of it.
+    /// Checks that a replica's state, from applied commands, a peer's snapshot or its own disk, is
+    /// one that some correct replica has had or will reach. The ledger only holds what correct
+    /// replicas applied: a liar may be the first to learn of a decision, and restart from a
+    /// snapshot after it before the others have learned of it.
     pub(super) fn judge_leadership(&mut self, id: NodeId) {
         if self.plan.liars.contains(&id) || !self.is_judged(id) {
             return;
@@ -197,15 +217,16 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Without a total order: checks that commands were applied after their dependencies, and that visible
-    /// state never goes back.
+    /// Without a total order: checks that commands were applied after their dependencies, and that
+    /// visible state never goes back.
     fn observe_pasts(&mut self, id: NodeId, trail: &[Applied]) {
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
         let pasts = std::mem::take(&mut running.member.machine_mut().pasts);
         if let Some((clock, floor)) = running.replica().machine().late {
-            let what =
-                format!("{id:?} applies what was written at {clock}, though all from {floor} on is settled");
+            let what = format!(
+                "{id:?} applies what was written at {clock}, though all from {floor} on is settled"
+            );
             return self.broken(("convergence", what));
         }
         let Some(vector) = running.replica().machine().inner.vector() else { return };
@@ -240,7 +261,8 @@ impl<F: Family, S: Subject> World<F, S> {
         if let Some((_, _, own, _)) = logs.iter().find(|(node, ..)| *node == id) {
             result = result.and_then(|()| self.leaders.complete(id, term, own));
             for (node, _, log, _) in &logs {
-                result = result.and_then(|()| crate::oracle::leaders::logs_match((id, own), (*node, log)));
+                result = result
+                    .and_then(|()| crate::oracle::leaders::logs_match((id, own), (*node, log)));
             }
         }
         if let Err(broken) = result {
@@ -281,17 +303,21 @@ impl<F: Family, S: Subject> World<F, S> {
                     }
                 }
                 Reported::Declined(reason) => {
-                    self.recorder.note(now, Some(id), || TraceKind::Note(format!("declines: {reason:?}")));
+                    self.recorder
+                        .note(now, Some(id), || TraceKind::Note(format!("declines: {reason:?}")));
                 }
                 Reported::Expiring(command, lease) => {
-                    let text = || TraceKind::Note(format!("lease {lease} is over: {command:?} revokes it"));
+                    let text = || {
+                        TraceKind::Note(format!("lease {lease} is over: {command:?} revokes it"))
+                    };
                     self.recorder.note(now, Some(id), text);
                     self.subject.expiring(command, lease);
                 }
                 Reported::Configured(at, members) => {
                     self.stir(at.0);
-                    self.recorder
-                        .note(now, Some(id), || TraceKind::Note(format!("members at {at:?}: {members:?}")));
+                    self.recorder.note(now, Some(id), || {
+                        TraceKind::Note(format!("members at {at:?}: {members:?}"))
+                    });
                     if let Err(broken) = self.ledger.configure(id, at, &members) {
                         self.broken(broken);
                     }
@@ -302,12 +328,11 @@ impl<F: Family, S: Subject> World<F, S> {
                 Reported::Latest(members) => self.start_added(&members),
                 Reported::Published => self.node(id).has_published = true,
                 // The ledger is kept only while every committed entry has a copy.
-                Reported::LossAccepted => {
-                    self.broken(("durability", format!("{id:?} accepts a loss, but nothing was lost")))
-                }
-                Reported::Suspicion => {
-                    self.recorder.note(now, Some(id), || TraceKind::Note("suspects its leader".to_owned()))
-                }
+                Reported::LossAccepted => self
+                    .broken(("durability", format!("{id:?} accepts a loss, but nothing was lost"))),
+                Reported::Suspicion => self
+                    .recorder
+                    .note(now, Some(id), || TraceKind::Note("suspects its leader".to_owned())),
             }
         }
         self.effects.reports = reports;

@@ -1,6 +1,7 @@
 //! A [`World`] as a trait object, for experiments that are the same for every protocol.
 //!
-//! A caller of `World<F, S>` compiles the whole member once more for each protocol. A caller of [`Experiment`] does not.
+//! A caller of `World<F, S>` compiles the whole member once more for each protocol. A caller of
+//! [`Experiment`] does not.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::oracle::Violation;
 use crate::partition::Shape;
 use crate::subject::{RecordOf, Subject};
 
-/// Declares the trait and its one implementation, in which each method calls the method of the same name.
+/// Declares the trait and its one implementation, in which each method calls the method of the same
+/// name.
 macro_rules! experiment {
     (
         &self { $(fn $query:ident($($query_arg:ident: $query_type:ty),*) -> $answer:ty;)* }

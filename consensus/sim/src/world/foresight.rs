@@ -1,15 +1,17 @@
 //! Checks leader completeness ahead of the next election.
 //!
-//! "If a log entry is committed in a given term, then that entry will be present in the logs of the leaders for
-//! all higher-numbered terms" (Raft, figure 3). A wrong leader is rare: figure 8 needs three more elections
-//! after the bug. But the logs show at once which replicas *could* be elected: those whose log is at least as
-//! up to date as the logs of a majority of their own configuration. So after elections and configuration
-//! changes, whenever the leader has decided an entry, no replica without it may be electable.
+//! "If a log entry is committed in a given term, then that entry will be present in the logs of the
+//! leaders for all higher-numbered terms" (Raft, figure 3). A wrong leader is rare: figure 8 needs
+//! three more elections after the bug. But the logs show at once which replicas *could* be elected:
+//! those whose log is at least as up to date as the logs of a majority of their own configuration.
+//! So after elections and configuration changes, whenever the leader has decided an entry, no
+//! replica without it may be electable.
 //!
-//! The power may fail at any moment, so a replica votes here with the durable part of its log; and a stopped
-//! one campaigns and votes with what was durable at its end. Its disk may hold more: old entries that the log
-//! in memory has overwritten. These only make a voter stricter, and every electing majority contains a voter
-//! with all correctly decided entries. So the check may miss bugs, and never reports a false one.
+//! The power may fail at any moment, so a replica votes here with the durable part of its log; and
+//! a stopped one campaigns and votes with what was durable at its end. Its disk may hold more: old
+//! entries that the log in memory has overwritten. These only make a voter stricter, and every
+//! electing majority contains a voter with all correctly decided entries. So the check may miss
+//! bugs, and never reports a false one.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +21,8 @@ use super::World;
 use crate::family::{Family, LogEntry};
 use crate::subject::Subject;
 
-/// The number of checks after an election or a configuration change: later decisions build on these.
+/// The number of checks after an election or a configuration change: later decisions build on
+/// these.
 pub(super) const LOOKS_MAX: u32 = 6;
 
 /// The log with which a replica could campaign and vote.
@@ -73,17 +76,19 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         self.looked = (decided, left - 1);
-        let sound = self
-            .nodes
-            .iter()
-            .filter(|node| !node.harmed && node.has_own_volume() && !self.plan.liars.contains(&node.id));
+        let sound = self.nodes.iter().filter(|node| {
+            !node.harmed && node.has_own_volume() && !self.plan.liars.contains(&node.id)
+        });
         let up: Vec<Candidacy> = sound.clone().filter_map(|node| self.foreseen(node.id)).collect();
         let candidacies: Vec<&Candidacy> =
             up.iter().chain(sound.filter_map(|node| node.left.as_ref())).collect();
         let own = candidacies.iter().find(|candidacy| candidacy.id == leader);
-        let entry = own.and_then(|own| own.log.iter().rev().find(|entry| entry.at == decided).copied());
+        let entry =
+            own.and_then(|own| own.log.iter().rev().find(|entry| entry.at == decided).copied());
         let Some(entry) = entry else { return };
-        for one in candidacies.iter().filter(|one| one.lacks(&entry) && one.members.is_voter(one.id)) {
+        for one in
+            candidacies.iter().filter(|one| one.lacks(&entry) && one.members.is_voter(one.id))
+        {
             let Members { voters, outgoing, .. } = &one.members;
             let Some(votes) = one.majority(voters, &candidacies) else { continue };
             if outgoing.is_empty() || one.majority(outgoing, &candidacies).is_some() {
@@ -116,9 +121,10 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn remember_candidacy(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         let durable = F::durable(running.replica().protocol());
-        self.node(id).left = self.foreseen(id).zip(durable).map(|(mut candidacy, (durable, members))| {
-            candidacy.log.retain(|entry| entry.at <= durable);
-            Candidacy { members, ..candidacy }
-        });
+        self.node(id).left =
+            self.foreseen(id).zip(durable).map(|(mut candidacy, (durable, members))| {
+                candidacy.log.retain(|entry| entry.at <= durable);
+                Candidacy { members, ..candidacy }
+            });
     }
 }

@@ -1,6 +1,8 @@
-//! The last trial of a run with accidents: one that nobody present can see, so that a second history begins.
+//! The last trial of a run with accidents: one that nobody present can see, so that a second
+//! history begins.
 //!
-//! The ledger ends there. When the two sides meet, the smaller one must stop, and the other must continue as one.
+//! The ledger ends there. When the two sides meet, the smaller one must stop, and the other must
+//! continue as one.
 
 use std::time::Duration;
 
@@ -17,7 +19,8 @@ use crate::trace::FaultDuration;
 impl<F: Family, S: Subject> World<F, S> {
     /// Runs the trial of one of the run's accidents, if all voters serve.
     pub(super) fn run_fork_trial(&mut self) {
-        let kinds: Vec<FaultKind> = self.plan.faults.kinds().filter(|kind| kind.is_accident()).collect();
+        let kinds: Vec<FaultKind> =
+            self.plan.faults.kinds().filter(|kind| kind.is_accident()).collect();
         if kinds.is_empty() || self.violation.is_some() {
             return;
         }
@@ -30,7 +33,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         self.run_for(self.plan.answer * 3);
         let mut voters = self.voters();
-        let is_whole = self.nodes.iter().all(|node| node.running.is_some() == voters.contains(&node.id));
+        let is_whole =
+            self.nodes.iter().all(|node| node.running.is_some() == voters.contains(&node.id));
         if voters.len() < 3 || !is_whole || !voters.iter().all(|id| self.is_open(*id)) {
             return;
         }
@@ -53,7 +57,9 @@ impl<F: Family, S: Subject> World<F, S> {
                     self.restore_founder_alone(&voters);
                 }
             }
-            (FaultKind::Rollback, &[old, back, late]) if is_final => self.roll_back_unseen(old, back, late),
+            (FaultKind::Rollback, &[old, back, late]) if is_final => {
+                self.roll_back_unseen(old, back, late)
+            }
             (FaultKind::Rollback, &[dead, back, writer, _, _]) if self.plan.is_automatic => {
                 self.block_a_repair(dead, back, writer);
             }
@@ -69,7 +75,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.fault(Some(id), kind, FaultDuration::AMoment, || text.to_owned());
     }
 
-    /// Runs with writes at one member until `is_done`, or for the time in which a cluster must recover.
+    /// Runs with writes at one member until `is_done`, or for the time in which a cluster must
+    /// recover.
     pub(super) fn write_until(&mut self, at: NodeId, is_done: impl Fn(&mut Self) -> bool) -> bool {
         (0..LIVENESS_ELECTIONS_MAX * 2).any(|_| {
             self.submit(at);
@@ -87,25 +94,36 @@ impl<F: Family, S: Subject> World<F, S> {
     fn expect_exclusion(&mut self, odd: NodeId, voters: &[NodeId]) {
         let others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != odd).collect();
         if !self.write_until(others[0], |world| world.stopped(odd).is_some()) {
-            return self
-                .broken(("one history", format!("{odd:?} is on another history than {others:?}, and runs")));
+            return self.broken((
+                "one history",
+                format!("{odd:?} is on another history than {others:?}, and runs"),
+            ));
         }
-        if let Some((id, why)) = others.iter().find_map(|id| Some((id, self.stopped(*id)?.to_owned()))) {
+        if let Some((id, why)) =
+            others.iter().find_map(|id| Some((id, self.stopped(*id)?.to_owned())))
+        {
             return self.broken(("no stop without a cause", format!("{id:?} stops: {why}")));
         }
         let is_redundant = |id: &NodeId| {
             let running = self.nodes[id.0 as usize - 1].running.as_ref();
             running.is_some_and(|running| F::copies_on_majority(running.replica().protocol()))
         };
-        let tolerates_loss = F::Protocol::losses_max(voters.len()) > 0 && others.iter().all(is_redundant);
+        let tolerates_loss =
+            F::Protocol::losses_max(voters.len()) > 0 && others.iter().all(is_redundant);
         if tolerates_loss && !self.passes(others[0], self.stands_behind(others[0])) {
-            self.broken(("termination", format!("{others:?} commit nothing after {odd:?} has stopped")));
+            self.broken((
+                "termination",
+                format!("{others:?} commit nothing after {odd:?} has stopped"),
+            ));
         }
     }
 
     fn try_clone(&mut self, id: NodeId) {
         if let Some(peer) = self.start_clone(id).first() {
-            self.broken(("a member has one process", format!("{peer:?} admits a clone while {id:?} runs")));
+            self.broken((
+                "a member has one process",
+                format!("{peer:?} admits a clone while {id:?} runs"),
+            ));
         }
     }
 
@@ -145,7 +163,9 @@ impl<F: Family, S: Subject> World<F, S> {
         // The second time, nobody is there to stop them.
         for _ in 0..2 {
             others.iter().for_each(|id| self.start_again(*id));
-            if !self.write_until(first, |world| others.iter().all(|id| world.stopped(*id).is_some())) {
+            if !self
+                .write_until(first, |world| others.iter().all(|id| world.stopped(*id).is_some()))
+            {
                 return self.broken((
                     "one history",
                     format!("{others:?} run after {first:?} was restored without them"),
@@ -174,7 +194,11 @@ impl<F: Family, S: Subject> World<F, S> {
         if F::Protocol::losses_max(voters.len()) == 0 {
             return;
         }
-        self.begin_fork(voters[0], FaultKind::MissedRestore, "is missed when the others are restored");
+        self.begin_fork(
+            voters[0],
+            FaultKind::MissedRestore,
+            "is missed when the others are restored",
+        );
         for id in &voters[1..] {
             let empty = self.empty_volume();
             self.swap_volume(*id, empty);
@@ -183,7 +207,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.expect_exclusion(voters[0], voters);
     }
 
-    /// `old` and `back` commit while `late` is down. Then `back` is rolled back, and continues with `late`.
+    /// `old` and `back` commit while `late` is down. Then `back` is rolled back, and continues with
+    /// `late`.
     fn roll_back_unseen(&mut self, old: NodeId, back: NodeId, late: NodeId) {
         let Some(copy) = self.copy_volume(back) else { return };
         let common = Some(self.ledger.len() as u64 + 3);

@@ -37,8 +37,10 @@ impl<F: Family, S: Subject> World<F, S> {
     #[must_use]
     pub fn proposer(&self, draw: u64) -> Option<NodeId> {
         let running = self.nodes.iter().filter_map(|node| Some((node.id, node.running.as_ref()?)));
-        let proposers: Vec<NodeId> =
-            running.filter(|(_, running)| running.role == Role::Proposer).map(|(id, _)| id).collect();
+        let proposers: Vec<NodeId> = running
+            .filter(|(_, running)| running.role == Role::Proposer)
+            .map(|(id, _)| id)
+            .collect();
         (!proposers.is_empty()).then(|| proposers[(draw % proposers.len() as u64) as usize])
     }
 
@@ -66,7 +68,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.counts.events
     }
 
-    /// The number of the plan's faults that have been injected. Those of the manual controls do not count.
+    /// The number of the plan's faults that have been injected. Those of the manual controls do not
+    /// count.
     #[must_use]
     pub fn faults_injected(&self) -> u64 {
         self.counts.faults.values().sum()
@@ -127,7 +130,8 @@ impl<F: Family, S: Subject> World<F, S> {
         cuts
     }
 
-    /// Flips a bit of a file while the machine is off for a moment; the replica then restarts, if it can.
+    /// Flips a bit of a file while the machine is off for a moment; the replica then restarts, if
+    /// it can.
     pub fn rot(&mut self, id: NodeId, file: &str, bit: usize) {
         self.crash(id, Some(Loss::Nothing), self.plan.election / 10);
         let node = self.node(id);
@@ -164,7 +168,15 @@ impl<F: Family, S: Subject> World<F, S> {
     /// A digest of a replica's contents.
     #[must_use]
     pub fn contents(&self, id: NodeId) -> Option<u64> {
-        Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().inner.contents_digest())
+        Some(
+            self.nodes[id.0 as usize - 1]
+                .running
+                .as_ref()?
+                .replica()
+                .machine()
+                .inner
+                .contents_digest(),
+        )
     }
 
     /// The number of commands that a running replica has applied.

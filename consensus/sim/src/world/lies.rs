@@ -1,4 +1,5 @@
-//! What Byzantine replicas send: the changed packets of [`crate::byzantine`], in place of the true ones.
+//! What Byzantine replicas send: the changed packets of [`crate::byzantine`], in place of the true
+//! ones.
 
 use synod_core::{NodeId, Rng};
 use synod_node::Envelope;
@@ -25,7 +26,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let rng = &mut self.byzantine_rng;
         let unasked = unasked.map(|(at, message)| memory.false_state(at, message, rng));
         let lies = memory.twist(to, packet, rng, F::STATES, lie_frequency, bend);
-        for (to, packet) in lies.into_iter().chain(unasked.map(|chunk| (to, Packet::Chunk(chunk)))) {
+        for (to, packet) in lies.into_iter().chain(unasked.map(|chunk| (to, Packet::Chunk(chunk))))
+        {
             self.post(from, to, Envelope::Packet(packet));
         }
     }

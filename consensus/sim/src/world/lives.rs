@@ -1,11 +1,14 @@
-//! The lives of a replica: its starts from what its disk holds, its crashes, and its end permanently.
+//! The lives of a replica: its starts from what its disk holds, its crashes, and its end
+//! permanently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Protocol, Time};
-use synod_node::{Detection, DirectoryState, Exclusion, Run, RunError, Settings, first_command_number};
+use synod_node::{
+    Detection, DirectoryState, Exclusion, Run, RunError, Settings, first_command_number,
+};
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
 use super::node::{End, Health, Member, Running};
@@ -32,7 +35,8 @@ const NARROW_CHUNK_BYTES: usize = 2 << 10;
 const BACKGROUND_BUDGET: usize = 8;
 
 impl<F: Family, S: Subject> World<F, S> {
-    /// The server's settings, in proportion to the run's timing and with limits that runs often reach.
+    /// The server's settings, in proportion to the run's timing and with limits that runs often
+    /// reach.
     fn settings(&self, id: NodeId) -> Settings {
         let (plan, node) = (&self.plan, &self.nodes[id.0 as usize - 1]);
         let (heartbeat, election_timeout) =
@@ -41,8 +45,11 @@ impl<F: Family, S: Subject> World<F, S> {
         if plan.faults.has(FaultKind::Bandwidth) {
             transfer.chunk_bytes = NARROW_CHUNK_BYTES;
         }
-        let attributes =
-            || MemberAttributes { name: String::new(), client_urls: node.urls(), peer_urls: node.urls() };
+        let attributes = || MemberAttributes {
+            name: String::new(),
+            client_urls: node.urls(),
+            peer_urls: node.urls(),
+        };
         Settings {
             request_timeout: plan.patience.max(plan.answer * 4),
             waits_for_leader: plan.waits_for_leader,
@@ -82,8 +89,8 @@ impl<F: Family, S: Subject> World<F, S> {
         if node.running.is_some() || node.held_down || node.health != Health::Fine {
             return;
         }
-        // A reverted process has ended before it noticed. Its peers may not recognize its directory as an older copy,
-        // so the operator undoes the revert.
+        // A reverted process has ended before it noticed. Its peers may not recognize its directory
+        // as an older copy, so the operator undoes the revert.
         if node.revert.is_some() {
             return self.mount_own(id);
         }
@@ -114,9 +121,12 @@ impl<F: Family, S: Subject> World<F, S> {
             Err(error) => return self.disk_failed(id, &error),
         };
         if found.fresh && node.has_run {
-            // The server does the same if its directory is empty although the cluster knows the member.
-            return self
-                .stop(id, "the disk is empty, but this member has run before: it must be added again");
+            // The server does the same if its directory is empty although the cluster knows the
+            // member.
+            return self.stop(
+                id,
+                "the disk is empty, but this member has run before: it must be added again",
+            );
         }
         if node.disk.died_at().is_some() {
             return self.disk_failed_with(id, "the power is off");
@@ -129,8 +139,12 @@ impl<F: Family, S: Subject> World<F, S> {
             };
             settings.run = match Run::begin(&node.disk, state, &found.recovered.condition, seed) {
                 Ok(run) => Some(run),
-                Err(RunError::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {
-                    return self.events.push(now + self.plan.election / 4, Event::Start { node: id });
+                Err(RunError::Io { source, .. })
+                    if source.kind() == std::io::ErrorKind::StorageFull =>
+                {
+                    return self
+                        .events
+                        .push(now + self.plan.election / 4, Event::Start { node: id });
                 }
                 Err(RunError::Excluded(Exclusion::Removed(_))) => return self.depart(id),
                 Err(RunError::Excluded(why)) => return self.stop_for_directory(id, &why.into()),
@@ -139,8 +153,11 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         // Other runs count their commands, which is easier to read.
         if self.plan.has_accidents() {
-            node.first_number =
-                first_command_number(node.first_number, now.since(Time::ZERO).as_millis() as u64 + 1, seed);
+            node.first_number = first_command_number(
+                node.first_number,
+                now.since(Time::ZERO).as_millis() as u64 + 1,
+                seed,
+            );
             (node.commands, settings.first_number) = (node.first_number, node.first_number);
         }
         node.has_run = true;
@@ -152,8 +169,10 @@ impl<F: Family, S: Subject> World<F, S> {
             return self.broken(("durability", what));
         }
         let (kept, found_kept) = (node.kept, found.storage.kept());
-        let is_damaged = matches!(found.recovered.condition, synod_core::repair::Condition::Damaged(_));
-        if !is_damaged && kept.snapshot == found_kept.snapshot && found_kept.records < kept.records {
+        let is_damaged =
+            matches!(found.recovered.condition, synod_core::repair::Condition::Damaged(_));
+        if !is_damaged && kept.snapshot == found_kept.snapshot && found_kept.records < kept.records
+        {
             let (fewer, confirmed) = (found_kept.records, kept.records);
             // A sector may contain several small batches, including the last ones; a bit is in one.
             let undecidable = match node.sectors_lost {
@@ -163,11 +182,13 @@ impl<F: Family, S: Subject> World<F, S> {
                 _ => confirmed,
             };
             if confirmed - fewer <= undecidable {
-                // Corruption of the very last batch looks like an unfinished write, and nothing on one disk
-                // tells them apart. The replica cannot know that it must stop; the simulator does, and treats
-                // it as lost.
-                return self
-                    .stop(id, "the last batch is damaged, and looks like a write that had not finished");
+                // Corruption of the very last batch looks like an unfinished write, and nothing on
+                // one disk tells them apart. The replica cannot know that it must stop; the
+                // simulator does, and treats it as lost.
+                return self.stop(
+                    id,
+                    "the last batch is damaged, and looks like a write that had not finished",
+                );
             }
             return self.broken((
                 "durability",
@@ -182,9 +203,11 @@ impl<F: Family, S: Subject> World<F, S> {
         let known = found.recovered.applied;
         let start = Start { node: id, seed, is_older: node.level < Level::CURRENT };
         let mut machine = Audited::new(self.subject.machine(start));
-        if let Err(error) =
-            S::attach(&mut machine.inner, Arc::new(node.disk.clone()), F::Protocol::PEERS_ARE_HONEST)
-        {
+        if let Err(error) = S::attach(
+            &mut machine.inner,
+            Arc::new(node.disk.clone()),
+            F::Protocol::PEERS_ARE_HONEST,
+        ) {
             return self.disk_failed_with(id, &error.to_string());
         }
         if let Some(name) = machine.inner.member_name() {
@@ -194,13 +217,21 @@ impl<F: Family, S: Subject> World<F, S> {
         machine.ballast = ballast;
         machine.seen = (judging == Judging::Sets).then(BTreeSet::new);
         let (peers, host) = (node.known.clone(), Effects::default());
-        let member =
-            match Member::<F, S>::open(config, settings, peers, found.recovered, machine, host, || now_own) {
-                Ok(member) => member,
-                Err(halt) => return self.halted(id, &halt),
-            };
+        let member = match Member::<F, S>::open(
+            config,
+            settings,
+            peers,
+            found.recovered,
+            machine,
+            host,
+            || now_own,
+        ) {
+            Ok(member) => member,
+            Err(halt) => return self.halted(id, &halt),
+        };
         let replica = member.replica();
-        let forgot = node.promised.iter().find_map(|promised| F::forgot(promised, replica.protocol()));
+        let forgot =
+            node.promised.iter().find_map(|promised| F::forgot(promised, replica.protocol()));
         let is_repairing = replica.repair_status().is_some();
         node.is_decayed &= is_repairing;
         if let Some(what) = forgot.filter(|_| !node.harmed && !is_repairing) {
@@ -265,19 +296,21 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Where positions have no meaning: checks that a restarted replica has everything that it ever showed to a
-    /// client.
+    /// Where positions have no meaning: checks that a restarted replica has everything that it ever
+    /// showed to a client.
     pub(super) fn compare_with_before(&mut self, id: NodeId) {
         let node = &self.nodes[id.0 as usize - 1];
-        let Some(vector) = self.vector_of(id).filter(|_| !node.harmed && self.is_judged(id)) else { return };
+        let Some(vector) = self.vector_of(id).filter(|_| !node.harmed && self.is_judged(id)) else {
+            return;
+        };
         if !vector.dominates(&node.shown) {
             let what = format!("{id:?} is back with {vector:?}, and had shown {:?}", node.shown);
             self.broken(("durability", what));
         }
     }
 
-    /// Handles a disk error. If a trap cut the power it is a crash; otherwise the process stops, which is only
-    /// allowed after an injected disk fault.
+    /// Handles a disk error. If a trap cut the power it is a crash; otherwise the process stops,
+    /// which is only allowed after an injected disk fault.
     pub(super) fn disk_failed(&mut self, id: NodeId, error: &synod_wal::LogError) {
         self.disk_failed_with(id, &error.to_string());
     }
@@ -286,7 +319,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let node = self.node(id);
         if let Some(site) = node.disk.died_at() {
             let End { loss, down } = node.end;
-            self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("loses its power {site}")));
+            self.recorder
+                .note(self.now, Some(id), || TraceKind::Fault(format!("loses its power {site}")));
             self.crash(id, Some(loss), down);
             return;
         }
@@ -310,7 +344,8 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn stop(&mut self, id: NodeId, error: &str) {
         let harmed = self.node(id).harmed;
         self.counts.stopped += 1;
-        self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops permanently: {error}")));
+        self.recorder
+            .note(self.now, Some(id), || TraceKind::Fault(format!("stops permanently: {error}")));
         self.crash(id, Some(Loss::Nothing), Duration::ZERO);
         self.node(id).health = Health::Dead(error.to_owned());
         if !harmed {
@@ -349,7 +384,9 @@ impl<F: Family, S: Subject> World<F, S> {
             });
         }
         for client in 0..self.clients.clients.len() {
-            if self.clients.clients[client].node == id && self.clients.clients[client].open.is_some() {
+            if self.clients.clients[client].node == id
+                && self.clients.clients[client].open.is_some()
+            {
                 self.ended(client, Ended::Unknown);
             }
         }

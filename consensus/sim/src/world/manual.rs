@@ -1,8 +1,8 @@
 //! Manually controlled clients, for experiments.
 //!
-//! The simulation's own clients send random requests. These send the requests of the experiment to the replicas
-//! that it chooses, at one of the server's consistency levels; [`World::listen`] returns the replies. Replicas,
-//! faults and oracles are the same as in other runs.
+//! The simulation's own clients send random requests. These send the requests of the experiment to
+//! the replicas that it chooses, at one of the server's consistency levels; [`World::listen`]
+//! returns the replies. Replicas, faults and oracles are the same as in other runs.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -67,8 +67,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.clients.clients[to].token.join(&token);
     }
 
-    /// Sends a request to a replica. Returns false if that refuses connections, or if the client's last request
-    /// is still open.
+    /// Sends a request to a replica. Returns false if that refuses connections, or if the client's
+    /// last request is still open.
     pub fn visit(&mut self, client: usize, id: NodeId, ask: S::Ask, sees: ReadLevel) -> bool {
         if self.clients.clients[client].open.is_some() || !self.is_open(id) {
             return false;
@@ -84,9 +84,10 @@ impl<F: Family, S: Subject> World<F, S> {
             record.floor = 0; // It may see old state.
         }
         self.events.push(now + self.plan.patience, super::Event::GiveUp { client, turn });
-        // A paused process does not reply, and a session read waits for its token: both are checked again after
-        // each flush.
-        if self.paused(id).is_some() || sees == ReadLevel::Session && !self.has_come_to(id, client) {
+        // A paused process does not reply, and a session read waits for its token: both are checked
+        // again after each flush.
+        if self.paused(id).is_some() || sees == ReadLevel::Session && !self.has_come_to(id, client)
+        {
             self.manual.following.push((id, client, turn));
         } else {
             self.serve(id, (client, turn));
@@ -123,7 +124,9 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Updates a client's session token with the replica's applied position.
     pub(super) fn note_seen(&mut self, client: usize, id: NodeId) {
-        let Some(running) = self.nodes.get(id.0 as usize - 1).and_then(|node| node.running.as_ref()) else {
+        let Some(running) =
+            self.nodes.get(id.0 as usize - 1).and_then(|node| node.running.as_ref())
+        else {
             return;
         };
         let applied = running.replica().applied();

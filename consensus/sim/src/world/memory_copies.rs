@@ -1,8 +1,8 @@
 //! Copies the memory of a running process, as the snapshot of a virtual machine does.
 //!
-//! A member cannot be cloned: its state machine and its files are of any type. But a run is deterministic. So the
-//! simulator only notes the moment of the snapshot. When it needs the copy, it repeats the run in a second world up to
-//! that moment, and takes the process from there.
+//! A member cannot be cloned: its state machine and its files are of any type. But a run is
+//! deterministic. So the simulator only notes the moment of the snapshot. When it needs the copy,
+//! it repeats the run in a second world up to that moment, and takes the process from there.
 
 use synod_core::NodeId;
 
@@ -82,8 +82,12 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Returns a copy of the process as it was at this moment.
     pub(super) fn copy_process(&self, moment: Moment) -> ProcessCopy<F, S> {
         let copier = self.copier.as_ref().expect("a moment was noted");
-        let mut second =
-            World::<F, S>::with_config(&copier.config, copier.seed, copier.plan.clone(), Recorder::default());
+        let mut second = World::<F, S>::with_config(
+            &copier.config,
+            copier.seed,
+            copier.plan.clone(),
+            Recorder::default(),
+        );
         second.copier.as_mut().expect("it has the same plan").wanted = Some(moment);
         second.run_safety_phase();
         if second.violation.is_none() {

@@ -1,11 +1,12 @@
 //! The simulated cluster: virtual time, machines, a network, clients and faults.
 //!
-//! The event loop takes one event at a time, passes it to its node and flushes that; the effects become
-//! further events. Time advances only from event to event. Each component has its own random generator, forked
-//! from one seed, so that leaving a fault out changes the others as little as possible. The digest over all
-//! events ([`World::trace_hash`]) identifies a run.
+//! The event loop takes one event at a time, passes it to its node and flushes that; the effects
+//! become further events. Time advances only from event to event. Each component has its own random
+//! generator, forked from one seed, so that leaving a fault out changes the others as little as
+//! possible. The digest over all events ([`World::trace_hash`]) identifies a run.
 //!
-//! Node, replica, log, recovery and state machine are the production code; the machines around them are simulated.
+//! Node, replica, log, recovery and state machine are the production code; the machines around them
+//! are simulated.
 
 mod accidents;
 mod applicants;
@@ -174,7 +175,8 @@ pub struct World<F: Family, S: Subject> {
     /// The connection of each watcher: the replica and its incarnation.
     watchers: Vec<Option<(NodeId, u64)>>,
     ledger: Ledger,
-    /// Whether members compare their histories, as a server's do. Experiments count their own commands and messages.
+    /// Whether members compare their histories, as a server's do. Experiments count their own
+    /// commands and messages.
     compares_histories: bool,
     /// Whether a trial has begun a second history, so that the ledger has ended.
     is_forked: bool,
@@ -205,7 +207,8 @@ pub struct World<F: Family, S: Subject> {
     deposed: Option<NodeId>,
     /// The clients that become active after an election.
     passers: callers::ElectionClients,
-    /// The decided position at the last check of electable logs, and the number of remaining checks.
+    /// The decided position at the last check of electable logs, and the number of remaining
+    /// checks.
     looked: (Index, u32),
     /// Counts the times at which all faults were healed: earlier faults and repairs are void.
     epoch: u64,
@@ -410,8 +413,9 @@ impl<F: Family, S: Subject> World<F, S> {
     fn broken(&mut self, broken: Broken) {
         let (property, what) = broken;
         if self.violation.is_none() {
-            self.recorder
-                .note(self.now, None, || TraceKind::Violated(format!("{property} is violated: {what}")));
+            self.recorder.note(self.now, None, || {
+                TraceKind::Violated(format!("{property} is violated: {what}"))
+            });
             self.violation = Some(Violation { property, what, at: self.now });
         }
     }
@@ -452,7 +456,9 @@ impl<F: Family, S: Subject> World<F, S> {
             Event::Start { node } => self.start(node),
             Event::Call { client } => self.call(client),
             Event::GiveUp { client, turn } => self.give_up(client, turn),
-            Event::Reaches { node, life, client, turn, ask } => self.reach(node, life, (client, turn), ask),
+            Event::Reaches { node, life, client, turn, ask } => {
+                self.reach(node, life, (client, turn), ask)
+            }
             Event::Fault(number) => self.fault_is_due(number),
             Event::Strike { number, node } => self.carry_out(number, Some(node)),
             Event::Operator => self.look_in(),
@@ -482,7 +488,9 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn wake(&mut self, id: NodeId, life: u64) {
         if let Some(until) = self.paused(id) {
-            return self.events.push(turn_after_pause(until, Waits::Timer), Event::Wake { node: id, life });
+            return self
+                .events
+                .push(turn_after_pause(until, Waits::Timer), Event::Wake { node: id, life });
         }
         let now = self.now;
         let node = self.node(id);
@@ -507,7 +515,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
         // Later than in the server, so that commands arrive while watchers lag and memory is freed.
-        let background = running.member.has_background_work().then(|| now + self.plan.election / 20);
+        let background =
+            running.member.has_background_work().then(|| now + self.plan.election / 20);
         let due = running.member.deadline().map(|deadline| node.clock.reaches(deadline));
         let Some(due) = due.into_iter().chain(background).min() else { return };
         // Time must advance, or a deadline in the past would cause an endless loop.
@@ -523,7 +532,8 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 }
 
-/// A member whose deadline is still in the past after this many wake-ups in a row would occupy a core.
+/// A member whose deadline is still in the past after this many wake-ups in a row would occupy a
+/// core.
 const SPINS_MAX: u32 = 1000;
 
 /// Events that wait at a paused machine.
@@ -535,8 +545,9 @@ enum Waits {
     Disk,
 }
 
-/// When an event that waited for the end of a pause is processed: the order between kinds is random, the order
-/// within a kind is kept. A process that resumes finds everything ready at once, and may handle any kind first.
+/// When an event that waited for the end of a pause is processed: the order between kinds is
+/// random, the order within a kind is kept. A process that resumes finds everything ready at once,
+/// and may handle any kind first.
 fn turn_after_pause(until: Time, waits: Waits) -> Time {
     let shift = [0, 2, 4, 6][waits as usize];
     Time(until.0 + ((mix(1, until.0) >> shift) & 3) * 1_000)

@@ -71,7 +71,8 @@ impl<F: Family, S: Subject> World<F, S> {
     /// A fault is due: it starts, or waits for its cue.
     pub(super) fn fault_is_due(&mut self, number: usize) {
         let cue = self.plan.planned[number].cue;
-        let waiting = self.lurking.iter().filter(|other| self.plan.planned[**other].cue == cue).count();
+        let waiting =
+            self.lurking.iter().filter(|other| self.plan.planned[**other].cue == cue).count();
         if cue != Cue::Clock && waiting < LURKING_MAX {
             self.lurking.push(number);
         } else {
@@ -105,9 +106,12 @@ impl<F: Family, S: Subject> World<F, S> {
         let ids: Vec<NodeId> = match self.operator {
             None => self.nodes.iter().map(|node| node.id).collect(),
             // In a long run most machines are retired.
-            Some(_) => {
-                self.nodes.iter().filter(|node| node.health == Health::Fine).map(|node| node.id).collect()
-            }
+            Some(_) => self
+                .nodes
+                .iter()
+                .filter(|node| node.health == Health::Fine)
+                .map(|node| node.id)
+                .collect(),
         };
         let count = ids.len() as u64;
         match planned.fault {
@@ -118,7 +122,11 @@ impl<F: Family, S: Subject> World<F, S> {
                     return;
                 }
                 self.fault(None, kind, FaultDuration::UntilMended(cuts.clone()), || {
-                    format!("partition, {}: {} are cut for {lasts:.1?}", shape.name(), words::links(&cuts))
+                    format!(
+                        "partition, {}: {} are cut for {lasts:.1?}",
+                        shape.name(),
+                        words::links(&cuts)
+                    )
                 });
                 self.cut_all(shape, &cuts);
                 match until {
@@ -171,7 +179,8 @@ impl<F: Family, S: Subject> World<F, S> {
                 }
             }
             Fault::Transfer { draw } => {
-                let Some(leader) = self.leader().filter(|leader| self.paused(*leader).is_none()) else {
+                let Some(leader) = self.leader().filter(|leader| self.paused(*leader).is_none())
+                else {
                     return;
                 };
                 let to = ids[(draw % count) as usize];
@@ -203,7 +212,8 @@ impl<F: Family, S: Subject> World<F, S> {
             | Fault::FullDisk { target, .. }
             | Fault::DiskError { target, .. }
             | Fault::Harm { target, .. } => {
-                let costs_one = matches!(planned.fault, Fault::Harm { .. } | Fault::DiskError { .. });
+                let costs_one =
+                    matches!(planned.fault, Fault::Harm { .. } | Fault::DiskError { .. });
                 let target = match (target, cued) {
                     // Mostly it hits the replica that triggered it, otherwise a related one.
                     (Target::Leader(_), Some(node)) => Target::Node(node),
@@ -246,7 +256,9 @@ impl<F: Family, S: Subject> World<F, S> {
                 node.disk.arm(trap);
             }
             Fault::CrashAtSend { side, packets, skip, loss, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || words::last_packet(packets, skip));
+                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                    words::last_packet(packets, skip)
+                });
                 let node = self.node(id);
                 node.end.down = down;
                 node.sends_left = Some(Sends { side, packets, skip, loss });
@@ -306,7 +318,9 @@ impl<F: Family, S: Subject> World<F, S> {
                 node.disk.arm(trap);
             }
             Fault::Reset { .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || "its connections are reset".to_owned());
+                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                    "its connections are reset".to_owned()
+                });
                 self.reset_connections(id);
             }
             Fault::FalseHint { lasts, .. } => {
@@ -316,9 +330,12 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.report_as_gone(id, lasts);
             }
             Fault::Accident { lasts, draw, .. } => self.accident(id, kind, lasts, draw),
-            Fault::Upgrade { may_roll_back, down, .. } => self.change_release(id, may_roll_back, down),
+            Fault::Upgrade { may_roll_back, down, .. } => {
+                self.change_release(id, may_roll_back, down)
+            }
             Fault::Harm { damage: Damage::Wiped, down, .. }
-                if self.plan.replaces_wiped() && (self.operator.is_none() || self.voters().contains(&id)) =>
+                if self.plan.replaces_wiped()
+                    && (self.operator.is_none() || self.voters().contains(&id)) =>
             {
                 self.wipe_and_apply(id, down)
             }
@@ -335,7 +352,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         let node = self.node(id);
         if damage == Damage::ZeroedEnd {
-            // The system has written the file `applied` back long ago. Any number of batches may be lost.
+            // The system has written the file `applied` back long ago. Any number of batches may be
+            // lost.
             node.noted = noted.unwrap_or(node.noted);
             node.sectors_lost += 1;
         }
@@ -345,9 +363,9 @@ impl<F: Family, S: Subject> World<F, S> {
         self.fault(Some(id), kind, FaultDuration::AMoment, || what);
     }
 
-    /// Partitions a leader that was just asked for something from the result: after a transfer it does not
-    /// learn of its successor, after a configuration change the others do not hear from it. A deposed leader
-    /// does the most harm then.
+    /// Partitions a leader that was just asked for something from the result: after a transfer it
+    /// does not learn of its successor, after a configuration change the others do not hear from
+    /// it. A deposed leader does the most harm then.
     fn leave_out(&mut self, leader: NodeId, all: &[NodeId], lasts: Duration) {
         let others = || all.iter().filter(|id| **id != leader);
         let mut cuts: Links = others().map(|id| (*id, leader)).collect();
@@ -359,26 +377,38 @@ impl<F: Family, S: Subject> World<F, S> {
             }
         };
         if !cuts.is_empty() {
-            self.fault(Some(leader), FaultKind::Partition, FaultDuration::UntilMended(cuts.clone()), || {
-                format!("is left out for {lasts:.1?}: {} are cut", words::links(&cuts))
-            });
+            self.fault(
+                Some(leader),
+                FaultKind::Partition,
+                FaultDuration::UntilMended(cuts.clone()),
+                || format!("is left out for {lasts:.1?}: {} are cut", words::links(&cuts)),
+            );
             self.cut_all(shape, &cuts);
             self.later(lasts, Heal::Links(cuts));
         }
     }
 
-    /// After a configuration change, partitions the leader and the newest member from the others, which may not
-    /// know of the change yet, until a leader has been elected. Each side may have a quorum in its own
-    /// configuration.
+    /// After a configuration change, partitions the leader and the newest member from the others,
+    /// which may not know of the change yet, until a leader has been elected. Each side may have a
+    /// quorum in its own configuration.
     fn leave_behind(&mut self, number: usize, all: &[NodeId], lasts: Duration) {
         let (Some(leader), Some(newest)) = (self.leader(), all.last().copied()) else { return };
         let ahead = |id: &NodeId| *id == leader || *id == newest;
         let pairs = all.iter().flat_map(|from| all.iter().map(move |to| (*from, *to)));
         let cuts: Links = pairs.filter(|(from, to)| ahead(from) != ahead(to)).collect();
         if !cuts.is_empty() {
-            let text =
-                || format!("the others are left behind for {lasts:.1?}: {} are cut", words::links(&cuts));
-            self.fault(Some(leader), FaultKind::Partition, FaultDuration::UntilMended(cuts.clone()), text);
+            let text = || {
+                format!(
+                    "the others are left behind for {lasts:.1?}: {} are cut",
+                    words::links(&cuts)
+                )
+            };
+            self.fault(
+                Some(leader),
+                FaultKind::Partition,
+                FaultDuration::UntilMended(cuts.clone()),
+                text,
+            );
             self.cut_all(Shape::Halves, &cuts);
             self.fallen_apart.push((number, lasts / 8, cuts));
             self.later(lasts, Heal::Apart(number));
@@ -420,7 +450,9 @@ impl<F: Family, S: Subject> World<F, S> {
         let can_grow = self.nodes.len() + 2 < most || self.spare().is_some();
         let changes = match draw % 8 {
             0 | 1 if !learners.is_empty() => vec![Change::AddVoter(pick(&learners))],
-            0 | 1 if can_grow && voters.len() < voters_max => vec![Change::AddLearner(self.candidate())],
+            0 | 1 if can_grow && voters.len() < voters_max => {
+                vec![Change::AddLearner(self.candidate())]
+            }
             2 if can_grow && voters.len() < voters_max => vec![Change::AddVoter(self.candidate())],
             3..6 if can_grow && voters.len() > 1 => {
                 vec![Change::Remove(pick(&voters)), Change::AddVoter(self.candidate())]
@@ -473,7 +505,9 @@ impl<F: Family, S: Subject> World<F, S> {
                 });
             }
             Heal::Apart(number) => {
-                if let Some(place) = self.fallen_apart.iter().position(|(other, ..)| *other == number) {
+                if let Some(place) =
+                    self.fallen_apart.iter().position(|(other, ..)| *other == number)
+                {
                     let (_, _, cuts) = self.fallen_apart.remove(place);
                     self.later(Duration::ZERO, Heal::Links(cuts));
                 }
@@ -489,7 +523,8 @@ impl<F: Family, S: Subject> World<F, S> {
                         Phase::Cut
                     }
                 };
-                self.recorder.note(self.now, None, || TraceKind::Fault("the links flap".to_owned()));
+                self.recorder
+                    .note(self.now, None, || TraceKind::Fault("the links flap".to_owned()));
                 match (next, left) {
                     (_, 1..) => self.later(every, Heal::Flap(links, next, left - 1, every)),
                     (Phase::Cut, 0) => self.later(every, Heal::Links(links)),
@@ -498,8 +533,9 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             Heal::Room(id) => {
                 self.node(id).disk.set_capacity(u64::MAX);
-                self.recorder
-                    .note(self.now, Some(id), || TraceKind::Fault("its disk has room again".to_owned()));
+                self.recorder.note(self.now, Some(id), || {
+                    TraceKind::Fault("its disk has room again".to_owned())
+                });
             }
         }
     }

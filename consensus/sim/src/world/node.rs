@@ -60,7 +60,8 @@ pub(crate) struct Node<F: Family, S: Subject> {
     pub(crate) is_restored: bool,
     /// Whether its member gives up a blocked repair.
     pub(crate) replaces_itself: bool,
-    /// Its packets up to this one are of a process with another directory. Peers close the connections of such a process.
+    /// Its packets up to this one are of a process with another directory. Peers close the
+    /// connections of such a process.
     pub(crate) flights_void: u64,
     /// Set if the process is to end at a packet that it sends.
     pub(crate) sends_left: Option<Sends>,
@@ -75,7 +76,8 @@ pub(crate) struct Node<F: Family, S: Subject> {
     pub(crate) held_down: bool,
     /// The most recent state that it has shown to clients, without a total order.
     pub(crate) shown: synod_core::Vector,
-    /// The last position that clients could see, which the process has also noted while its machine has power.
+    /// The last position that clients could see, which the process has also noted while its machine
+    /// has power.
     pub(crate) shown_upto: Index,
     pub(crate) noted: Noted,
     /// Its latest promises, which it must keep.

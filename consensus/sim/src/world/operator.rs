@@ -1,13 +1,15 @@
 //! The operator of a long run, who replaces failed machines.
 //!
-//! In a seed's run of a minute, failures are permanent. A cluster that runs for a year loses disks as real ones
-//! do, and an operator replaces them. Once a minute the simulated operator asks the leader to replace lost
-//! machines, and switches off those that are no longer members. While one disk is lost, corrupted, failing or
-//! about to fail, no other one is hit; none is hit while a voter is down; and no member is removed meanwhile:
-//! three replicas do not tolerate two losses at once. All other faults may coincide. A wiped machine gets an hour
-//! to replace itself, where the protocol allows that.
+//! In a seed's run of a minute, failures are permanent. A cluster that runs for a year loses disks
+//! as real ones do, and an operator replaces them. Once a minute the simulated operator asks the
+//! leader to replace lost machines, and switches off those that are no longer members. While one
+//! disk is lost, corrupted, failing or about to fail, no other one is hit; none is hit while a
+//! voter is down; and no member is removed meanwhile: three replicas do not tolerate two losses at
+//! once. All other faults may coincide. A wiped machine gets an hour to replace itself, where the
+//! protocol allows that.
 //!
-//! The operator also keeps statistics: the replaced machines, and the longest time without a decision.
+//! The operator also keeps statistics: the replaced machines, and the longest time without a
+//! decision.
 
 use std::time::Duration;
 
@@ -87,15 +89,17 @@ impl<F: Family, S: Subject> World<F, S> {
         self.voters().into_iter().filter(lost).collect()
     }
 
-    /// Whether another disk may be lost: there are at least three voters, and every one is up, healthy and
-    /// nearly up to date. A disk with a trap for a permanent failure counts as lost already.
+    /// Whether another disk may be lost: there are at least three voters, and every one is up,
+    /// healthy and nearly up to date. A disk with a trap for a permanent failure counts as lost
+    /// already.
     pub fn may_be_harmed(&mut self) -> bool {
         let decided = self.ledger.len() as u64;
         let is_whole = self.voters().len() >= 3
             && self.out_of_order().is_empty()
             && self.voters().iter().all(|id| {
                 let node = &self.nodes[id.0 as usize - 1];
-                let is_near = |running: &Running<F, S>| running.replica().machine().count + 100 > decided;
+                let is_near =
+                    |running: &Running<F, S>| running.replica().machine().count + 100 > decided;
                 !node.disk.is_to_fail() && node.running.as_ref().is_some_and(is_near)
             });
         if let Some(operator) = self.operator.as_mut().filter(|_| !is_whole) {
@@ -142,7 +146,8 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Switches off non-members with a failing disk, which would restart for ever.
     fn switch_off_what_fails(&mut self, operator: &mut Operator) {
         let voters = self.voters();
-        let fails = |node: &&super::Node<F, S>| node.health == Health::Fine && node.disk.is_failing();
+        let fails =
+            |node: &&super::Node<F, S>| node.health == Health::Fine && node.disk.is_failing();
         let failing: Vec<NodeId> = self.nodes.iter().filter(fails).map(|node| node.id).collect();
         for id in failing.into_iter().filter(|id| !voters.contains(id)) {
             operator.retired += 1;
@@ -153,7 +158,8 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// A machine that was never a member.
     pub(super) fn spare(&self) -> Option<NodeId> {
-        let known = |id: NodeId| self.ledger.has_known(id) || self.membership.dismissed.contains(&id);
+        let known =
+            |id: NodeId| self.ledger.has_known(id) || self.membership.dismissed.contains(&id);
         self.nodes
             .iter()
             .find(|node| {

@@ -96,7 +96,10 @@ impl<P: Protocol, M: Auditable> Host<P, Audited<M>> for Effects<P, M> {
             Report::Published => Reported::Published,
             Report::LeaderSuspected => Reported::Suspicion,
             Report::LossAccepted => Reported::LossAccepted,
-            Report::FalseSuspicion | Report::HandingOver | Report::HistoryConflict | Report::RolledBack => {
+            Report::FalseSuspicion
+            | Report::HandingOver
+            | Report::HistoryConflict
+            | Report::RolledBack => {
                 return;
             }
         });
@@ -109,7 +112,12 @@ impl<P: Protocol, M: Auditable> Callers for Effects<P, M> {
     type Waiter = Ticket;
     type Requester = Ticket;
 
-    fn written(&mut self, (ticket, id): Self::Writer, _: usize, outcome: Result<M::Reply, Failure>) {
+    fn written(
+        &mut self,
+        (ticket, id): Self::Writer,
+        _: usize,
+        outcome: Result<M::Reply, Failure>,
+    ) {
         self.answers.push(Answered::Written(ticket, id, outcome));
     }
 

@@ -1,10 +1,10 @@
 //! The two phases of a run: safety under all faults, then liveness of a healthy core.
 //!
-//! Safety and liveness are tested separately, as in TigerBeetle's simulator. In the *safety phase* any fault
-//! may happen at any time, and no property may be violated. Then a random *core*, just enough replicas to
-//! decide, is healed, and the others stay faulty: down, isolated, or partly isolated. Within
-//! [`LIVENESS_ELECTIONS_MAX`] election timeouts every replica of the core must reply to a write and have every
-//! decided command.
+//! Safety and liveness are tested separately, as in TigerBeetle's simulator. In the *safety phase*
+//! any fault may happen at any time, and no property may be violated. Then a random *core*, just
+//! enough replicas to decide, is healed, and the others stay faulty: down, isolated, or partly
+//! isolated. Within [`LIVENESS_ELECTIONS_MAX`] election timeouts every replica of the core must
+//! reply to a write and have every decided command.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,7 +33,8 @@ pub struct Outcome<S: Subject> {
     pub hash: u64,
     /// The simulated duration.
     pub simulated: Duration,
-    /// The longest time in which a healthy core replies with the run's options: usually an election timeout.
+    /// The longest time in which a healthy core replies with the run's options: usually an election
+    /// timeout.
     pub election: Duration,
     /// Counters.
     pub counts: Counts,
@@ -41,8 +42,9 @@ pub struct Outcome<S: Subject> {
     pub coverage: Coverage,
     /// The result of the liveness phase.
     pub recovery: Recovery,
-    /// The share of the safety phase with progress: of its periods of one election timeout, those in which a client got
-    /// a reply. Periods are longer where clients pause longer, and end with the last operation that they may start.
+    /// The share of the safety phase with progress: of its periods of one election timeout, those
+    /// in which a client got a reply. Periods are longer where clients pause longer, and end with
+    /// the last operation that they may start.
     pub progress: f64,
     /// The number of operations that clients started.
     pub operations: u64,
@@ -96,7 +98,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let recovery = core.as_ref().map_or(Recovery::NotTried, |core| self.liveness(core));
         self.judge_scrubs();
         let mut judged = None;
-        // Without final decisions no read is wrong: the comparison of the idle replicas has covered the rest.
+        // Without final decisions no read is wrong: the comparison of the idle replicas has covered
+        // the rest.
         let judges = F::finality(&self.plan.options) != Finality::Probable;
         if self.violation.is_none() && judges {
             match self.subject.judge(F::NAME, F::level(&self.plan.options), &self.clients.records) {
@@ -128,9 +131,12 @@ impl<F: Family, S: Subject> World<F, S> {
         for node in &self.nodes {
             self.coverage.add(&node.disk.coverage());
         }
-        let answered =
-            self.clients.records.iter().filter(|record| matches!(record.ended, Ended::Said(_))).count()
-                as u64;
+        let answered = self
+            .clients
+            .records
+            .iter()
+            .filter(|record| matches!(record.ended, Ended::Said(_)))
+            .count() as u64;
         Outcome {
             progress: self.progress(),
             violation: self.violation,
@@ -176,8 +182,9 @@ impl<F: Family, S: Subject> World<F, S> {
             self.events.push(began + self.plan.election / 10, Event::Call { client });
         }
         // Healing does not speed up a sync that hangs already.
-        let synced =
-            self.events.last_at(|it| matches!(it, Event::LogDone { node, .. } if core.contains(node)));
+        let synced = self
+            .events
+            .last_at(|it| matches!(it, Event::LogDone { node, .. } if core.contains(node)));
         let began = synced.map_or(began, |at| at.max(began));
         let end = began + self.plan.answer * LIVENESS_ELECTIONS_MAX;
         while self.now < end && self.violation.is_none() {
@@ -192,7 +199,10 @@ impl<F: Family, S: Subject> World<F, S> {
             }
         }
         if self.is_recovered(core) && !self.unreplaced().is_empty() {
-            self.broken(("a wiped member is replaced", format!("{:?} have no vote", self.unreplaced())));
+            self.broken((
+                "a wiped member is replaced",
+                format!("{:?} have no vote", self.unreplaced()),
+            ));
         }
         if self.violation.is_none() && self.is_recovered(core) {
             self.broken(("a removed member is told", format!("{:?} still run", self.untold())));
@@ -206,8 +216,9 @@ impl<F: Family, S: Subject> World<F, S> {
             let symptoms = symptoms.iter().filter(|(members, _)| !members.is_empty());
             let symptoms: Vec<String> =
                 symptoms.map(|(members, what)| format!("{members:?} {what}")).collect();
-            let when =
-                format!("{LIVENESS_ELECTIONS_MAX} election timeouts after the core {core:?} was healed");
+            let when = format!(
+                "{LIVENESS_ELECTIONS_MAX} election timeouts after the core {core:?} was healed"
+            );
             self.broken(("termination", format!("{when}, {}", symptoms.join(" and "))));
         }
         Recovery::NotTried
@@ -220,14 +231,17 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Where positions have no meaning, the members are those of the latest primary, if there is one.
+    /// Where positions have no meaning, the members are those of the latest primary, if there is
+    /// one.
     fn primary_members(&self) -> Option<Members> {
         if self.ledger.judging() != Judging::Sets {
             return None;
         }
         let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
         let primaries = running.filter(|running| running.role == Role::Primary);
-        primaries.max_by_key(|running| running.term).map(|running| running.replica().status().members)
+        primaries
+            .max_by_key(|running| running.term)
+            .map(|running| running.replica().status().members)
     }
 
     /// Whether a machine can be part of the core: neither it nor its disk is lost.
@@ -242,7 +256,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let liars = self.plan.liars.clone();
         healthy.retain(|id| !liars.contains(id));
         if self.plan.changes_members() || self.nodes.iter().any(|node| node.is_decayed) {
-            // The quorum depends on changes in progress, and a repair may need any replica: heal all replicas.
+            // The quorum depends on changes in progress, and a repair may need any replica: heal
+            // all replicas.
             return Some(healthy);
         }
         let nodes = self.plan.nodes as usize;
@@ -267,9 +282,9 @@ impl<F: Family, S: Subject> World<F, S> {
             if self.plan.liars.contains(&id) {
                 continue; // Liars keep lying.
             }
-            // The last way needs more than three replicas: with three, a leader that reaches one other has a
-            // majority, and correctly keeps leading out of the third one's reach (the chain of the Omni-Paxos
-            // paper).
+            // The last way needs more than three replicas: with three, a leader that reaches one
+            // other has a majority, and correctly keeps leading out of the third one's reach (the
+            // chain of the Omni-Paxos paper).
             let ways = match F::disruption(&self.plan.options) {
                 Disruption::Harmful => 2,
                 Disruption::Harmless if self.plan.nodes > 3 => 5,
@@ -317,12 +332,13 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// The acknowledged commands that this core must have at the end. Without a total order a replica replies
-    /// once its own disk has a write, so a write may be lost with its replica; the same holds for a miner that
-    /// never returns.
+    /// The acknowledged commands that this core must have at the end. Without a total order a
+    /// replica replies once its own disk has a write, so a write may be lost with its replica; the
+    /// same holds for a miner that never returns.
     fn promised(&self, core: &[NodeId]) -> impl Iterator<Item = CommandId> {
         let acknowledged = self.ledger.acknowledged();
-        let by_core = F::ORDER != Order::Total || F::finality(&self.plan.options) == Finality::Probable;
+        let by_core =
+            F::ORDER != Order::Total || F::finality(&self.plan.options) == Finality::Probable;
         acknowledged.filter(move |id| !by_core || core.contains(&id.origin))
     }
 
@@ -339,11 +355,14 @@ impl<F: Family, S: Subject> World<F, S> {
     fn is_recovered(&self, core: &[NodeId]) -> bool {
         let voters = self.voters();
         self.probes.values().all(|id| self.probed.contains(id) || !voters.contains(id))
-            && core.iter().filter(|id| voters.contains(id)).all(|id| self.holds_everything(*id, core))
+            && core
+                .iter()
+                .filter(|id| voters.contains(id))
+                .all(|id| self.holds_everything(*id, core))
     }
 
-    /// Once idle, all replicas of the core must have the same state. A lease may expire at this moment, so
-    /// replicas with different numbers of commands get a little more time.
+    /// Once idle, all replicas of the core must have the same state. A lease may expire at this
+    /// moment, so replicas with different numbers of commands get a little more time.
     fn compare(&mut self, core: &[NodeId]) {
         if self.ledger.judging() == Judging::Sets {
             return self.compare_sets(core);
@@ -364,11 +383,12 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Once idle, all replicas of the core must have the same commands and values, and every acknowledged
-    /// command, unless the protocol may undo it: then it is counted.
+    /// Once idle, all replicas of the core must have the same commands and values, and every
+    /// acknowledged command, unless the protocol may undo it: then it is counted.
     fn compare_sets(&mut self, core: &[NodeId]) {
         let mut differ = None;
-        // Half an election timeout each, after three of quiet: as long as any replica may take to catch up.
+        // Half an election timeout each, after three of quiet: as long as any replica may take to
+        // catch up.
         for tried in 1..=(LIVENESS_ELECTIONS_MAX - 3) * 2 {
             // Computed each time: there may have been no primary a moment ago.
             let voters = self.voters();
@@ -383,9 +403,11 @@ impl<F: Family, S: Subject> World<F, S> {
                 .collect();
             let Some((first, one)) = machines.first().copied() else { return };
             let same = |other: &Audited<S::Machine>| {
-                other.seen == one.seen && other.inner.contents_digest() == one.inner.contents_digest()
+                other.seen == one.seen
+                    && other.inner.contents_digest() == one.inner.contents_digest()
             };
-            differ = machines.iter().find(|(_, other)| !same(other)).map(|(other, _)| (first, *other));
+            differ =
+                machines.iter().find(|(_, other)| !same(other)).map(|(other, _)| (first, *other));
             if differ.is_none() {
                 let lost: Vec<CommandId> = match &one.seen {
                     Some(seen) => self.promised(&core).filter(|id| !seen.contains(id)).collect(),
@@ -400,12 +422,16 @@ impl<F: Family, S: Subject> World<F, S> {
                 self.counts.revoked += lost.len() as u64;
                 self.counts.estranged += estranged;
                 let admits = |node: &super::Node<F, S>| {
-                    node.running.as_ref().is_some_and(|running| F::admits_loss(running.replica().protocol()))
+                    node.running
+                        .as_ref()
+                        .is_some_and(|running| F::admits_loss(running.replica().protocol()))
                 };
                 let admitted = match finality {
                     Finality::Certain => false,
                     Finality::Revocable => self.nodes.iter().any(admits),
-                    Finality::Probable => lost.iter().all(|id| admits(&self.nodes[id.origin.0 as usize - 1])),
+                    Finality::Probable => {
+                        lost.iter().all(|id| admits(&self.nodes[id.origin.0 as usize - 1]))
+                    }
                 };
                 if !lost.is_empty() && !admitted {
                     let lost = lost.len();
@@ -419,7 +445,10 @@ impl<F: Family, S: Subject> World<F, S> {
             self.run_until(self.now + self.plan.answer / 2);
         }
         if let Some((one, other)) = differ {
-            self.broken(("convergence", format!("{one:?} and {other:?} hold different things in the end")));
+            self.broken((
+                "convergence",
+                format!("{one:?} and {other:?} hold different things in the end"),
+            ));
         }
     }
 
@@ -437,7 +466,8 @@ impl<F: Family, S: Subject> World<F, S> {
     fn states(&self, core: &[NodeId]) -> Vec<(NodeId, u64, u64)> {
         let voters = self.voters();
         let chosen = core.iter().filter(|id| voters.contains(id));
-        let running = chosen.filter_map(|id| Some((*id, self.nodes[id.0 as usize - 1].running.as_ref()?)));
+        let running =
+            chosen.filter_map(|id| Some((*id, self.nodes[id.0 as usize - 1].running.as_ref()?)));
         running
             .map(|(id, running)| {
                 let machine = running.replica().machine();

@@ -2,7 +2,8 @@
 //!
 //! Every other operator asks as a user of the server does: the change begins only if it [keeps a
 //! quorum](may_change) of the members that are connected at that moment. The check here counts them
-//! independently of that rule. The other operators ask for any change, which the protocol must handle safely.
+//! independently of that rule. The other operators ask for any change, which the protocol must
+//! handle safely.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,13 @@ use crate::subject::Subject;
 
 impl<F: Family, S: Subject> World<F, S> {
     /// Whether an operator may request these changes from this member.
-    pub(super) fn may_have(&mut self, at: NodeId, members: &Members, changes: &[Change], draw: u64) -> bool {
+    pub(super) fn may_have(
+        &mut self,
+        at: NodeId,
+        members: &Members,
+        changes: &[Change],
+        draw: u64,
+    ) -> bool {
         if mix(2, draw) & 1 == 0 {
             return true;
         }
@@ -25,7 +32,8 @@ impl<F: Family, S: Subject> World<F, S> {
         if !may_change(members, changes, |node| connected.contains(&node)) {
             return false;
         }
-        let decides = |voters: &BTreeSet<NodeId>| voters.intersection(&connected).count() * 2 > voters.len();
+        let decides =
+            |voters: &BTreeSet<NodeId>| voters.intersection(&connected).count() * 2 > voters.len();
         if let Ok(joint) = members.enter_joint(changes)
             && decides(&members.voters)
             && !decides(&joint.voters)
@@ -44,6 +52,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Whether two members can communicate.
     fn is_connected(&self, one: NodeId, other: NodeId) -> bool {
         let runs = self.nodes[other.0 as usize - 1].running.is_some();
-        runs && (one == other || !self.network.is_cut(one, other) && !self.network.is_cut(other, one))
+        runs && (one == other
+            || !self.network.is_cut(one, other) && !self.network.is_cut(other, one))
     }
 }

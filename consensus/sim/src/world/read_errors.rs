@@ -1,7 +1,7 @@
 //! Unreadable sectors, and the repair of a state machine's own files while its member runs.
 //!
-//! All that is hit has a copy: on the peers, or in the member's own log. So no member may stop or give up a value, and in
-//! the end every value must be readable.
+//! All that is hit has a copy: on the peers, or in the member's own log. So no member may stop or
+//! give up a value, and in the end every value must be readable.
 
 use std::time::Duration;
 
@@ -32,8 +32,9 @@ enum Copies {
 impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn read_error(&mut self, draw: u64, down: Duration) {
         let (mut rng, voters) = (Rng::new(draw), self.voters());
-        let has_peers =
-            F::Protocol::REPAIR.is_some() && voters.len() > 2 && self.can_repair_from_peers(&voters);
+        let has_peers = F::Protocol::REPAIR.is_some()
+            && voters.len() > 2
+            && self.can_repair_from_peers(&voters);
         // Where a failover may lose decisions, the peers may never have had a value.
         let is_final = F::finality(&self.plan.options) == Finality::Certain;
         let one = voters[rng.below(voters.len() as u64) as usize];
@@ -41,7 +42,9 @@ impl<F: Family, S: Subject> World<F, S> {
             0 if has_peers => self.unreadable_at_start(one, down, &mut rng),
             1 if has_peers => self.unreadable_while_running(one, &mut rng),
             2 if has_peers && is_final => self.damage_values(one, Copies::OnPeers, &mut rng),
-            _ => voters.into_iter().for_each(|id| self.damage_values(id, Copies::InOwnLog, &mut rng)),
+            _ => {
+                voters.into_iter().for_each(|id| self.damage_values(id, Copies::InOwnLog, &mut rng))
+            }
         }
     }
 
@@ -67,14 +70,20 @@ impl<F: Family, S: Subject> World<F, S> {
             places = files(self.disk(id), &format!("snapshot-{:016x}", snapshot.0));
             places.iter_mut().for_each(|(_, length)| *length /= 2);
         }
-        let Some((name, offset)) = places.get(rng.below(places.len().max(1) as u64) as usize) else { return };
+        let Some((name, offset)) = places.get(rng.below(places.len().max(1) as u64) as usize)
+        else {
+            return;
+        };
         self.disk(id).make_unreadable(name, *offset);
         // A crash may come before the new files.
         self.excuse_lost_end(id);
         self.note_read_error(id, &format!("a sector of {name} becomes unreadable"));
         match self.scrub(id) {
             Some(_) => self.with(id, |member, _| member.rewrite_files()),
-            None => self.broken(("the scrub is right", format!("{id:?} does not find the damage in {name}"))),
+            None => self.broken((
+                "the scrub is right",
+                format!("{id:?} does not find the damage in {name}"),
+            )),
         }
     }
 
@@ -89,20 +98,28 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         for (name, range) in &parts {
             let offset = rng.between(range.start, range.end - 1) as usize;
-            if rng.chance(0.5) { disk.make_unreadable(name, offset) } else { disk.flip(name, offset * 8) }
+            if rng.chance(0.5) {
+                disk.make_unreadable(name, offset)
+            } else {
+                disk.flip(name, offset * 8)
+            }
         }
         self.note_read_error(
             id,
             &format!("{} blocks of its values are damaged; copies: {copies:?}", parts.len()),
         );
         self.schedule_repair_step(id);
-        // Snapshots would seldom meet a repair by themselves: one begins just before the scrub, or just after it.
+        // Snapshots would seldom meet a repair by themselves: one begins just before the scrub, or
+        // just after it.
         let moment = rng.below(3);
         if moment == 0 {
             self.with(id, |member, _| member.rewrite_files());
         }
         if self.own_files(id).is_some_and(|own| !own.scrub()) && moment > 0 {
-            return self.broken(("the scrub is right", format!("{id:?} does not find its damaged values")));
+            return self.broken((
+                "the scrub is right",
+                format!("{id:?} does not find its damaged values"),
+            ));
         }
         if moment == 1 {
             self.with(id, |member, _| member.rewrite_files());
@@ -114,12 +131,14 @@ impl<F: Family, S: Subject> World<F, S> {
         self.fault(Some(id), FaultKind::ReadError, FaultDuration::AMoment, || text.to_owned());
     }
 
-    /// The snapshot that a sound member's log stands on, if that log holds all that was applied since.
+    /// The snapshot that a sound member's log stands on, if that log holds all that was applied
+    /// since.
     fn snapshot_if_idle(&mut self, id: NodeId) -> Option<Index> {
         let is_busy = self.paused(id).is_some() || self.repairs_own_files(id);
         let node = self.node(id);
         let is_sound = !(is_busy || node.is_decayed || node.harmed || node.failing);
-        let running = node.running.as_ref().filter(|it| is_sound && it.is_open && it.storage.is_idle())?;
+        let running =
+            node.running.as_ref().filter(|it| is_sound && it.is_open && it.storage.is_idle())?;
         Some(running.storage.kept().snapshot)
     }
 
@@ -142,8 +161,10 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn schedule_repair_step(&mut self, id: NodeId) {
         let life = self.node(id).life;
-        self.events
-            .push(self.now + self.plan.election / STEPS_PER_ELECTION, Event::RepairStep { node: id, life });
+        self.events.push(
+            self.now + self.plan.election / STEPS_PER_ELECTION,
+            Event::RepairStep { node: id, life },
+        );
     }
 
     pub(super) fn repair_step(&mut self, id: NodeId, life: u64) {
@@ -153,14 +174,18 @@ impl<F: Family, S: Subject> World<F, S> {
         if self.paused(id).is_some() {
             return self.schedule_repair_step(id);
         }
-        let (node, interval) = (&self.nodes[id.0 as usize - 1], self.plan.election / STEPS_PER_ELECTION);
-        let Some(members) = node.running.as_ref().map(|running| running.replica().status().members) else {
+        let (node, interval) =
+            (&self.nodes[id.0 as usize - 1], self.plan.election / STEPS_PER_ELECTION);
+        let Some(members) = node.running.as_ref().map(|running| running.replica().status().members)
+        else {
             return;
         };
         let peers: Vec<NodeId> =
             members.all().filter(|peer| *peer != id && F::Protocol::REPAIR.is_some()).collect();
         let now = node.clock.shows(self.now);
-        let Some(effects) = self.own_files(id).map(|own| own.step(now, interval, &peers)) else { return };
+        let Some(effects) = self.own_files(id).map(|own| own.step(now, interval, &peers)) else {
+            return;
+        };
         if self.disk(id).died_at().is_some() {
             return self.disk_failed_with(id, "the power is off");
         }
@@ -170,7 +195,10 @@ impl<F: Family, S: Subject> World<F, S> {
         if self.repairs_own_files(id) {
             self.schedule_repair_step(id);
         }
-        effects.messages.into_iter().for_each(|(to, message)| self.send(id, to, Envelope::Service(message)));
+        effects
+            .messages
+            .into_iter()
+            .for_each(|(to, message)| self.send(id, to, Envelope::Service(message)));
         if effects.rewrites_files {
             self.with(id, |member, _| member.rewrite_files());
         }
@@ -186,9 +214,13 @@ impl<F: Family, S: Subject> World<F, S> {
                 && self.own_files(*id).is_some_and(|own| own.scrub())
             {
                 if self.now >= end {
-                    return self.broken((NEVER_LOST, format!("{id:?} still has damaged values in the end")));
+                    return self.broken((
+                        NEVER_LOST,
+                        format!("{id:?} still has damaged values in the end"),
+                    ));
                 }
-                // This scrub may have found new damage, and a server looks for marked files by the clock.
+                // This scrub may have found new damage, and a server looks for marked files by the
+                // clock.
                 self.schedule_repair_step(*id);
                 self.run_until(self.now + self.plan.election);
             }

@@ -1,7 +1,8 @@
-//! Members of an older release: it announces no feature level, and does not know the newer commands.
+//! Members of an older release: it announces no feature level, and does not know the newer
+//! commands.
 //!
-//! Such a member must never be sent one of them. A member that was rolled back may find one in its log or snapshot,
-//! and must stop then.
+//! Such a member must never be sent one of them. A member that was rolled back may find one in its
+//! log or snapshot, and must stop then.
 
 use std::time::Duration;
 
@@ -42,11 +43,17 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// A member of the older release has met a command or a snapshot that it does not know. It is upgraded.
+    /// A member of the older release has met a command or a snapshot that it does not know. It is
+    /// upgraded.
     pub(super) fn stop_as_older(&mut self, id: NodeId, error: &str) {
         self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {error}")));
-        if !self.node(id).is_rolled_back && self.ledger.members().is_none_or(|members| members.contains(id)) {
-            self.broken(("an older member is sent only what it knows", format!("{id:?} stops: {error}")));
+        if !self.node(id).is_rolled_back
+            && self.ledger.members().is_none_or(|members| members.contains(id))
+        {
+            self.broken((
+                "an older member is sent only what it knows",
+                format!("{id:?} stops: {error}"),
+            ));
         }
         self.counts.stopped += 1;
         self.change_release(id, false, self.plan.election);

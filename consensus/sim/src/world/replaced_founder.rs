@@ -1,17 +1,22 @@
-//! A trial in which the only founder of a restored cluster is replaced, and then starts with its old flags.
+//! A trial in which the only founder of a restored cluster is replaced, and then starts with its
+//! old flags.
 //!
-//! The operator removes the founder, and adds a new member at its address. But the process there still lists only itself,
-//! and its directory is empty or was restored as a cluster of one. The restore has changed the cluster ID and the
-//! replacement the member ID, so the peers that dial it have no ID in common with it. Two properties must hold:
+//! The operator removes the founder, and adds a new member at its address. But the process there
+//! still lists only itself, and its directory is empty or was restored as a cluster of one. The
+//! restore has changed the cluster ID and the replacement the member ID, so the peers that dial it
+//! have no ID in common with it. Two properties must hold:
 //!
 //! - An empty founder that hears these peers creates no cluster.
 //! - A founder that has started nevertheless reports the conflict when they dial it, or stops.
 //!
-//! The earlier restore is modelled by its one effect on the handshake, which is another cluster ID. Simulated connections
-//! lead to a member and not to an address, so the trial itself delivers the calls.
+//! The earlier restore is modelled by its one effect on the handshake, which is another cluster ID.
+//! Simulated connections lead to a member and not to an address, so the trial itself delivers the
+//! calls.
 
 use synod_core::NodeId;
-use synod_node::{Arrival, Caller, Edit, Guard, LoneFounder, MEMBERS_MAX, MemberChange, MemberRequest, Past};
+use synod_node::{
+    Arrival, Caller, Edit, Guard, LoneFounder, MEMBERS_MAX, MemberChange, MemberRequest, Past,
+};
 
 use super::node::Joined;
 use super::{CLUSTER, World};
@@ -57,8 +62,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Removes the founder, and adds a learner at its address that never starts. Returns that learner once the first of
-    /// the peers dials it.
+    /// Removes the founder, and adds a learner at its address that never starts. Returns that
+    /// learner once the first of the peers dials it.
     fn replace_founder(&mut self, peers: &[NodeId]) -> Option<NodeId> {
         self.take_down(FOUNDER);
         let is_removed = self.write_until(peers[0], |world| {
@@ -75,18 +80,24 @@ impl<F: Family, S: Subject> World<F, S> {
         self.node(successor).held_down = true;
         let peer_urls = self.node(successor).urls();
         let is_dialled = self.write_until(peers[0], |world| {
-            world.request_edit(Edit::Add { id: successor, peer_urls: peer_urls.clone(), is_learner: true });
+            world.request_edit(Edit::Add {
+                id: successor,
+                peer_urls: peer_urls.clone(),
+                is_learner: true,
+            });
             world.wants(peers[0], successor)
         });
         is_dialled.then_some(successor)
     }
 
     fn request_edit(&mut self, edit: Edit) {
-        let change = MemberChange { edit, guard: Guard::None, learners_max: MEMBERS_MAX, is_repeat: false };
+        let change =
+            MemberChange { edit, guard: Guard::None, learners_max: MEMBERS_MAX, is_repeat: false };
         self.ask_leaders(&MemberRequest::Change(change));
     }
 
-    /// The call of a peer for the successor. `None` if the peer's history has no identity, as under an older release.
+    /// The call of a peer for the successor. `None` if the peer's history has no identity, as under
+    /// an older release.
     fn call_for(&mut self, peer: NodeId, successor: NodeId) -> Option<Caller> {
         let greeting = self.greeting(peer, successor);
         let has_history = greeting.credentials?.has_history;

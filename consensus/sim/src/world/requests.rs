@@ -1,7 +1,7 @@
 //! Operators who change the members as clients of the server do, and the oracles for membership.
 //!
-//! Requests go to any member, and often contradict one that another member gets at the same moment. A new machine
-//! starts when a member would describe it to a joining process.
+//! Requests go to any member, and often contradict one that another member gets at the same moment.
+//! A new machine starts when a member would describe it to a joining process.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,8 @@ pub(super) struct Membership {
     at: Index,
     present: BTreeSet<NodeId>,
     removed: BTreeSet<NodeId>,
-    /// Those whose removal was asked of the protocol itself. A view can add and remove a member before any entry shows it.
+    /// Those whose removal was asked of the protocol itself. A view can add and remove a member
+    /// before any entry shows it.
     pub(super) dismissed: BTreeSet<NodeId>,
 }
 
@@ -53,8 +54,9 @@ impl<F: Family, S: Subject> World<F, S> {
     /// One request, or two that contradict each other.
     pub(super) fn request_changes(&mut self, draw: u64) {
         let Some((_, members)) = self.any_open(draw >> 16) else { return };
-        let pick =
-            |from: &BTreeSet<NodeId>| from.iter().copied().nth((draw >> 8) as usize % from.len().max(1));
+        let pick = |from: &BTreeSet<NodeId>| {
+            from.iter().copied().nth((draw >> 8) as usize % from.len().max(1))
+        };
         let can_grow = self.nodes.len() + 2 < MACHINES_MAX && members.voters.len() < VOTERS_MAX;
         let edits = match (draw % 8, pick(&members.learners), pick(&members.voters)) {
             (0 | 1, Some(learner), _) => vec![Edit::Promote(learner)],
@@ -83,8 +85,9 @@ impl<F: Family, S: Subject> World<F, S> {
             _ if members.voters.len() >= voters => return,
             _ if self.plan.is_automatic && self.nodes.len() < voters => {
                 let id = self.new_applicant(std::time::Duration::ZERO);
-                return self
-                    .fault(Some(id), FaultKind::Growth, FaultDuration::AMoment, || "applies".to_owned());
+                return self.fault(Some(id), FaultKind::Growth, FaultDuration::AMoment, || {
+                    "applies".to_owned()
+                });
             }
             Some(learner) => Edit::Promote(*learner),
             None if self.nodes.len() + 2 < MACHINES_MAX => self.addition(None, true, draw),
@@ -97,7 +100,8 @@ impl<F: Family, S: Subject> World<F, S> {
     fn addition(&mut self, twin: Option<NodeId>, is_learner: bool, draw: u64) -> Edit {
         let id = NodeId(self.nodes.len() as u64 + 1);
         self.add_machine(id, Joined::Requested);
-        let is_older = self.plan.faults.has(FaultKind::OlderRelease) && (draw >> 32).is_multiple_of(4);
+        let is_older =
+            self.plan.faults.has(FaultKind::OlderRelease) && (draw >> 32).is_multiple_of(4);
         let node = self.node(id);
         (node.address, node.held_down) = (twin.unwrap_or(id), true);
         if is_older {
@@ -110,7 +114,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let Some((id, _)) = self.any_open(draw >> 24) else { return };
         let guard = if draw.is_multiple_of(4) { Guard::None } else { Guard::Quorum };
         self.fault(Some(id), kind, FaultDuration::AMoment, || format!("is asked for {edit:?}"));
-        let request = MemberRequest::Change(MemberChange { edit, guard, learners_max: 2, is_repeat: false });
+        let request =
+            MemberRequest::Change(MemberChange { edit, guard, learners_max: 2, is_repeat: false });
         self.with(id, |member, now| member.request(now, request, None));
         self.asked_for = Some(FaultKind::Members);
         self.cue(Cue::Asked, self.leader().unwrap_or(id));
@@ -119,7 +124,8 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Starts the requested machines that this configuration names for the first time.
     pub(super) fn start_added(&mut self, latest: &Members) {
         for id in latest.all() {
-            if self.node(id).joined == Joined::Requested && self.node(id).known.addresses.is_empty() {
+            if self.node(id).joined == Joined::Requested && self.node(id).known.addresses.is_empty()
+            {
                 self.introduce(id, latest);
                 self.node(id).held_down = false;
                 self.events.push(self.now, Event::Start { node: id });
@@ -129,7 +135,8 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Tells a machine the addresses of these members, and its own.
     pub(super) fn introduce(&mut self, id: NodeId, members: &Members) {
-        let addresses = members.all().chain([id]).map(|other| (other, self.node(other).urls())).collect();
+        let addresses =
+            members.all().chain([id]).map(|other| (other, self.node(other).urls())).collect();
         self.node(id).known.addresses = addresses;
     }
 
@@ -143,7 +150,10 @@ impl<F: Family, S: Subject> World<F, S> {
         if let Some(back) =
             present.intersection(&self.membership.removed).next().filter(|_| self.has_requests())
         {
-            self.broken(("a removed member never returns", format!("{back:?} is a member again at {at:?}")));
+            self.broken((
+                "a removed member never returns",
+                format!("{back:?} is a member again at {at:?}"),
+            ));
         }
         let addresses: BTreeSet<NodeId> =
             present.iter().map(|id| self.nodes[id.0 as usize - 1].address).collect();
@@ -151,18 +161,20 @@ impl<F: Family, S: Subject> World<F, S> {
             let what = format!("two of {present:?} have one address at {at:?}");
             self.broken(("every member has an address of its own", what));
         }
-        let Membership { present: before, mut removed, dismissed, .. } = std::mem::take(&mut self.membership);
+        let Membership { present: before, mut removed, dismissed, .. } =
+            std::mem::take(&mut self.membership);
         removed.extend(before);
         removed.retain(|id| !present.contains(id));
         self.membership = Membership { at, present, removed, dismissed };
     }
 
-    /// Checks that the state of a leader that is up to date has the address of every member that was requested.
+    /// Checks that the state of a leader that is up to date has the address of every member that
+    /// was requested.
     pub(super) fn judge_addresses(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         let status = running.member.status();
-        let is_current =
-            matches!(status.role, Role::Leader | Role::Proposer) && status.applied == status.decided;
+        let is_current = matches!(status.role, Role::Leader | Role::Proposer)
+            && status.applied == status.decided;
         if !self.has_requests() || self.ledger.judging() != Judging::Places || !is_current {
             return;
         }
@@ -174,7 +186,10 @@ impl<F: Family, S: Subject> World<F, S> {
                 && stored.get(&member.0).is_none_or(|attributes| attributes.peer_urls.is_empty())
         };
         if let Some(member) = members.all().find(lacks) {
-            self.broken(("every member has an address of its own", format!("{id:?} has none of {member:?}")));
+            self.broken((
+                "every member has an address of its own",
+                format!("{id:?} has none of {member:?}"),
+            ));
         }
     }
 
@@ -184,7 +199,10 @@ impl<F: Family, S: Subject> World<F, S> {
             && self.membership.present.contains(&id)
             && self.ledger.judging() == Judging::Places
         {
-            self.broken(("no stop without a cause", format!("{id:?} stops as removed, and is a member")));
+            self.broken((
+                "no stop without a cause",
+                format!("{id:?} stops as removed, and is a member"),
+            ));
         }
         self.counts.departed += 1;
         self.take_down(id);
@@ -193,7 +211,8 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    /// Removed members that still run, although the cluster knows them and they know one of its voters.
+    /// Removed members that still run, although the cluster knows them and they know one of its
+    /// voters.
     pub(super) fn untold(&self) -> Vec<NodeId> {
         let voters = self.voters();
         let is_untold = |id: &NodeId| {

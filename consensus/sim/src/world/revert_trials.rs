@@ -1,6 +1,8 @@
-//! The last trial of a run with [reverts](super::reverts): one machine of a healthy cluster is reverted or cloned.
+//! The last trial of a run with [reverts](super::reverts): one machine of a healthy cluster is
+//! reverted or cloned.
 //!
-//! Unlike the reverts among the other faults, a trial also requires that the member notices, and returns to work.
+//! Unlike the reverts among the other faults, a trial also requires that the member notices, and
+//! returns to work.
 
 use synod_core::{Described, NodeId};
 use synod_node::Greeting;
@@ -14,7 +16,8 @@ use crate::subject::Subject;
 use crate::trace::FaultDuration;
 
 impl<F: Family, S: Subject> World<F, S> {
-    /// Takes a snapshot of the leader or of another voter, lets it work, and then uses the snapshot.
+    /// Takes a snapshot of the leader or of another voter, lets it work, and then uses the
+    /// snapshot.
     pub(super) fn run_revert_trial(&mut self, voters: &[NodeId]) {
         let id = match self.leader() {
             Some(leader) if self.rng.chance(0.5) => leader,
@@ -23,7 +26,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let Some(snapshot) = self.snapshot_machine(id) else { return };
         // The member's own writes use the command numbers that it will use again.
         let is_outlived = self.write_until(id, |world| world.is_outlived(&snapshot));
-        if !is_outlived || !self.passes(id, self.stands_behind(id)) || !self.is_outlived(&snapshot) {
+        if !is_outlived || !self.passes(id, self.stands_behind(id)) || !self.is_outlived(&snapshot)
+        {
             return;
         }
         let others: Vec<NodeId> = voters.iter().copied().filter(|other| *other != id).collect();
@@ -51,13 +55,16 @@ impl<F: Family, S: Subject> World<F, S> {
             let mut is_admitted = false;
             self.with(peer, |member, now| is_admitted = member.admit(now, greeting).is_ok());
             if is_admitted {
-                return self
-                    .broken(("a member has one process", format!("{peer:?} admits a clone of {id:?}")));
+                return self.broken((
+                    "a member has one process",
+                    format!("{peer:?} admits a clone of {id:?}"),
+                ));
             }
         }
     }
 
-    /// Only the replies are checked here. The peers may take commands of the reverted process, so the ledger ends.
+    /// Only the replies are checked here. The peers may take commands of the reverted process, so
+    /// the ledger ends.
     fn revert_with_connections(&mut self, snapshot: MachineSnapshot, others: &[NodeId]) {
         let id = snapshot.id;
         self.is_forked = true;
@@ -79,7 +86,10 @@ impl<F: Family, S: Subject> World<F, S> {
     fn expect_notice(&mut self, id: NodeId, others: &[NodeId]) -> bool {
         let has_stopped = self.write_until(others[0], |world| world.node(id).revert.is_none());
         if !has_stopped {
-            self.broken(("a revert is noticed", format!("{id:?} was reverted with its memory, and runs")));
+            self.broken((
+                "a revert is noticed",
+                format!("{id:?} was reverted with its memory, and runs"),
+            ));
         }
         has_stopped
     }
@@ -90,7 +100,8 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         let applied = self.stands_behind(others[0]).max(Some(0));
-        // Under PBFT the others may have to change the view several times, each with a longer timeout.
+        // Under PBFT the others may have to change the view several times, each with a longer
+        // timeout.
         let attempts = 1 + F::Protocol::liars_max(others.len() + 1);
         if !(0..attempts).any(|_| self.passes(id, applied)) {
             self.broken(("termination", format!("{id:?} commits nothing after its revert")));

@@ -1,7 +1,8 @@
-//! Reverts a running machine to a snapshot that includes its memory, so that the same process continues from an earlier
-//! moment.
+//! Reverts a running machine to a snapshot that includes its memory, so that the same process
+//! continues from an earlier moment.
 //!
-//! The reverted process is on a history of its own, so the ledger ignores it. Three properties must hold:
+//! The reverted process is on a history of its own, so the ledger ignores it. Three properties must
+//! hold:
 //!
 //! - It gives no false answer. Probes ask it for writes and reads from the moment of the revert.
 //! - It gets nothing from its peers, which [`World::judge_mounted`] checks.
@@ -43,7 +44,8 @@ pub(super) struct MachineSnapshot {
 }
 
 impl<F: Family, S: Subject> World<F, S> {
-    /// Takes a snapshot of a machine now, and reverts to it after `lasts`. In between, the member may restart.
+    /// Takes a snapshot of a machine now, and reverts to it after `lasts`. In between, the member
+    /// may restart.
     pub(super) fn plan_revert(&mut self, id: NodeId, lasts: Duration, draw: u64) {
         let Some(snapshot) = self.snapshot_machine(id) else { return };
         self.events.push(self.now + lasts, Event::Revert(Box::new(snapshot)));
@@ -81,10 +83,12 @@ impl<F: Family, S: Subject> World<F, S> {
         Some(MachineSnapshot { id, moment, files, clock, exchanges })
     }
 
-    /// Whether every other voter has seen the member after its snapshot, and would remember that after a restart.
+    /// Whether every other voter has seen the member after its snapshot, and would remember that
+    /// after a restart.
     pub(super) fn is_outlived(&mut self, snapshot: &MachineSnapshot) -> bool {
         let MachineSnapshot { id, files, .. } = snapshot;
-        let is_later = |seen: &Witnessed| seen.run.process != files.process || seen.promise > files.end;
+        let is_later =
+            |seen: &Witnessed| seen.run.process != files.process || seen.promise > files.end;
         let running = self.node(*id).running.as_ref();
         let copies_on_majority =
             running.is_some_and(|running| F::copies_on_majority(running.replica().protocol()));
@@ -105,10 +109,12 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn revert(&mut self, snapshot: MachineSnapshot, connections: Connections) {
         let MachineSnapshot { id, moment, mut files, clock, .. } = snapshot;
         self.fault(Some(id), FaultKind::Revert, FaultDuration::AMoment, || {
-            format!("is reverted with its memory; its connections are {connections:?}").to_lowercase()
+            format!("is reverted with its memory; its connections are {connections:?}")
+                .to_lowercase()
         });
         let mut copy = self.copy_process(moment);
-        // The timers and the faults of the second world have stayed there, and ordinary clients keep away.
+        // The timers and the faults of the second world have stayed there, and ordinary clients
+        // keep away.
         copy.running.wake_at = None;
         copy.running.mark_due = false;
         copy.running.is_open = false;
@@ -121,7 +127,8 @@ impl<F: Family, S: Subject> World<F, S> {
         let now = self.now;
         let node = self.node(id);
         node.mounted = Mounted::Stray(files.end.index, Box::new(own_volume));
-        node.revert = Some(Revert { connections, greeted_by: BTreeSet::new(), true_clock: node.clock });
+        node.revert =
+            Some(Revert { connections, greeted_by: BTreeSet::new(), true_clock: node.clock });
         node.clock = node.clock.set_to(now, clock);
         node.running = Some(copy.running);
 
@@ -192,16 +199,21 @@ impl<F: Family, S: Subject> World<F, S> {
     pub(super) fn stop_after_revert(&mut self, id: NodeId, stop: &Stop) {
         self.counts.stopped += 1;
         self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {stop}")));
-        let has_recorded_it = matches!(stop, Stop::Reverted) && self.node(id).disk.died_at().is_none();
-        // An asynchronous primary has applied the probes by itself, and a process with connections may have applied
-        // anything. The ledger cannot follow that, so these continue only in a trial, where the ledger may end.
+        let has_recorded_it =
+            matches!(stop, Stop::Reverted) && self.node(id).disk.died_at().is_none();
+        // An asynchronous primary has applied the probes by itself, and a process with connections
+        // may have applied anything. The ledger cannot follow that, so these continue only in a
+        // trial, where the ledger may end.
         let is_final = self.ledger.judging() == Judging::Places;
         let is_trial = self.epoch > 0;
         if !has_recorded_it || !is_final && !is_trial {
             return self.mount_own(id);
         }
         self.is_forked |= !is_final;
-        assert!(F::Protocol::REPAIR.is_some(), "only a member that can be repaired is asked to start again");
+        assert!(
+            F::Protocol::REPAIR.is_some(),
+            "only a member that can be repaired is asked to start again"
+        );
         self.crash(id, None, self.plan.election / 10);
         self.end_revert(id);
         let is_forked = self.is_forked;

@@ -85,7 +85,13 @@ impl Kinds {
 }
 
 impl<F: Family, S: Subject> World<F, S> {
-    pub(super) fn arrive(&mut self, flight: u64, from: NodeId, to: NodeId, body: Body<MessageOf<F>>) {
+    pub(super) fn arrive(
+        &mut self,
+        flight: u64,
+        from: NodeId,
+        to: NodeId,
+        body: Body<MessageOf<F>>,
+    ) {
         if let Some(until) = self.paused(to) {
             let turn = turn_after_pause(until, Waits::Packets);
             return self.events.push(turn, Event::Arrive { flight, from, to, body });
@@ -97,7 +103,10 @@ impl<F: Family, S: Subject> World<F, S> {
             Some("nobody is there")
         } else if flight <= self.node(from).flights_void {
             Some("the connection is closed")
-        } else if !self.wants(to, from) || self.is_orphaned(from, to) || self.is_broken_by_revert(from, to) {
+        } else if !self.wants(to, from)
+            || self.is_orphaned(from, to)
+            || self.is_broken_by_revert(from, to)
+        {
             self.close(from, to);
             Some("the connection is closed")
         } else {
@@ -112,14 +121,21 @@ impl<F: Family, S: Subject> World<F, S> {
             Body::Frame(bytes, sum) if crc32c::crc32c(&bytes) != sum => {
                 self.counts.frames_refused += 1;
                 let why = "the checksum is wrong";
-                self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
+                self.recorder.note(self.now, Some(from), || TraceKind::Lost {
+                    flight,
+                    from,
+                    to,
+                    why,
+                });
                 return;
             }
             Body::Frame(bytes, _) => match Envelope::decode_all(bytes) {
                 Ok(packet) => packet,
                 Err(error) => {
-                    return self
-                        .broken(("messages survive encoding", format!("{from:?} to {to:?}: {error}")));
+                    return self.broken((
+                        "messages survive encoding",
+                        format!("{from:?} to {to:?}: {error}"),
+                    ));
                 }
             },
         };
@@ -133,7 +149,11 @@ impl<F: Family, S: Subject> World<F, S> {
         {
             self.heard_by_liars.hear(from, message.clone());
         }
-        if self.node(to).running.as_ref().is_some_and(|running| running.member.accepts(from, &packet))
+        if self
+            .node(to)
+            .running
+            .as_ref()
+            .is_some_and(|running| running.member.accepts(from, &packet))
             && let Envelope::Service(message) = packet
         {
             return self.on_repair_message(from, to, message);
@@ -142,7 +162,11 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Whether the process ends at this packet, and whether before or after sending it.
-    pub(super) fn ends_at_this_send(&mut self, id: NodeId, packet: &Envelope<MessageOf<F>>) -> Option<Side> {
+    pub(super) fn ends_at_this_send(
+        &mut self,
+        id: NodeId,
+        packet: &Envelope<MessageOf<F>>,
+    ) -> Option<Side> {
         if !self.plan.faults.has(FaultKind::CrashPoint) {
             return None;
         }
@@ -158,7 +182,9 @@ impl<F: Family, S: Subject> World<F, S> {
         let side = sends.side;
         let kind = kind_of(&show_envelope(packet)).to_owned();
         let moment = if side == Side::Before { "before" } else { "after" };
-        self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("ends {moment} it sends {kind}")));
+        self.recorder.note(self.now, Some(id), || {
+            TraceKind::Fault(format!("ends {moment} it sends {kind}"))
+        });
         *self.counts.send_crashes.entry((moment, kind)).or_default() += 1;
         Some(side)
     }
@@ -179,7 +205,8 @@ impl<F: Family, S: Subject> World<F, S> {
             && let Some(promise) = F::promise(message, running.replica().protocol())
             && node.promised.back() != Some(&promise)
         {
-            // A promise can be lost without a crash: check earlier ones whenever a replica makes another.
+            // A promise can be lost without a crash: check earlier ones whenever a replica makes
+            // another.
             let protocol = running.replica().protocol();
             let forgot = node.promised.iter().find_map(|promised| F::forgot(promised, protocol));
             node.promised.push_back(promise);
@@ -187,7 +214,10 @@ impl<F: Family, S: Subject> World<F, S> {
                 node.promised.pop_front();
             }
             if let Some(what) = forgot.filter(|_| !node.harmed) {
-                self.broken(("promises are kept", format!("{from:?} has broken a promise: {what}")));
+                self.broken((
+                    "promises are kept",
+                    format!("{from:?} has broken a promise: {what}"),
+                ));
             }
         }
         self.post(from, to, packet);
@@ -207,7 +237,12 @@ impl<F: Family, S: Subject> World<F, S> {
         if !self.is_up(from, to) {
             self.tell_address(from, to);
             let why = "there is no connection";
-            return self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
+            return self.recorder.note(self.now, Some(from), || TraceKind::Lost {
+                flight,
+                from,
+                to,
+                why,
+            });
         }
         let is_bulk = matches!(packet, Envelope::Packet(Packet::Chunk(_)));
         let takes = match self.byte_takes[usize::from(is_bulk)] {
@@ -217,7 +252,12 @@ impl<F: Family, S: Subject> World<F, S> {
         match self.network.fate(self.now, from, to, Load { is_bulk, takes }) {
             PacketOutcome::Lost => {
                 let why = "on the way";
-                self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
+                self.recorder.note(self.now, Some(from), || TraceKind::Lost {
+                    flight,
+                    from,
+                    to,
+                    why,
+                });
             }
             PacketOutcome::Arrives { at, again, form } => {
                 if let Some(again) = again {
@@ -233,7 +273,11 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    pub(super) fn frame(&mut self, packet: &Envelope<MessageOf<F>>, form: Form) -> Body<MessageOf<F>> {
+    pub(super) fn frame(
+        &mut self,
+        packet: &Envelope<MessageOf<F>>,
+        form: Form,
+    ) -> Body<MessageOf<F>> {
         let bytes = packet.to_bytes();
         let sum = crc32c::crc32c(&bytes);
         self.stir(u64::from(sum));

@@ -1,8 +1,9 @@
 //! Checks that the state visible to clients never goes back, across restarts and cluster changes.
 //!
-//! Once its replica is [open](synod_replica::Opening), a member shows its local state to clients (serializable
-//! reads, watches). From then on it must have applied everything that it had shown before it stopped. The
-//! exception is a replica that no other could tell what was decided: it shows what its disk knew.
+//! Once its replica is [open](synod_replica::Opening), a member shows its local state to clients
+//! (serializable reads, watches). From then on it must have applied everything that it had shown
+//! before it stopped. The exception is a replica that no other could tell what was decided: it
+//! shows what its disk knew.
 
 use synod_core::{Index, NodeId};
 use synod_replica::Opening;
@@ -32,7 +33,8 @@ impl<F: Family, S: Subject> World<F, S> {
         running.is_open = true;
         let before = std::mem::replace(&mut node.shown_upto, applied);
         let owed = match opening {
-            // A restart may find a chain with more work and fewer blocks on its disk: the family checks that.
+            // A restart may find a chain with more work and fewer blocks on its disk: the family
+            // checks that.
             _ if finality == Finality::Probable => running.known,
             // A repair may have replaced a history that a failover has lost.
             _ if finality == Finality::Revocable && has_repairs => Index::ZERO,

@@ -1,5 +1,6 @@
-//! Trials of a cluster that has recovered: it keeps working while its disks or links are slow for a long time, a reset
-//! connection costs no election, and on a healthy cluster a killed leader is replaced without an election timeout.
+//! Trials of a cluster that has recovered: it keeps working while its disks or links are slow for a
+//! long time, a reset connection costs no election, and on a healthy cluster a killed leader is
+//! replaced without an election timeout.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ impl<F: Family, S: Subject> World<F, S> {
         if !is_plain || !self.plan.faults.has(kind) || self.violation.is_some() {
             return;
         }
-        let timeout = F::timing(&self.plan.options).map_or(self.plan.election, |(_, timeout)| timeout);
+        let timeout =
+            F::timing(&self.plan.options).map_or(self.plan.election, |(_, timeout)| timeout);
         match kind {
             FaultKind::SlowDisk => self.slow_down_disks(timeout),
             FaultKind::Delay => self.slow_down_links(timeout),
@@ -36,8 +38,9 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn slow_down_disks(&mut self, timeout: Duration) {
         let sync = self.rng.span(timeout / 10, timeout * 5);
-        self.recorder
-            .note(self.now, None, || TraceKind::Fault(format!("syncs take up to {sync:?} from now on")));
+        self.recorder.note(self.now, None, || {
+            TraceKind::Fault(format!("syncs take up to {sync:?} from now on"))
+        });
         let is_even = self.rng.chance(0.5);
         for node in &mut self.nodes {
             node.slow = if is_even { sync } else { self.rng.span(Duration::ZERO, sync) };
@@ -50,15 +53,17 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn slow_down_links(&mut self, timeout: Duration) {
         let delay = self.rng.span(timeout / 10, timeout);
-        self.recorder
-            .note(self.now, None, || TraceKind::Fault(format!("packets take {delay:?} from now on")));
+        self.recorder.note(self.now, None, || {
+            TraceKind::Fault(format!("packets take {delay:?} from now on"))
+        });
         self.network.rates.delay_min = delay;
         self.expect_progress(delay * 2, "slow links are not dead");
         self.network.rates = self.plan.calm;
         self.run_for(delay * 2);
     }
 
-    /// Checks that writes are committed, also after the leader's death, if each step takes this long.
+    /// Checks that writes are committed, also after the leader's death, if each step takes this
+    /// long.
     fn expect_progress(&mut self, step: Duration, property: &'static str) {
         let mut voters = self.voters();
         if !self.commits(voters[0], step) {
@@ -70,7 +75,9 @@ impl<F: Family, S: Subject> World<F, S> {
         if !self.commits(voters[0], step) {
             self.broken((
                 property,
-                format!("nothing is committed after the death of {leader:?}, with steps of {step:?}"),
+                format!(
+                    "nothing is committed after the death of {leader:?}, with steps of {step:?}"
+                ),
             ));
         }
         self.bring_up(leader);
@@ -84,7 +91,8 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn commits(&mut self, at: NodeId, step: Duration) -> bool {
         let before = self.ledger.len() as u64;
-        // Without a leader, proposers must first back off for longer than a round takes, in each slot.
+        // Without a leader, proposers must first back off for longer than a round takes, in each
+        // slot.
         let steps = if F::Protocol::COORDINATOR == Coordinator::Leader { 1 } else { 8 };
         (0..LIVENESS_ELECTIONS_MAX).any(|_| {
             self.submit(at);
@@ -97,14 +105,18 @@ impl<F: Family, S: Subject> World<F, S> {
     fn steady_leader(&mut self, timeout: Duration) -> Option<NodeId> {
         let leader = self.leader()?;
         self.run_for(timeout * 2);
-        let is_idle =
-            self.nodes.iter().all(|node| node.running.as_ref().is_some_and(|it| it.storage.is_idle()));
+        let is_idle = self
+            .nodes
+            .iter()
+            .all(|node| node.running.as_ref().is_some_and(|it| it.storage.is_idle()));
         (self.leader() == Some(leader) && is_idle && F::timing(&self.plan.options).is_some())
             .then_some(leader)
     }
 
     fn reset_the_leader(&mut self, timeout: Duration) -> Option<()> {
-        let leader = self.steady_leader(timeout).filter(|_| !self.plan.faults.has(FaultKind::MissingHint))?;
+        let leader = self
+            .steady_leader(timeout)
+            .filter(|_| !self.plan.faults.has(FaultKind::MissingHint))?;
         self.recorder.note(self.now, Some(leader), || {
             TraceKind::Fault("a proxy resets the connections to it".to_owned())
         });
@@ -121,8 +133,10 @@ impl<F: Family, S: Subject> World<F, S> {
         let uses_leases = self.node(leader).running.as_ref()?.replica().protocol().uses_leases();
         let (heartbeat, _) = F::timing(&self.plan.options)?;
         let has_margin = self.plan.disk.1 * 50 < timeout && heartbeat * 10 <= timeout;
-        (has_margin && !uses_leases && !self.plan.faults.has(FaultKind::MissingHint)).then_some(())?;
-        // Its last entries arrive after the end of its connections, as they do when a receiver is busy.
+        (has_margin && !uses_leases && !self.plan.faults.has(FaultKind::MissingHint))
+            .then_some(())?;
+        // Its last entries arrive after the end of its connections, as they do when a receiver is
+        // busy.
         self.network.rates.delay_step = heartbeat / 4;
         (0..3).for_each(|_| self.submit(leader));
         self.network.rates = self.plan.calm;

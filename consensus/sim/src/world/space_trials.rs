@@ -1,7 +1,9 @@
-//! Trials of a member whose data volume is nearly full, in a cluster that has recovered from all other faults.
+//! Trials of a member whose data volume is nearly full, in a cluster that has recovered from all
+//! other faults.
 //!
-//! It catches up with room for little more than what it has missed; a compaction frees space although only a part of the
-//! kept values can be rewritten at a time; further writes do not fill its memory; and it continues when there is room.
+//! It catches up with room for little more than what it has missed; a compaction frees space
+//! although only a part of the kept values can be rewritten at a time; further writes do not fill
+//! its memory; and it continues when there is room.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -25,7 +27,8 @@ impl<F: Family, S: Subject> World<F, S> {
         voters.sort_by_key(|id| Some(*id) == leader);
         // Damaged files are kept.
         let is_intact = |id: &NodeId| !self.nodes[id.0 as usize - 1].harmed;
-        let member = voters.iter().copied().filter(is_intact).find(|id| self.usage(*id).is_some())?;
+        let member =
+            voters.iter().copied().filter(is_intact).find(|id| self.usage(*id).is_some())?;
         let writer = *voters.last()?;
         // A member that has restarted since it raised its alarm leaves it to the operator.
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
@@ -102,8 +105,9 @@ impl<F: Family, S: Subject> World<F, S> {
     fn crowd(&mut self, id: NodeId, bytes: u64) -> Option<()> {
         let free = self.node(id).running.as_ref()?.replica().snapshot()?.bytes * 5 / 4 + bytes;
         self.node(id).disk.limit_data_volume(free);
-        self.recorder
-            .note(self.now, Some(id), || TraceKind::Fault(format!("its data volume has {free} free bytes")));
+        self.recorder.note(self.now, Some(id), || {
+            TraceKind::Fault(format!("its data volume has {free} free bytes"))
+        });
         Some(())
     }
 
@@ -113,8 +117,10 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// Proposes a command, and waits for its outcome.
     fn order(&mut self, writer: NodeId, command: SpaceCommand) -> Option<()> {
-        let payload =
-            S::space_command(&self.node(writer).running.as_ref()?.replica().machine().inner, command)?;
+        let payload = S::space_command(
+            &self.node(writer).running.as_ref()?.replica().machine().inner,
+            command,
+        )?;
         self.propose(writer, payload, None);
         for _ in 0..100 {
             self.run_for(self.plan.election / 50);

@@ -1,5 +1,6 @@
-//! What can be seen of a running simulation from outside: replicas with the records of their logs, packets under
-//! way, and cut links. Looking changes nothing: logs are read from a copy of their disk.
+//! What can be seen of a running simulation from outside: replicas with the records of their logs,
+//! packets under way, and cut links. Looking changes nothing: logs are read from a copy of their
+//! disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,8 +41,8 @@ pub struct MachineView<'a, F: Family, S: Subject> {
     pub waiting: Vec<&'a RecordOf<F>>,
 }
 
-/// The logs that were read, each with the life of its machine and the number of changes of its disk: a log is read
-/// again when one of these is another.
+/// The logs that were read, each with the life of its machine and the number of changes of its
+/// disk: a log is read again when one of these is another.
 pub type Logs<F> = BTreeMap<NodeId, ((u64, u64), Vec<RecordOf<F>>)>;
 
 /// A packet in progress.
@@ -70,7 +71,10 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// All machines. `logs` caches what was read from their disks.
-    pub fn stills<'a>(&'a self, logs: &'a mut Logs<F>) -> impl Iterator<Item = MachineView<'a, F, S>> {
+    pub fn stills<'a>(
+        &'a self,
+        logs: &'a mut Logs<F>,
+    ) -> impl Iterator<Item = MachineView<'a, F, S>> {
         for node in &self.nodes {
             let changes = node.disk.coverage().sites.iter().map(|(_, passed, _)| passed).sum();
             let now = (node.life, changes);
@@ -90,7 +94,8 @@ impl<F: Family, S: Subject> World<F, S> {
                 lies: self.plan.liars.contains(&node.id),
                 durable: durable.min(records.len()),
                 records,
-                waiting: running.map_or_else(Vec::new, |running| running.storage.waiting().collect()),
+                waiting: running
+                    .map_or_else(Vec::new, |running| running.storage.waiting().collect()),
             }
         })
     }

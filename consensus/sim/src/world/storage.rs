@@ -1,7 +1,8 @@
 //! The storage of a replica: the production log and snapshots, on a simulated disk with latency.
 //!
-//! It drives the server's [workers](synod_node::workers). A worker starts a write when it is free, and completes it
-//! (the sync) when the simulated time is over. So a crash in between finds bytes that are written and not synced.
+//! It drives the server's [workers](synod_node::workers). A worker starts a write when it is free,
+//! and completes it (the sync) when the simulated time is over. So a crash in between finds bytes
+//! that are written and not synced.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -101,8 +102,8 @@ pub(crate) struct DiskContents<P: Protocol, Z> {
 pub const CLUSTER: u64 = 0x5170;
 
 impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
-    /// Opens the disk. `noted` is the position that the previous process had noted, unless its machine lost
-    /// power since.
+    /// Opens the disk. `noted` is the position that the previous process had noted, unless its
+    /// machine lost power since.
     pub(crate) fn open(
         disk: &SimDisk,
         node: NodeId,
@@ -125,7 +126,10 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
         let log = OutlinedLog::new::<P>(log, &recovered.records);
         let is_whole = !matches!(recovered.condition, synod_core::repair::Condition::Damaged(_));
         let kept = DurableLog {
-            snapshot: recovered.snapshot.as_ref().map_or(Index::ZERO, |snapshot: &SnapshotRef| snapshot.at),
+            snapshot: recovered
+                .snapshot
+                .as_ref()
+                .map_or(Index::ZERO, |snapshot: &SnapshotRef| snapshot.at),
             records: if is_whole { recovered.records.len() } else { 0 },
             ..DurableLog::default()
         };

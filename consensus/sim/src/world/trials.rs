@@ -1,8 +1,8 @@
 //! Trials of a cluster that has recovered, with all of its voters running.
 //!
-//! The liveness phase shows progress on a quiet, fast network. These show what users need beyond that: a leader
-//! outlasts a pause that is shorter than the election timeout, and a member catches up over a narrow link while clients
-//! keep writing.
+//! The liveness phase shows progress on a quiet, fast network. These show what users need beyond
+//! that: a leader outlasts a pause that is shorter than the election timeout, and a member catches
+//! up over a narrow link while clients keep writing.
 
 use std::time::Duration;
 
@@ -41,8 +41,8 @@ impl<F: Family, S: Subject> World<F, S> {
             self.catch_up_under_load();
         }
         // The state machine reserves no room for the ballast of a narrow link's snapshots.
-        let has_volumes =
-            self.plan.faults.has(FaultKind::NearlyFull) && !self.plan.faults.has(FaultKind::Bandwidth);
+        let has_volumes = self.plan.faults.has(FaultKind::NearlyFull)
+            && !self.plan.faults.has(FaultKind::Bandwidth);
         // They take ten times as long as the rest of a run.
         if has_volumes && self.rng.chance(0.2) {
             self.run_space_trials();
@@ -59,23 +59,27 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         // Events that an earlier fault has delayed may still be outstanding.
-        let Some(replica) = self.node(leader).running.as_ref().map(|running| running.replica()) else {
+        let Some(replica) = self.node(leader).running.as_ref().map(|running| running.replica())
+        else {
             return;
         };
         let (status, (written, durable)) = (replica.status(), replica.log_marks());
         let mut voters = status.peers.iter().filter(|peer| status.members.is_voter(peer.id));
-        if written > durable || voters.any(|peer| peer.silent.is_none_or(|silent| silent > heartbeat * 5 / 4))
+        if written > durable
+            || voters.any(|peer| peer.silent.is_none_or(|silent| silent > heartbeat * 5 / 4))
         {
             return;
         }
         let (pause, voters) = ((timeout - heartbeat) / 2, self.voters());
-        self.recorder
-            .note(self.now, Some(leader), || TraceKind::Fault(format!("stands still for {pause:?}")));
+        self.recorder.note(self.now, Some(leader), || {
+            TraceKind::Fault(format!("stands still for {pause:?}"))
+        });
         self.stand_still(leader, pause);
         self.run_for(timeout);
         if self.leader() != Some(leader) && self.voters() == voters {
-            let what =
-                format!("{leader:?} is deposed after a pause of {pause:?}; the timeout is {timeout:?}");
+            let what = format!(
+                "{leader:?} is deposed after a pause of {pause:?}; the timeout is {timeout:?}"
+            );
             self.broken(("the election timeout is honoured", what));
         }
     }
@@ -86,12 +90,17 @@ impl<F: Family, S: Subject> World<F, S> {
         let [late, .., writer] = voters[..] else { return };
         self.take_down(late);
         (0..SNAPSHOT_ELECTIONS).for_each(|_| self.write_for_an_election(writer));
-        let running = self.nodes.iter().filter_map(|node| node.running.as_ref()?.replica().snapshot());
-        let bytes =
-            running.map(|snapshot| snapshot.bytes).max().unwrap_or_default().max(super::lives::BALLAST_BYTES);
+        let running =
+            self.nodes.iter().filter_map(|node| node.running.as_ref()?.replica().snapshot());
+        let bytes = running
+            .map(|snapshot| snapshot.bytes)
+            .max()
+            .unwrap_or_default()
+            .max(super::lives::BALLAST_BYTES);
         self.byte_takes = [Duration::ZERO, self.plan.election * SNAPSHOT_ELECTIONS / bytes as u32];
-        self.recorder
-            .note(self.now, Some(late), || TraceKind::Fault("returns over a narrow link".to_owned()));
+        self.recorder.note(self.now, Some(late), || {
+            TraceKind::Fault("returns over a narrow link".to_owned())
+        });
         self.bring_up(late);
         for _ in 0..2 * LIVENESS_ELECTIONS_MAX {
             let decided = self.ledger.len() as u64;
@@ -104,7 +113,10 @@ impl<F: Family, S: Subject> World<F, S> {
             }
         }
         let (has, decided) = (self.stands_behind(late).unwrap_or_default(), self.ledger.len());
-        self.broken(("a connected member catches up", format!("{late:?} has {has} of {decided} commands")));
+        self.broken((
+            "a connected member catches up",
+            format!("{late:?} has {has} of {decided} commands"),
+        ));
     }
 
     fn write_for_an_election(&mut self, at: NodeId) {

@@ -1,7 +1,8 @@
-//! The last trial of a run with volume snapshots: each member's volume is copied at another moment, and all are put back.
+//! The last trial of a run with volume snapshots: each member's volume is copied at another moment,
+//! and all are put back.
 //!
-//! The writes after the newest copy are lost, so the ledger ends. All members must continue from the newest copy by
-//! themselves, and the loss must be reported.
+//! The writes after the newest copy are lost, so the ledger ends. All members must continue from
+//! the newest copy by themselves, and the loss must be reported.
 
 use synod_core::{Head, Managed, NodeId, Protocol};
 use synod_node::Application;
@@ -17,7 +18,8 @@ use crate::subject::Subject;
 const CLOSE_WRITES: usize = 3;
 
 impl<F: Family, S: Subject> World<F, S> {
-    /// Copies the volumes one after the other while a client writes, and starts all members on the copies.
+    /// Copies the volumes one after the other while a client writes, and starts all members on the
+    /// copies.
     pub(super) fn put_all_volumes_back(&mut self, voters: &[NodeId]) {
         if F::Protocol::REPAIR.is_none() {
             return;
@@ -45,7 +47,8 @@ impl<F: Family, S: Subject> World<F, S> {
         self.expect_newest_copy(voters, &newest);
     }
 
-    /// Takes the last copy only a few writes after the others, so that no member has noted the others' progress.
+    /// Takes the last copy only a few writes after the others, so that no member has noted the
+    /// others' progress.
     fn put_close_copies_back(&mut self, voters: &[NodeId]) {
         let (&last, earlier) = voters.split_last().expect("a trial has three voters");
         let mut copies = Vec::new();
@@ -66,8 +69,8 @@ impl<F: Family, S: Subject> World<F, S> {
             self.swap_volume(id, volume);
         }
         // The members cannot tell this from a power failure, so no report is required.
-        let all_serve =
-            self.write_until(last, |world| voters.iter().all(|id| world.stands_behind(*id) > applied));
+        let all_serve = self
+            .write_until(last, |world| voters.iter().all(|id| world.stands_behind(*id) > applied));
         self.expect_all_to_serve(voters, all_serve);
     }
 
@@ -86,8 +89,8 @@ impl<F: Family, S: Subject> World<F, S> {
                 volume.noted = Noted::default();
             }
         }
-        // A copy that is made file by file may have a later `peers` than log. Then even the newest log counts as an
-        // older copy, and no member is left that could repair the others.
+        // A copy that is made file by file may have a later `peers` than log. Then even the newest
+        // log counts as an older copy, and no member is left that could repair the others.
         if self.rng.chance(0.4) {
             for (id, volume) in copies.iter_mut() {
                 if let Some(later) = self.node(*id).disk.contents("peers") {
@@ -103,13 +106,17 @@ impl<F: Family, S: Subject> World<F, S> {
             let head = world.node(*id).running.as_mut().and_then(|running| running.member.head());
             head.is_some_and(|head| head.last.at > newest.last.at)
         };
-        let all_serve = self.write_until(voters[0], |world| voters.iter().all(|id| has_passed(world, id)));
+        let all_serve =
+            self.write_until(voters[0], |world| voters.iter().all(|id| has_passed(world, id)));
         if let Some(id) = voters.iter().find(|id| self.contradicts(**id, newest)) {
             return self.broken(("durability", format!("{id:?} lacks writes of the newest copy")));
         }
         self.expect_all_to_serve(voters, all_serve);
         if self.counts.accepted_losses == 0 {
-            self.broken(("a loss is reported", "writes are lost, and no member says so".to_owned()));
+            self.broken((
+                "a loss is reported",
+                "writes are lost, and no member says so".to_owned(),
+            ));
         }
     }
 

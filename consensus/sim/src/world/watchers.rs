@@ -1,4 +1,5 @@
-//! Schedules the subject's watchers: they connect to a replica, poll it, and move to another when it fails.
+//! Schedules the subject's watchers: they connect to a replica, poll it, and move to another when
+//! it fails.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use super::{Event, World};
 use crate::family::Family;
 use crate::subject::{Subject, Watchers};
 
-/// Each cancellation gives a watcher a further timer, up to this many. They would multiply while a value is unreadable.
+/// Each cancellation gives a watcher a further timer, up to this many. They would multiply while a
+/// value is unreadable.
 const WATCHER_TIMERS: usize = 32;
 
 /// Every other watcher is slow: it polls only now and then.
@@ -40,17 +42,22 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn poll_watcher(&mut self, id: NodeId, watcher: usize) {
         let now = self.now;
-        if self.with_watchers(id, |watchers, machine| watchers.poll(watcher, now, machine)) == Some(false) {
+        if self.with_watchers(id, |watchers, machine| watchers.poll(watcher, now, machine))
+            == Some(false)
+        {
             self.watchers[watcher] = None;
-            let timers =
-                self.events.iter().filter(|it| matches!(it, Event::Watch { watcher: of } if *of == watcher));
+            let timers = self
+                .events
+                .iter()
+                .filter(|it| matches!(it, Event::Watch { watcher: of } if *of == watcher));
             if timers.count() < WATCHER_TIMERS {
                 self.events.push(now + Duration::from_millis(5), Event::Watch { watcher });
             }
         }
     }
 
-    /// A watcher reads its stream. As in the server, the member is then notified if watchers have to catch up.
+    /// A watcher reads its stream. As in the server, the member is then notified if watchers have
+    /// to catch up.
     fn poll_and_notify(&mut self, id: NodeId, watcher: usize) {
         self.poll_watcher(id, watcher);
         let are_lagging = self.with_watchers(id, |watchers, machine| watchers.are_lagging(machine));
@@ -66,7 +73,9 @@ impl<F: Family, S: Subject> World<F, S> {
         if let Some((id, life)) = self.watchers[watcher] {
             if self.node(id).running.is_some() && self.node(id).life == life {
                 if self.clients.rng.below(4) == 0 {
-                    self.with_watchers(id, |watchers, machine| watchers.request_progress(watcher, machine));
+                    self.with_watchers(id, |watchers, machine| {
+                        watchers.request_progress(watcher, machine)
+                    });
                     self.poll_and_notify(id, watcher);
                 } else if is_slow(watcher) {
                     self.poll_and_notify(id, watcher);
@@ -83,7 +92,9 @@ impl<F: Family, S: Subject> World<F, S> {
         };
         if !self.plan.liars.contains(&id)
             && self.is_judged(id)
-            && self.with_watchers(id, |watchers, machine| watchers.connect(watcher, machine)).is_some()
+            && self
+                .with_watchers(id, |watchers, machine| watchers.connect(watcher, machine))
+                .is_some()
         {
             self.watchers[watcher] = Some((id, self.node(id).life));
             self.poll_and_notify(id, watcher);

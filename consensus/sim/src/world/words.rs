@@ -39,12 +39,17 @@ pub(super) fn trap(Trap { skip, only, effect }: Trap) -> String {
 }
 
 pub(super) fn last_packet(packets: Packets, skip: u64) -> String {
-    let message = if packets == Packets::Rare { "rare message (such as a vote)" } else { "message" };
+    let message =
+        if packets == Packets::Rare { "rare message (such as a vote)" } else { "message" };
     format!("will crash at {}", coming(message, skip))
 }
 
 fn coming(event: &str, skip: u64) -> String {
-    if skip == 0 { format!("its next {event}") } else { format!("{event} number {} from now", skip + 1) }
+    if skip == 0 {
+        format!("its next {event}")
+    } else {
+        format!("{event} number {} from now", skip + 1)
+    }
 }
 
 /// Directed links, with both directions as one.

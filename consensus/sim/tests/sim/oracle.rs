@@ -1,4 +1,5 @@
-//! The oracle of scripts: each property fails with a mutant that breaks it, and holds in the same script without it.
+//! The oracle of scripts: each property fails with a mutant that breaks it, and holds in the same
+//! script without it.
 
 use synod_sim::families::{BackupFamily, CausalFamily, PbftFamily, RaftFamily};
 use synod_sim::family::Family;
@@ -15,7 +16,8 @@ fn run<F: Family>(cluster: &str, commands: &str) -> Result<(), ScriptError> {
 /// The violation that a mutant causes in a script which passes without the mutant.
 fn violation<F: Family>(cluster: &str, mutant: &str, commands: &str) -> String {
     assert_eq!(run::<F>(cluster, commands), Ok(()));
-    let error = run::<F>(&format!("{cluster} mutant={mutant}"), commands).expect_err("a property fails");
+    let error =
+        run::<F>(&format!("{cluster} mutant={mutant}"), commands).expect_err("a property fails");
     assert!(error.violated_property().is_some(), "{error}");
     error.problem
 }
@@ -47,17 +49,24 @@ fn a_term_has_one_leader() {
     let commands = "sync all; partition n1 / n3; timeout n1; sync n1; deliver n1 -> n2; deliver n2 -> n1; drop; \
                     restart n2; timeout n3; sync n3; deliver n3 -> n2; sync n2; deliver n2 -> n3";
     assert_eq!(
-        violation::<RaftFamily>(&format!("3 pre_vote=off {TIMEOUTS}"), "vote-before-disk", commands),
+        violation::<RaftFamily>(
+            &format!("3 pre_vote=off {TIMEOUTS}"),
+            "vote-before-disk",
+            commands
+        ),
         "election safety is violated: n1 and n3 were both elected in term 1"
     );
 }
 
 #[test]
 fn a_read_sees_earlier_commands() {
-    let commands =
-        "timeout n1; run 30ms; pause n1; run 400ms; submit n2 x; run 20ms; resume n1; read n1; run 1s";
+    let commands = "timeout n1; run 30ms; pause n1; run 400ms; submit n2 x; run 20ms; resume n1; read n1; run 1s";
     assert_eq!(
-        violation::<BackupFamily>(&format!("3 backup_timeout=50ms {TIMEOUTS}"), "read-unfenced", commands),
+        violation::<BackupFamily>(
+            &format!("3 backup_timeout=50ms {TIMEOUTS}"),
+            "read-unfenced",
+            commands
+        ),
         "linearizable reads is violated: n1 served read 1 without `x` (2#1), which n2 had applied before the read was \
          requested"
     );
@@ -69,8 +78,8 @@ fn asynchronous_replication_may_lose_a_command() {
     let cluster = format!("3 replication=async after_loss=serve clock_drift_max=10ms {TIMEOUTS}");
     let failover = "timeout n1; run 30ms; partition n1 / n2 n3; submit n1 x; run 1s; submit n2 y; run 50ms; read n2; run 50ms";
     assert_eq!(run::<BackupFamily>(&cluster, failover), Ok(()));
-    let error =
-        run::<BackupFamily>(&cluster, &format!("{failover}; converged n1 n2")).expect_err("they differ");
+    let error = run::<BackupFamily>(&cluster, &format!("{failover}; converged n1 n2"))
+        .expect_err("they differ");
     assert_eq!(error.problem, "convergence is violated: n2 has applied `y` (2#1), and n1 has not");
 }
 
@@ -79,7 +88,10 @@ fn an_old_primary_stops_deciding() {
     let cluster = format!("3 replication=async clock_drift_max=10ms {TIMEOUTS}");
     let commands = "timeout n1; run 30ms; pause n1; run 400ms; resume n1; submit n1 x; sync n1";
     let problem = violation::<BackupFamily>(&cluster, "no-fencing", commands);
-    assert!(problem.starts_with("fencing is violated: n1 decided a command in view 1, after "), "{problem}");
+    assert!(
+        problem.starts_with("fencing is violated: n1 decided a command in view 1, after "),
+        "{problem}"
+    );
 }
 
 #[test]
@@ -103,7 +115,8 @@ fn convergence_is_checked_on_demand() {
 /// Raft does not tolerate a lost disk, so the loss of `x` is no violation.
 #[test]
 fn a_wiped_disk_voids_the_guarantees() {
-    let commands = "run 1s; submit n1 x; settle; wipe n1; restart n1; run 1s; submit n1 y; read n1; settle";
+    let commands =
+        "run 1s; submit n1 x; settle; wipe n1; restart n1; run 1s; submit n1 y; read n1; settle";
     assert_eq!(run::<RaftFamily>(&format!("1 {TIMEOUTS}"), commands), Ok(()));
 }
 

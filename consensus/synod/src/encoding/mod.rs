@@ -1,6 +1,8 @@
-//! How an application's types are stored: with the names of their fields and variants, so that they can change.
+//! How an application's types are stored: with the names of their fields and variants, so that they
+//! can change.
 //!
-//! Release 0.2 used postcard, which has no names. That is still read, and written while a node of 0.2 is in the cluster.
+//! Release 0.2 used postcard, which has no names. That is still read, and written while a node of
+//! 0.2 is in the cluster.
 
 mod read;
 mod tag;
@@ -61,7 +63,10 @@ impl Format {
     }
 
     /// Reads what [`Format::append`] has written, and fails if `T` would ignore a part of it.
-    pub(crate) fn command<T: Serialize + DeserializeOwned>(self, bytes: &[u8]) -> Result<T, BoxError> {
+    pub(crate) fn command<T: Serialize + DeserializeOwned>(
+        self,
+        bytes: &[u8],
+    ) -> Result<T, BoxError> {
         if self == Format::Postcard {
             return from_postcard(bytes);
         }
@@ -74,7 +79,8 @@ impl Format {
     }
 }
 
-/// Fails if a value has lost a field by being decoded and encoded `again`. If it has also gained one, that may be an alias.
+/// Fails if a value has lost a field by being decoded and encoded `again`. If it has also gained
+/// one, that may be an alias.
 fn check_fields(original: &[u8], again: &[u8]) -> Result<(), tag::Error> {
     let (mut before, mut after) = (BTreeSet::new(), BTreeSet::new());
     if original != again {
@@ -108,9 +114,11 @@ fn undecodable<T>(error: impl std::fmt::Display) -> BoxError {
     format!("cannot decode a `{}`: {error}", type_name::<T>()).into()
 }
 
-/// Encodes a value with the names of its fields and variants, so that a later version of its type can read it.
+/// Encodes a value with the names of its fields and variants, so that a later version of its type
+/// can read it.
 ///
-/// Inside a state machine it writes the postcard format as long as the cluster has a node of Synod 0.2.
+/// Inside a state machine it writes the postcard format as long as the cluster has a node of Synod
+/// 0.2.
 ///
 /// # Panics
 /// If the value's `Serialize` fails.
@@ -124,7 +132,8 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 /// Decodes what [`encode`] of this or an earlier release has returned.
 ///
 /// # Errors
-/// If the bytes are not exactly one value of this type, or have a value for a field that a struct no longer has.
+/// If the bytes are not exactly one value of this type, or have a value for a field that a struct
+/// no longer has.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     match bytes.strip_prefix(MAGIC) {
         Some(named) => from_named(&mut Reader::new(named)),

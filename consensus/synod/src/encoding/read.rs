@@ -1,4 +1,5 @@
-//! Reads the [named format](super::tag). It drops no data: an unknown field is an error unless its value is empty.
+//! Reads the [named format](super::tag). It drops no data: an unknown field is an error unless its
+//! value is empty.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,8 @@ const DEPTH_MAX: usize = 256;
 pub(super) struct Reader<'de> {
     pub(super) rest: &'de [u8],
     depth: usize,
-    /// Whether a map was read whose type has not listed its fields, as with tagged enums and `flatten`.
+    /// Whether a map was read whose type has not listed its fields, as with tagged enums and
+    /// `flatten`.
     pub(super) has_unchecked_fields: bool,
 }
 
@@ -27,7 +29,9 @@ impl<'de> Reader<'de> {
 
     #[inline]
     fn take(&mut self, count: usize) -> Result<&'de [u8], Error> {
-        self.rest.split_off(..count).ok_or_else(|| Error::new("the data ends in the middle of a value"))
+        self.rest
+            .split_off(..count)
+            .ok_or_else(|| Error::new("the data ends in the middle of a value"))
     }
 
     #[inline]
@@ -100,7 +104,10 @@ impl<'de> Reader<'de> {
     }
 
     /// Reads the content of a list or a map, and its end.
-    fn enclosed<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+    fn enclosed<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let value = self.nested(read)?;
         if self.skip(tag::END) { Ok(value) } else { Err(too_many_items()) }
     }
@@ -179,7 +186,9 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
             return self.deserialize_any(visitor);
         }
         match f64::deserialize(self)? {
-            wide if wide.is_nan() || f64::from(wide as f32) == wide => visitor.visit_f32(wide as f32),
+            wide if wide.is_nan() || f64::from(wide as f32) == wide => {
+                visitor.visit_f32(wide as f32)
+            }
             wide => Err(Error::new(format_args!("{wide:e} does not fit into an f32"))),
         }
     }
@@ -193,7 +202,11 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         self.nested(|reader| visitor.visit_some(reader))
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -204,7 +217,11 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
-        if self.skip(tag::BYTE_LIST) { self.byte_list(visitor) } else { self.deserialize_any(visitor) }
+        if self.skip(tag::BYTE_LIST) {
+            self.byte_list(visitor)
+        } else {
+            self.deserialize_any(visitor)
+        }
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -219,7 +236,12 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         self.enclosed(|reader| visitor.visit_map(Fields { reader, name, fields }))
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         if self.skip(tag::MAP) {
             return self.enclosed(|reader| visitor.visit_enum(reader));
         }
@@ -235,7 +257,10 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 impl<'de> de::SeqAccess<'de> for Reader<'de> {
     type Error = Error;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
         if self.is_at(tag::END) { Ok(None) } else { seed.deserialize(self).map(Some) }
     }
 }
@@ -243,7 +268,10 @@ impl<'de> de::SeqAccess<'de> for Reader<'de> {
 impl<'de> de::MapAccess<'de> for Reader<'de> {
     type Error = Error;
 
-    fn next_key_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
+    fn next_key_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
         de::SeqAccess::next_element_seed(self, seed)
     }
 
@@ -295,7 +323,10 @@ struct Fields<'a, 'de> {
 impl<'de> de::MapAccess<'de> for Fields<'_, 'de> {
     type Error = Error;
 
-    fn next_key_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
+    fn next_key_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
         if self.reader.is_at(tag::END) {
             return Ok(None);
         }
@@ -319,7 +350,10 @@ impl<'de> de::SeqAccess<'de> for ByteList<'de> {
     type Error = Error;
 
     #[inline]
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Error> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Error> {
         self.0.split_off_first().map(|byte| seed.deserialize(Byte(*byte))).transpose()
     }
 
@@ -338,7 +372,11 @@ impl<'de> Deserializer<'de> for Byte {
         visitor.visit_u8(self.0)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         visitor.visit_newtype_struct(self)
     }
 

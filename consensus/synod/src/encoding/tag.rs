@@ -1,9 +1,11 @@
 //! The first byte of each value in the named format, and the format's error.
 //!
-//! A struct is a map from field names to values. A unit variant is its name, and any other variant a map from its name
-//! to its content. Lengths and large numbers are LEB128; everything else is little-endian.
+//! A struct is a map from field names to values. A unit variant is its name, and any other variant
+//! a map from its name to its content. Lengths and large numbers are LEB128; everything else is
+//! little-endian.
 
-/// Bytes below this are themselves a number. It and the next 31 are followed by a text of 0 to 31 bytes.
+/// Bytes below this are themselves a number. It and the next 31 are followed by a text of 0 to 31
+/// bytes.
 pub(super) const SHORT_TEXT: u8 = 0x80;
 pub(super) const UNIT: u8 = 0xa0;
 pub(super) const NONE: u8 = 0xa1;
@@ -38,7 +40,9 @@ impl Error {
     }
 
     pub(super) fn unknown_field(name: &str) -> Error {
-        Error::new(format_args!("it has a value for the field `{name}`, which this type does not have"))
+        Error::new(format_args!(
+            "it has a value for the field `{name}`, which this type does not have"
+        ))
     }
 }
 

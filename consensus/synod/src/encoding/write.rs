@@ -189,7 +189,13 @@ impl<'a> ser::Serializer for &'a mut Writer {
         self.serialize_seq(None)
     }
 
-    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<List<'a>, Error> {
+    fn serialize_tuple_variant(
+        self,
+        _: &str,
+        _: u32,
+        variant: &str,
+        _: usize,
+    ) -> Result<List<'a>, Error> {
         self.variant(variant)?;
         self.serialize_seq(None)
     }
@@ -205,12 +211,21 @@ impl<'a> ser::Serializer for &'a mut Writer {
     }
 
     #[inline]
-    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Self, Error> {
+    fn serialize_struct_variant(
+        self,
+        _: &str,
+        _: u32,
+        variant: &str,
+        _: usize,
+    ) -> Result<Self, Error> {
         self.variant(variant)?;
         self.serialize_map(None)
     }
 
-    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Written {
+    fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(
+        self,
+        entries: I,
+    ) -> Written {
         self.collect(tag::MAP, entries, |(key, value), writer| {
             key.serialize(&mut *writer)?;
             value.serialize(writer)
@@ -233,7 +248,8 @@ impl<'a> ser::Serializer for &'a mut Writer {
     }
 }
 
-/// A shortcut that the compiler decides. Other types that serialize as `u8` give the same bytes, more slowly.
+/// A shortcut that the compiler decides. Other types that serialize as `u8` give the same bytes,
+/// more slowly.
 #[inline]
 fn is_byte<T: ?Sized>() -> bool {
     matches!(std::any::type_name::<T>(), "u8" | "&u8")
@@ -274,7 +290,8 @@ impl List<'_> {
         self.has_only_bytes = false;
         if end > self.start {
             let out = &mut self.writer.out;
-            let tagged: Vec<u8> = out[self.start..end].iter().flat_map(|byte| [tag::BYTE, *byte]).collect();
+            let tagged: Vec<u8> =
+                out[self.start..end].iter().flat_map(|byte| [tag::BYTE, *byte]).collect();
             out.splice(self.start..end, tagged);
         }
     }

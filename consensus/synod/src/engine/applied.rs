@@ -1,12 +1,12 @@
 //! The file `applied`: the last applied index, for the next start from this directory.
 //!
-//! Each batch in the log records the index applied before it; only this file covers the last batches. It is written
-//! after each event loop iteration and never synced, so it survives a killed process; after a power cut the log's own
-//! index is used.
+//! Each batch in the log records the index applied before it; only this file covers the last
+//! batches. It is written after each event loop iteration and never synced, so it survives a killed
+//! process; after a power cut the log's own index is used.
 //!
-//! An index is written once all records up to it are durable, together with the log's sequence number at that time. So
-//! a log that ends before that number has lost records, and a member does not start from it. `synod recover` reads what
-//! is left, and ignores the file.
+//! An index is written once all records up to it are durable, together with the log's sequence
+//! number at that time. So a log that ends before that number has lost records, and a member does
+//! not start from it. `synod recover` reads what is left, and ignores the file.
 
 use std::fs::File;
 use std::io;
@@ -32,14 +32,22 @@ struct State {
 }
 
 impl AppliedFile {
-    /// Opens or creates the file for a log that continues with `sequence`; returns its index if it is valid.
+    /// Opens or creates the file for a log that continues with `sequence`; returns its index if it
+    /// is valid.
     ///
     /// # Errors
     /// If the file cannot be opened or created.
     pub fn open(directory: &Path, sequence: u64) -> io::Result<(AppliedFile, Index)> {
         let path = directory.join(NAME);
-        let open =
-            || File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
+        let open = || {
+            File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .mode(0o600)
+                .open(&path)
+        };
         let file = match open().and_then(|file| file.read_at(&mut [0; BYTES], 0).map(|_| file)) {
             // A write to a part of an unreadable sector would fail too.
             Err(error) if synod_wal::is_media_error(&error) => {
@@ -53,13 +61,15 @@ impl AppliedFile {
         Ok((AppliedFile(Mutex::new(state)), at))
     }
 
-    /// The index in the file, for a log that continues with `sequence`; zero if there is none or it is invalid.
+    /// The index in the file, for a log that continues with `sequence`; zero if there is none or it
+    /// is invalid.
     #[must_use]
     pub fn read(directory: &Path, sequence: u64) -> Index {
         File::open(directory.join(NAME)).map_or(Index::ZERO, |file| position(&file, sequence))
     }
 
-    /// All records before this sequence number were durable once; zero if the file is missing or invalid.
+    /// All records before this sequence number were durable once; zero if the file is missing or
+    /// invalid.
     #[must_use]
     pub fn synced_before(directory: &Path) -> u64 {
         File::open(directory.join(NAME))
@@ -126,7 +136,8 @@ fn encode(at: Index, sequence: u64) -> [u8; BYTES] {
 
 fn decode(bytes: &[u8; BYTES]) -> Option<(Index, u64)> {
     let (numbers, sum) = bytes.split_at(16);
-    let number = |at: usize| u64::from_le_bytes(numbers[at..at + 8].try_into().expect("eight bytes"));
+    let number =
+        |at: usize| u64::from_le_bytes(numbers[at..at + 8].try_into().expect("eight bytes"));
     (crc32c::crc32c(numbers).to_le_bytes() == *sum).then(|| (Index(number(0)), number(8)))
 }
 
@@ -134,8 +145,8 @@ fn decode(bytes: &[u8; BYTES]) -> Option<(Index, u64)> {
 mod tests {
     use super::*;
 
-    /// An index is written once its records are durable and read back; it is ignored if the log is behind it or the
-    /// file is damaged.
+    /// An index is written once its records are durable and read back; it is ignored if the log is
+    /// behind it or the file is damaged.
     #[test]
     fn positions_are_found_again() {
         let directory = tempfile::tempdir().expect("a directory");

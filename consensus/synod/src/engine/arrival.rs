@@ -1,6 +1,7 @@
 //! The peer port of a process that is not a member yet.
 //!
-//! It notes the members that dial it: they reveal a cluster that has outgrown this process's list of founders.
+//! It notes the members that dial it: they reveal a cluster that has outgrown this process's list
+//! of founders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use tokio::sync::oneshot;
 
 use super::Pages;
 
-/// How long the only founder listens before it creates its cluster. Members dial a closed port ten times a second.
+/// How long the only founder listens before it creates its cluster. Members dial a closed port ten
+/// times a second.
 const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(400);
 
 /// Peer ports that admit nobody.
@@ -54,7 +56,8 @@ impl ArrivalPort {
         self.transport.close().await;
     }
 
-    /// For the only founder of a cluster, which has nobody to ask: listens, and returns what the callers show.
+    /// For the only founder of a cluster, which has nobody to ask: listens, and returns what the
+    /// callers show.
     pub async fn listen(
         identity: Identity,
         listeners: Vec<PeerListener>,

@@ -1,4 +1,5 @@
-//! The member's disk threads, one for each of the [workers](synod_node::workers), with their queues and metrics.
+//! The member's disk threads, one for each of the [workers](synod_node::workers), with their queues
+//! and metrics.
 //!
 //! After a worker's error its thread reports it and ends, and nothing is acknowledged any more.
 
@@ -27,8 +28,8 @@ const ROOM_RETRY: Duration = Duration::from_millis(100);
 /// After this idle time, the log writes the proof that its last batch was durable.
 const IDLE: Duration = Duration::from_millis(300);
 
-/// The niceness of the snapshot thread. Clients should not wait for a snapshot, but the log grows until it is saved;
-/// this niceness leaves the thread a quarter of a contended core.
+/// The niceness of the snapshot thread. Clients should not wait for a snapshot, but the log grows
+/// until it is saved; this niceness leaves the thread a quarter of a contended core.
 const SAVER_NICENESS: i32 = 5;
 
 /// A job for the snapshot thread.
@@ -49,7 +50,8 @@ pub(crate) struct DiskThreads<R, F> {
 }
 
 impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
-    /// Starts the threads of the member `name` for the files in `dirs`: those of the state and of the log.
+    /// Starts the threads of the member `name` for the files in `dirs`: those of the state and of
+    /// the log.
     ///
     /// # Errors
     /// If a thread cannot be started.
@@ -78,14 +80,21 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
         let mut saver = Saver { worker, queue: snapshot_queue.clone(), inbox, numbers };
         let thread = |role: &str| std::thread::Builder::new().name(format!("{role}-{name}"));
         let threads = vec![
-            thread("log")
-                .spawn(guarded(panicked.clone(), move || log_keeper.run(LogWorker::new(log), &jobs)))?,
+            thread("log").spawn(guarded(panicked.clone(), move || {
+                log_keeper.run(LogWorker::new(log), &jobs)
+            }))?,
             thread("snap").spawn(guarded(panicked, move || {
                 priority::lower(SAVER_NICENESS);
                 saver.run();
             }))?,
         ];
-        Ok(DiskThreads { log: log_queue, gathered: Vec::new(), applied, snapshots: snapshot_queue, threads })
+        Ok(DiskThreads {
+            log: log_queue,
+            gathered: Vec::new(),
+            applied,
+            snapshots: snapshot_queue,
+            threads,
+        })
     }
 
     /// Appends records with the next [`DiskThreads::begin`]; `Durable(upto)` follows.
@@ -93,7 +102,8 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
         self.gathered.push(LogJob::Append(records, upto));
     }
 
-    /// Records for a restart that the state machine has applied up to `at`, by records up to `written`.
+    /// Records for a restart that the state machine has applied up to `at`, by records up to
+    /// `written`.
     pub(crate) fn applied(&self, at: Index, written: Lsn) {
         self.applied.applied(at, written);
     }
@@ -103,8 +113,8 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
         self.gathered.push(LogJob::Then(Box::new(what)));
     }
 
-    /// Truncates the log to the saved snapshot at `at`, with the next [`DiskThreads::begin`]; `Checkpointed(at, upto)`
-    /// follows.
+    /// Truncates the log to the saved snapshot at `at`, with the next [`DiskThreads::begin`];
+    /// `Checkpointed(at, upto)` follows.
     pub(crate) fn checkpoint(&mut self, at: Index, records: Vec<R>, upto: Lsn) {
         self.gathered.push(LogJob::Checkpoint(at, records, upto));
     }
@@ -115,7 +125,8 @@ impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
     }
 
     /// Truncates the log to the saved snapshot at `at`; `records` replace everything before
-    /// [`DiskThreads::begin_checkpoint`]. `Checkpointed(at, ..)` follows, if there is enough disk space.
+    /// [`DiskThreads::begin_checkpoint`]. `Checkpointed(at, ..)` follows, if there is enough disk
+    /// space.
     pub(crate) fn finish_checkpoint(&mut self, at: Index, records: Vec<R>) {
         self.gathered.push(LogJob::FinishCheckpoint(at, records));
     }
@@ -264,7 +275,9 @@ impl<F, W> LogKeeper<F, W> {
                 match worker.start(self)? {
                     Step::Idle => {}
                     Step::Busy => {
-                        self.numbers.log_bytes.store(worker.log().statistics().bytes, Ordering::Relaxed);
+                        self.numbers
+                            .log_bytes
+                            .store(worker.log().statistics().bytes, Ordering::Relaxed);
                         worker.finish(self)?;
                     }
                     Step::NoRoom if queue.is_closed() => return Ok(()),
@@ -276,15 +289,18 @@ impl<F, W> LogKeeper<F, W> {
                 }
             }
             // A mark takes a sync, for which the next write may have to wait.
-            patience = Some(if has_room { IDLE.max(self.last_syncs[2] * 10) } else { Duration::ZERO });
+            patience =
+                Some(if has_room { IDLE.max(self.last_syncs[2] * 10) } else { Duration::ZERO });
         }
     }
 
     /// Measures the size of the files. It is informative only, so unreadable files count as empty.
     fn measure(&self) {
         let entries = self.dirs.iter().flat_map(std::fs::read_dir).flatten().flatten();
-        let bytes =
-            entries.filter_map(|entry| entry.metadata().ok()).filter(|it| it.is_file()).map(|it| it.len());
+        let bytes = entries
+            .filter_map(|entry| entry.metadata().ok())
+            .filter(|it| it.is_file())
+            .map(|it| it.len());
         self.numbers.directory_bytes.store(bytes.sum(), Ordering::Relaxed);
     }
 }
@@ -320,7 +336,9 @@ impl<F, W> LogHost for LogKeeper<F, W> {
         let (took, [_, second, third]) = (self.started.elapsed(), self.last_syncs);
         self.numbers.log_sync.observe(took);
         self.last_syncs = [second, third, took];
-        self.numbers.sync_micros.store(took.min(second).min(third).as_micros() as u64, Ordering::Relaxed);
+        self.numbers
+            .sync_micros
+            .store(took.min(second).min(third).as_micros() as u64, Ordering::Relaxed);
     }
 }
 
@@ -359,7 +377,12 @@ impl<F: Frozen, W> Saver<F, W> {
         if let DiskEvent::Saved(snapshot) = &event {
             self.numbers.snapshot_save.observe(took);
             let took_ms = took.as_millis() as u64;
-            tracing::info!(index = snapshot.at.0, bytes = snapshot.bytes, took_ms, "saved snapshot");
+            tracing::info!(
+                index = snapshot.at.0,
+                bytes = snapshot.bytes,
+                took_ms,
+                "saved snapshot"
+            );
         } else if matches!(event, DiskEvent::SaveFailed) {
             self.numbers.snapshot_failures.fetch_add(1, Ordering::Relaxed);
         }

@@ -23,7 +23,11 @@ fn events(inbox: &Inbox<()>, wanted: usize) -> Vec<Event<()>> {
     while all.len() < wanted {
         let mut events = Vec::new();
         inbox.drain(&mut events);
-        all.extend(events.into_iter().filter(|event| matches!(event, Event::Disk(_) | Event::DiskFailed(_))));
+        all.extend(
+            events
+                .into_iter()
+                .filter(|event| matches!(event, Event::Disk(_) | Event::DiskFailed(_))),
+        );
         std::thread::yield_now();
     }
     all
@@ -56,7 +60,8 @@ fn start(disk: &Arc<SimDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox<()>>) {
     (threads.expect("threads"), inbox)
 }
 
-/// Records reported as durable exist after the threads ended, above the snapshot of the last checkpoint.
+/// Records reported as durable exist after the threads ended, above the snapshot of the last
+/// checkpoint.
 #[test]
 fn records_snapshots_and_checkpoints_are_kept() {
     let disk = Arc::new(SimDisk::new(0));
@@ -65,13 +70,18 @@ fn records_snapshots_and_checkpoints_are_kept() {
     threads.begin();
     assert!(matches!(notices(&inbox, 1)[..], [DiskEvent::Durable(Lsn(2))]));
     threads.save(Index(5), Text(b"state"));
-    assert!(matches!(&notices(&inbox, 1)[..], [DiskEvent::Saved(it)] if it.at == Index(5) && it.bytes == 5));
+    assert!(
+        matches!(&notices(&inbox, 1)[..], [DiskEvent::Saved(it)] if it.at == Index(5) && it.bytes == 5)
+    );
     threads.checkpoint(Index(5), vec![3], Lsn(2));
     threads.append(vec![4], Lsn(3));
     threads.begin();
     let heard = notices(&inbox, 2);
     assert!(
-        matches!(heard[..], [DiskEvent::Checkpointed(Index(5), Lsn(2)), DiskEvent::Durable(Lsn(3))]),
+        matches!(
+            heard[..],
+            [DiskEvent::Checkpointed(Index(5), Lsn(2)), DiskEvent::Durable(Lsn(3))]
+        ),
         "{heard:?}"
     );
     threads.finish();
@@ -80,7 +90,8 @@ fn records_snapshots_and_checkpoints_are_kept() {
     assert_eq!(found.snapshot.map(|it| it.at()), Some(Index(5)));
 }
 
-/// Messages that wait for records are sent once a power cut cannot lose the records, and never if the disk fails.
+/// Messages that wait for records are sent once a power cut cannot lose the records, and never if
+/// the disk fails.
 #[test]
 fn messages_wait_for_the_disk() {
     let disk = Arc::new(SimDisk::new(0));
@@ -93,7 +104,8 @@ fn messages_wait_for_the_disk() {
         threads.begin();
         let kept = said.recv().expect("the promise is kept");
         kept.power_cut(Loss::Everything);
-        let (_, found) = Log::open(Arc::new(kept), IDENTITY, LogOptions::default()).expect("opened again");
+        let (_, found) =
+            Log::open(Arc::new(kept), IDENTITY, LogOptions::default()).expect("opened again");
         assert_eq!(found.records.len() as u64, number, "what it was promised upon is there");
     }
     // Nothing is waiting for a sync, so it is sent at once.
@@ -112,7 +124,8 @@ fn messages_wait_for_the_disk() {
     assert!(said.recv().is_err(), "dropped unsaid");
 }
 
-/// The answer to a message that waited for records cannot reach the node before the report that they are durable.
+/// The answer to a message that waited for records cannot reach the node before the report that
+/// they are durable.
 #[test]
 fn the_node_hears_before_the_peers() {
     let (mut threads, inbox) = start(&Arc::new(SimDisk::new(0)));

@@ -16,8 +16,8 @@ use super::inbox::{Answer, Event, Inbox};
 use super::shared::{Counters, Shared, Signals};
 use super::turn::Turn;
 use super::{
-    DiskNumbers, Error, Failure, MemberChange, MemberReply, MemberRequest, NodeStatus, Pages, Parts, Place,
-    Service, Stop,
+    DiskNumbers, Error, Failure, MemberChange, MemberReply, MemberRequest, NodeStatus, Pages,
+    Parts, Place, Service, Stop,
 };
 
 /// The handle of an engine whose clients wait for commands as `W`; cheap to clone.
@@ -53,8 +53,8 @@ impl<W: Send + 'static> Engine<W> {
         }))
     }
 
-    /// Restores the state machine, starts the disk threads and the connections, and returns the event loop. That should
-    /// be spawned as a task, and runs until [`Engine::stop`] or a failure.
+    /// Restores the state machine, starts the disk threads and the connections, and returns the
+    /// event loop. That should be spawned as a task, and runs until [`Engine::stop`] or a failure.
     ///
     /// # Errors
     /// If a thread cannot be started, or the state machine cannot read its snapshot.
@@ -70,7 +70,8 @@ impl<W: Send + 'static> Engine<W> {
         let (inbox, numbers) = (self.0.inbox.clone(), self.0.disk.clone());
         let files = parts.log.disk();
         let log = synod_wal::OutlinedLog::new::<P>(parts.log, &found.records);
-        let disk = DiskThreads::start(&parts.name, parts.directories, log, parts.applied, inbox, numbers);
+        let disk =
+            DiskThreads::start(&parts.name, parts.directories, log, parts.applied, inbox, numbers);
         let host = EngineHost {
             transport,
             disk: disk.map_err(Error::Thread)?,
@@ -79,7 +80,8 @@ impl<W: Send + 'static> Engine<W> {
             low_priority_since: None,
             files,
         };
-        let node = Node::<P, _, _>::open(config, settings, peers, found, machine, host, || self.now());
+        let node =
+            Node::<P, _, _>::open(config, settings, peers, found, machine, host, || self.now());
         Ok(Turn::new(node.map_err(Stop::from)?, parts.slow_apply).run())
     }
 
@@ -164,13 +166,16 @@ impl<W: Send + 'static> Engine<W> {
         self.ask(Event::Peers).await.unwrap_or_default()
     }
 
-    /// Looks at the protocol in the event loop. `None` if the protocol is not a `P`, or the member has stopped.
+    /// Looks at the protocol in the event loop. `None` if the protocol is not a `P`, or the member
+    /// has stopped.
     pub async fn inspect<P: 'static, T: Send + 'static>(
         &self,
         look: impl FnOnce(&P) -> T + Send + 'static,
     ) -> Option<T> {
         let (answer, answered) = oneshot::channel();
-        self.push(Event::Inspect(Box::new(|protocol| drop(answer.send(protocol.downcast_ref().map(look))))));
+        self.push(Event::Inspect(Box::new(|protocol| {
+            drop(answer.send(protocol.downcast_ref().map(look)))
+        })));
         answered.await.ok()?
     }
 
@@ -197,7 +202,8 @@ impl<W: Send + 'static> Engine<W> {
         self.ask(Event::Snapshot).await
     }
 
-    /// Replaces the log and the snapshot by new files, from memory: for damage that was found in them.
+    /// Replaces the log and the snapshot by new files, from memory: for damage that was found in
+    /// them.
     pub fn rewrite_files(&self) {
         self.push(Event::RewriteFiles);
     }

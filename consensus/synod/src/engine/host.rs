@@ -1,4 +1,5 @@
-//! The engine as the node's host: peers over TCP, the log on its own thread, clients that wait on channels.
+//! The engine as the node's host: peers over TCP, the log on its own thread, clients that wait on
+//! channels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,8 +49,9 @@ impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
                 }
             });
         }
-        let parse =
-            |urls: &[String]| urls.iter().filter_map(|url| Address::parse("peer-urls", url).ok()).collect();
+        let parse = |urls: &[String]| {
+            urls.iter().filter_map(|url| Address::parse("peer-urls", url).ok()).collect()
+        };
         let mut addresses: BTreeMap<NodeId, Vec<Address>> =
             peers.addresses.iter().map(|(id, urls)| (*id, parse(urls))).collect();
         let mut cluster = self.shared.cluster.write();
@@ -72,7 +74,9 @@ impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
                 cluster.in_force.clone_from(in_force);
                 cluster.joining = latest.all().filter(|id| !in_force.contains(*id)).collect();
             }
-            Report::Published => self.shared.signals.send_modify(|signals| signals.is_published = true),
+            Report::Published => {
+                self.shared.signals.send_modify(|signals| signals.is_published = true)
+            }
             Report::Expiring(..) => _ = counters.leases_expired.fetch_add(1, Relaxed),
             Report::LeaderSuspected => _ = counters.leader_suspicions.fetch_add(1, Relaxed),
             Report::FalseSuspicion => _ = counters.false_suspicions.fetch_add(1, Relaxed),
@@ -80,7 +84,10 @@ impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
             Report::RolledBack => _ = counters.rollbacks.fetch_add(1, Relaxed),
             Report::LossAccepted => _ = counters.accepted_losses.fetch_add(1, Relaxed),
             Report::HandingOver => _ = counters.handovers.fetch_add(1, Relaxed),
-            Report::Proposed(_) | Report::Refused(..) | Report::Declined(_) | Report::Configured(..) => {}
+            Report::Proposed(_)
+            | Report::Refused(..)
+            | Report::Declined(_)
+            | Report::Configured(..) => {}
         }
     }
 }
@@ -92,7 +99,12 @@ impl<P: Protocol, S: Service> Callers for EngineHost<P, S> {
     type Waiter = Answer<()>;
     type Requester = Answer<MemberReply>;
 
-    fn written(&mut self, writer: S::Writer, payload_bytes: usize, outcome: Result<Self::Reply, Failure>) {
+    fn written(
+        &mut self,
+        writer: S::Writer,
+        payload_bytes: usize,
+        outcome: Result<Self::Reply, Failure>,
+    ) {
         self.service.written(writer, payload_bytes, outcome);
     }
 

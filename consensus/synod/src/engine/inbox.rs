@@ -1,14 +1,15 @@
 //! The node's event queue, with one waker for all events.
 //!
-//! The replica refuses proposals beyond its limits. Peers' messages are limited by what their connections read
-//! between two event loop iterations, and the disk reports only on jobs it was given.
+//! The replica refuses proposals beyond its limits. Peers' messages are limited by what their
+//! connections read between two event loop iterations, and the disk reports only on jobs it was
+//! given.
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::{Lsn, NodeId, Peer};
 use synod_node::{
-    Caller, Credentials, DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest, Place,
-    Rejection,
+    Caller, Credentials, DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest,
+    Place, Rejection,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -86,7 +87,8 @@ struct Queue<W> {
 
 impl<W> Default for Inbox<W> {
     fn default() -> Self {
-        let queue = Queue { events: Vec::new(), is_woken: false, awaits_disk: false, closed: false };
+        let queue =
+            Queue { events: Vec::new(), is_woken: false, awaits_disk: false, closed: false };
         Inbox { queue: Mutex::new(queue), arrived: Notify::new() }
     }
 }
@@ -166,8 +168,8 @@ mod tests {
         arrived.poll(&mut Context::from_waker(Waker::noop())) == Poll::Ready(())
     }
 
-    /// Disk reports wake a node that waits for them, also if they came first, and no other. All other events wake the
-    /// node, which then also finds the disk reports.
+    /// Disk reports wake a node that waits for them, also if they came first, and no other. All
+    /// other events wake the node, which then also finds the disk reports.
     #[test]
     fn the_disk_wakes_only_a_waiting_node() {
         let inbox = Inbox::<()>::default();

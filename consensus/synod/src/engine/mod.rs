@@ -1,11 +1,13 @@
-//! The event loop, disk threads and peer connections of one node, for any state machine and protocol.
+//! The event loop, disk threads and peer connections of one node, for any state machine and
+//! protocol.
 //!
-//! [`Node`](crate::Node) and the etcd store are both written against this module. Use it directly only if you need what
-//! the store needs: clients on the node's own thread, commands as bytes, snapshots that are written in the background,
-//! leases, or a layout of the data directory of your own.
+//! [`Node`](crate::Node) and the etcd store are both written against this module. Use it directly
+//! only if you need what the store needs: clients on the node's own thread, commands as bytes,
+//! snapshots that are written in the background, leases, or a layout of the data directory of your
+//! own.
 //!
-//! Create an [`Engine`], open the [`Directory`], and pass the [`Parts`] to [`Engine::start`] within a single-threaded Tokio
-//! runtime. A [`Service`] receives the outcomes of commands.
+//! Create an [`Engine`], open the [`Directory`], and pass the [`Parts`] to [`Engine::start`] within
+//! a single-threaded Tokio runtime. A [`Service`] receives the outcomes of commands.
 
 mod applied;
 mod arrival;
@@ -29,8 +31,8 @@ use synod_core::{Index, Protocol, Recovered, Time, WireError};
 use synod_net::{FRAME_BYTES_MAX, Identity, PageFuture, PeerListener};
 pub use synod_node::workers::{FileGuard, Intake};
 pub use synod_node::{
-    Application, Detection, DirectoryState, Edit, Exclusion, Failure, Guard, KnownPeers, MemberChange,
-    MemberReply, MemberRequest, NodeStatus, Place, Settings, Stop,
+    Application, Detection, DirectoryState, Edit, Exclusion, Failure, Guard, KnownPeers,
+    MemberChange, MemberReply, MemberRequest, NodeStatus, Place, Settings, Stop,
 };
 use synod_wal::{Log, Recovery};
 
@@ -77,7 +79,8 @@ pub trait Service: Send + 'static {
     /// The job that stores `peers` for the next start, unless they are stored already.
     fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job>;
 
-    /// The receiver of a peer's snapshot of this index and size, if it is not to be stored as it was sent.
+    /// The receiver of a peer's snapshot of this index and size, if it is not to be stored as it
+    /// was sent.
     fn intake(&mut self, _at: Index, _bytes: u64) -> Option<Box<dyn Intake>> {
         None
     }
@@ -88,12 +91,14 @@ pub trait Service: Send + 'static {
     /// Called before each iteration of the event loop, which takes what this proposes.
     fn before_turn(&mut self, _now: Time) {}
 
-    /// Called after each iteration of the event loop; returns when it must be called again at the latest.
+    /// Called after each iteration of the event loop; returns when it must be called again at the
+    /// latest.
     fn after_turn(&mut self, _now: Time) -> Option<Time> {
         None
     }
 
-    /// Whether other threads need the core, so that the event loop sleeps even if an event is about to arrive.
+    /// Whether other threads need the core, so that the event loop sleeps even if an event is about
+    /// to arrive.
     fn needs_the_core(&self) -> bool {
         true
     }
@@ -159,6 +164,9 @@ pub enum Error {
 ///
 /// # Errors
 /// If a record cannot be decoded.
-pub fn recovered<P: Protocol>(recovery: Recovery, noted: Index) -> Result<Recovered<P::Record>, Error> {
+pub fn recovered<P: Protocol>(
+    recovery: Recovery,
+    noted: Index,
+) -> Result<Recovered<P::Record>, Error> {
     recovery.decode(noted).map_err(|(number, error)| Error::Record { number, error })
 }

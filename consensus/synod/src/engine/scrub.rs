@@ -1,5 +1,5 @@
-//! The scrub: reads the files of a running node from the disk, slowly and repeatedly, to find damage before a restart
-//! does. A damaged log or snapshot is written again from the state.
+//! The scrub: reads the files of a running node from the disk, slowly and repeatedly, to find
+//! damage before a restart does. A damaged log or snapshot is written again from the state.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
@@ -13,9 +13,11 @@ use super::Engine;
 const NICENESS: i32 = 5;
 /// The pause before a pass that need not wait for the interval.
 const SHORT_PAUSE: Duration = Duration::from_secs(10);
-/// Bytes that such passes may read after a start, when a wrong disk or a bad copy is most likely to show.
+/// Bytes that such passes may read after a start, when a wrong disk or a bad copy is most likely to
+/// show.
 const EARLY_BYTES_MAX: u64 = 64 << 20;
-/// What the first pass reads without a pause, so that a small store is checked by the time that it serves clients.
+/// What the first pass reads without a pause, so that a small store is checked by the time that it
+/// serves clients.
 const HEAD_START_BYTES: u64 = 128 << 20;
 /// Shorter waits are added up, and longer ones split.
 const SLEEP_STEP: Duration = Duration::from_millis(100);
@@ -43,7 +45,8 @@ impl RateLimiter {
 pub type Pace<'a> = &'a mut dyn FnMut(usize) -> bool;
 
 impl<W: Send + 'static> Engine<W> {
-    /// Scrubs at this rate until it is dropped. Each pass begins with `own_files`, for those of the state machine.
+    /// Scrubs at this rate until it is dropped. Each pass begins with `own_files`, for those of the
+    /// state machine.
     pub async fn scrub(
         self,
         log: Scrubber,
@@ -70,14 +73,17 @@ impl<W: Send + 'static> Engine<W> {
             };
             let (engine, log, own_files) = (self.clone(), log.clone(), own_files.clone());
             let pass = move || engine.scrub_once(&log, limiter, own_files);
-            // A thread cannot get its priority back, so this is not one of the runtime's. The panic hook reports a failure.
+            // A thread cannot get its priority back, so this is not one of the runtime's. The panic
+            // hook reports a failure.
             let _ = tokio::task::spawn_blocking(|| std::thread::spawn(pass).join()).await;
             let counters = self.counters();
             // Only a pass shows that a damaged log was replaced.
-            let is_soon =
-                counters.is_log_damaged.load(Relaxed) || counters.scrub_bytes.load(Relaxed) < EARLY_BYTES_MAX;
-            tokio::time::sleep(if is_soon { SHORT_PAUSE.min(interval) } else { interval }.max(SLEEP_STEP))
-                .await;
+            let is_soon = counters.is_log_damaged.load(Relaxed)
+                || counters.scrub_bytes.load(Relaxed) < EARLY_BYTES_MAX;
+            tokio::time::sleep(
+                if is_soon { SHORT_PAUSE.min(interval) } else { interval }.max(SLEEP_STEP),
+            )
+            .await;
         }
     }
 
@@ -98,7 +104,10 @@ impl<W: Send + 'static> Engine<W> {
         match (counters.is_log_damaged.swap(damage.is_some(), Relaxed), damage) {
             (was_known, Some(damage)) => {
                 counters.damage_found.fetch_add(u64::from(!was_known), Relaxed);
-                tracing::error!(damage, "the scrub has found damage; the next snapshot replaces the file");
+                tracing::error!(
+                    damage,
+                    "the scrub has found damage; the next snapshot replaces the file"
+                );
                 self.rewrite_files();
             }
             (true, None) => tracing::info!("the damaged log or snapshot is replaced"),

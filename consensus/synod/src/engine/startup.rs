@@ -68,12 +68,17 @@ impl Directory<'_> {
         ahead: impl FnOnce(&SnapshotFile),
     ) -> Result<OpenedDirectory<P>, DirectoryError> {
         let Directory { disk, path, identity, state, members } = self;
-        // A restored member that has not run, and one that is to continue alone, have nobody to ask.
-        let on_damage = OnDamage::among::<P>(if state == DirectoryState::Used { members } else { 0 });
+        // A restored member that has not run, and one that is to continue alone, have nobody to
+        // ask.
+        let on_damage =
+            OnDamage::among::<P>(if state == DirectoryState::Used { members } else { 0 });
         let inaccessible = |error| DirectoryError::Io(path.to_owned(), error);
         let needs_log = state != DirectoryState::New;
         // Opening would create an empty log, which a later start would accept.
-        if needs_log && on_damage == OnDamage::Refuse && !synod_wal::has_log(&*disk).map_err(inaccessible)? {
+        if needs_log
+            && on_damage == OnDamage::Refuse
+            && !synod_wal::has_log(&*disk).map_err(inaccessible)?
+        {
             return Err(DirectoryError::LostLog);
         }
         let options = LogOptions {
@@ -93,15 +98,18 @@ impl Directory<'_> {
         if needs_log && recovery.fresh {
             return Err(DirectoryError::LostLog);
         }
-        let state = if needs_log || recovery.records.is_empty() { state } else { DirectoryState::Used };
-        let (applied, noted) = AppliedFile::open(path, log.next_sequence()).map_err(inaccessible)?;
+        let state =
+            if needs_log || recovery.records.is_empty() { state } else { DirectoryState::Used };
+        let (applied, noted) =
+            AppliedFile::open(path, log.next_sequence()).map_err(inaccessible)?;
         let found = recovered::<P>(recovery, noted)?;
         let run = Run::begin(&*disk, state, &found.condition, entropy())?;
         Ok(OpenedDirectory { log, applied, found, run })
     }
 }
 
-/// [`Settings::first_number`](super::Settings::first_number) for a new run, if that of the last known one was `last`.
+/// [`Settings::first_number`](super::Settings::first_number) for a new run, if that of the last
+/// known one was `last`.
 #[must_use]
 pub fn first_command_number(last: u64) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -1,10 +1,12 @@
-//! The node's event loop: takes all queued events, lets the replica process them, and sends all of its output.
+//! The node's event loop: takes all queued events, lets the replica process them, and sends all of
+//! its output.
 //!
-//! It is one task on the same thread as the member's connections, so that a client's put wakes no other thread than the
-//! disk's. While the records of one iteration are being synced, the next commands accumulate: batches grow with the
-//! load by themselves.
+//! It is one task on the same thread as the member's connections, so that a client's put wakes no
+//! other thread than the disk's. While the records of one iteration are being synced, the next
+//! commands accumulate: batches grow with the load by themselves.
 //!
-//! The node makes all decisions. What is here concerns threads: when to sleep, and what the handles see.
+//! The node makes all decisions. What is here concerns threads: when to sleep, and what the handles
+//! see.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,13 +20,15 @@ use super::inbox::Event;
 use super::shared::Shared;
 use super::{Error, Service};
 
-/// How long the thread polls instead of sleeping for a single reading client: during its read barrier, because peers respond
-/// sooner than a sleeping thread wakes up, and before its next request, if the last one came as soon. With several
-/// clients there is other work in the meantime; and a writing client waits for disks, so that peers on the same machine
-/// make better use of the core. The last barrier must have taken less than twice this time, including thread wake-ups:
+/// How long the thread polls instead of sleeping for a single reading client: during its read
+/// barrier, because peers respond sooner than a sleeping thread wakes up, and before its next
+/// request, if the last one came as soon. With several clients there is other work in the meantime;
+/// and a writing client waits for disks, so that peers on the same machine make better use of the
+/// core. The last barrier must have taken less than twice this time, including thread wake-ups:
 /// more distant peers do not respond while the thread polls.
 const AWAKE_MAX: Duration = Duration::from_micros(200);
-/// A client whose last request followed its last response within this time is expected to do so again.
+/// A client whose last request followed its last response within this time is expected to do so
+/// again.
 const SOON: Duration = Duration::from_micros(300);
 /// The longest delay of a message of low priority that waits for another message to the same peer.
 const LOW_PRIORITY_DELAY_MAX: Duration = Duration::from_millis(1);
@@ -71,7 +75,10 @@ impl<W> Drop for Closing<W> {
 }
 
 impl<P: Described + 'static, S: Service> Turn<P, S> {
-    pub(super) fn new(node: Node<P, S::Machine, EngineHost<P, S>>, slow_apply: Duration) -> Turn<P, S> {
+    pub(super) fn new(
+        node: Node<P, S::Machine, EngineHost<P, S>>,
+        slow_apply: Duration,
+    ) -> Turn<P, S> {
         Turn {
             shared: node.host().shared.clone(),
             node,
@@ -108,7 +115,8 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
                 tokio::task::yield_now().await;
             } else {
                 // The timer is only moved forward: early wake-ups are harmless.
-                let wanted = self.shared.clock.instant(deadline.unwrap_or(now + Duration::from_secs(1)));
+                let wanted =
+                    self.shared.clock.instant(deadline.unwrap_or(now + Duration::from_secs(1)));
                 if sleep.deadline() > wanted || sleep.is_elapsed() {
                     sleep.as_mut().reset(wanted);
                 }
@@ -129,12 +137,15 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
         let barrier = self.node.has_one_reader()
             && past.read_took < 2 * AWAKE_MAX
             && now.since(past.asked_at) < AWAKE_MAX;
-        let question =
-            past.reads && past.gap < AWAKE_MAX && !past.waits && now.since(past.answered_at) < AWAKE_MAX;
+        let question = past.reads
+            && past.gap < AWAKE_MAX
+            && !past.waits
+            && now.since(past.answered_at) < AWAKE_MAX;
         (barrier || question) && !self.node.host().service.needs_the_core()
     }
 
-    /// Sends messages of low priority, unless the next client request is expected to take them along.
+    /// Sends messages of low priority, unless the next client request is expected to take them
+    /// along.
     fn hurry_if_due(&mut self, now: Time) {
         let host = self.node.host_mut();
         let Some(since) = host.low_priority_since else { return };
@@ -169,7 +180,8 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
             return Some(now);
         }
 
-        let low_priority = self.node.host().low_priority_since.map(|_| now + LOW_PRIORITY_DELAY_MAX);
+        let low_priority =
+            self.node.host().low_priority_since.map(|_| now + LOW_PRIORITY_DELAY_MAX);
         [self.node.deadline(), self.past.service_due, low_priority].into_iter().flatten().min()
     }
 
@@ -207,8 +219,11 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
                 Event::Peer(from, messages) => {
                     for message in messages {
                         match Envelope::decode_all(message) {
-                            Ok(envelope @ Envelope::Service(_)) if !node.accepts(from, &envelope) => {}
-                            Ok(Envelope::Service(message)) => node.host_mut().service.received(from, message),
+                            Ok(envelope @ Envelope::Service(_))
+                                if !node.accepts(from, &envelope) => {}
+                            Ok(Envelope::Service(message)) => {
+                                node.host_mut().service.received(from, message)
+                            }
                             Ok(envelope) => node.receive(now, from, envelope),
                             Err(error) => {
                                 tracing::warn!(peer = %from, %error, "ignoring a peer's message that cannot be decoded");
@@ -248,14 +263,20 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
     fn share_status(&mut self) {
         let (shared, status, is_open) = (&self.shared, self.node.status(), self.node.is_open());
         let before = std::mem::replace(&mut *shared.status.lock(), status);
-        shared.counters.failure_timeout_micros.store(self.node.failure_timeout().as_micros() as u64, Relaxed);
+        shared
+            .counters
+            .failure_timeout_micros
+            .store(self.node.failure_timeout().as_micros() as u64, Relaxed);
         if status.is_repairing && !before.is_repairing {
             shared.counters.repairs.fetch_add(1, Relaxed);
         }
         if before.coordinator != status.coordinator {
             // A leader that was suspected by mistake is not a new one.
             let leader = status.coordinator.map(|leader| (leader, status.term));
-            if P::COORDINATOR == Coordinator::Leader && leader.is_some() && leader != self.past.leader {
+            if P::COORDINATOR == Coordinator::Leader
+                && leader.is_some()
+                && leader != self.past.leader
+            {
                 self.past.leader = leader;
                 shared.counters.leader_changes.fetch_add(1, Relaxed);
             }

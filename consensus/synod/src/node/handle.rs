@@ -21,10 +21,12 @@ const READ_ATTEMPTS: usize = 3;
 /// A larger buffer for encoding is not kept for the next command.
 const KEPT_BUFFER_BYTES: usize = 64 << 10;
 
-/// One replica of the state machine `S`. It runs on threads of its own, so its futures work in any async runtime.
+/// One replica of the state machine `S`. It runs on threads of its own, so its futures work in any
+/// async runtime.
 ///
-/// Clones share the node, and so do the futures of its proposals. Dropping the last of them stops it, and waits until
-/// its files are closed. Every node takes requests, and forwards them to the leader if necessary.
+/// Clones share the node, and so do the futures of its proposals. Dropping the last of them stops
+/// it, and waits until its files are closed. Every node takes requests, and forwards them to the
+/// leader if necessary.
 pub struct Node<S: DiskStateMachine>(Arc<Running<S>>);
 
 struct Running<S> {
@@ -33,19 +35,21 @@ struct Running<S> {
 }
 
 impl<S: DiskStateMachine> Node<S> {
-    /// Starts a node that uses Raft. `machine` is the initial state, which must be the same on all nodes.
+    /// Starts a node that uses Raft. `machine` is the initial state, which must be the same on all
+    /// nodes.
     ///
     /// It returns once the state machine has what this node knows to be committed,
     /// and does not wait for the other nodes.
     ///
     /// # Errors
-    /// [`Error::Start`] if the configuration, the data directory or the address cannot be used, or the state machine
-    /// cannot read its snapshot or its log.
+    /// [`Error::Start`] if the configuration, the data directory or the address cannot be used, or
+    /// the state machine cannot read its snapshot or its log.
     pub async fn start(config: Config, machine: S) -> Result<Node<S>, Error> {
         Node::start_with::<Raft>(config, machine).await
     }
 
-    /// As [`Node::start`], with another [protocol](crate::protocol). All nodes of a cluster use the same one.
+    /// As [`Node::start`], with another [protocol](crate::protocol). All nodes of a cluster use the
+    /// same one.
     ///
     /// # Errors
     /// As [`Node::start`].
@@ -64,12 +68,14 @@ impl<S: DiskStateMachine> Node<S> {
 
     /// Replicates a command, applies it, and returns its reply.
     ///
-    /// The command is submitted by this call, not by the first poll; keep many in flight for throughput. It is retried
-    /// through changes of the leader, and never applied twice. After a reply it is durable on a majority. The request
-    /// timeout ends when it is committed: a slow state machine only delays the reply.
+    /// The command is submitted by this call, not by the first poll; keep many in flight for
+    /// throughput. It is retried through changes of the leader, and never applied twice. After a
+    /// reply it is durable on a majority. The request timeout ends when it is committed: a slow
+    /// state machine only delays the reply.
     ///
     /// # Errors
-    /// After [`Error::Timeout`] and [`Error::Stopped`] the command may or may not be applied; after any other it is not.
+    /// After [`Error::Timeout`] and [`Error::Stopped`] the command may or may not be applied; after
+    /// any other it is not.
     pub fn propose(
         &self,
         command: S::Command,
@@ -77,12 +83,13 @@ impl<S: DiskStateMachine> Node<S> {
         self.submit(None, &command)
     }
 
-    /// As [`Node::propose`], but safe to repeat after any error, at any node: a command with the same `id` is applied at
-    /// most once, and every attempt gets its reply. The cluster remembers the 100,000 clients that were active last.
+    /// As [`Node::propose`], but safe to repeat after any error, at any node: a command with the
+    /// same `id` is applied at most once, and every attempt gets its reply. The cluster remembers
+    /// the 100,000 clients that were active last.
     ///
     /// # Errors
-    /// As [`Node::propose`], and [`Error::Refused`] if the client has sent a later request since. After
-    /// [`Error::ReplyLost`] the command is applied.
+    /// As [`Node::propose`], and [`Error::Refused`] if the client has sent a later request since.
+    /// After [`Error::ReplyLost`] the command is applied.
     pub fn propose_once(
         &self,
         id: RequestId,
@@ -111,7 +118,8 @@ impl<S: DiskStateMachine> Node<S> {
         thread_local! {
             static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
         }
-        let refused = |error| Error::Refused(format!("the command does not survive encoding: {error}"));
+        let refused =
+            |error| Error::Refused(format!("the command does not survive encoding: {error}"));
         let mut bytes = Format::Named.append(command, BUFFER.take()).map_err(refused)?;
         // One that does not decode would stop every node.
         Format::Named.command::<S::Command>(&bytes).map_err(refused)?;
@@ -123,9 +131,9 @@ impl<S: DiskStateMachine> Node<S> {
         ticket
     }
 
-    /// A linearizable read: `query` sees every command that any node has acknowledged before this call. It writes
-    /// nothing to the log. Queries run beside each other if `S` is `Sync`. This node applies no command meanwhile, but
-    /// keeps replicating.
+    /// A linearizable read: `query` sees every command that any node has acknowledged before this
+    /// call. It writes nothing to the log. Queries run beside each other if `S` is `Sync`. This
+    /// node applies no command meanwhile, but keeps replicating.
     ///
     /// # Errors
     /// [`Error::Unavailable`] or [`Error::Timeout`] without a quorum.
@@ -142,12 +150,14 @@ impl<S: DiskStateMachine> Node<S> {
         Ok(self.read_stale(query))
     }
 
-    /// Reads this node's state, also without a quorum. It may be arbitrarily old. It blocks while a batch is applied.
+    /// Reads this node's state, also without a quorum. It may be arbitrarily old. It blocks while a
+    /// batch is applied.
     pub fn read_stale<R>(&self, query: impl FnOnce(&S) -> R) -> R {
         self.0.machine.read(query)
     }
 
-    /// Hands over leadership if this node has it, stops the node, and waits until its data directory is closed.
+    /// Hands over leadership if this node has it, stops the node, and waits until its data
+    /// directory is closed.
     ///
     /// # Errors
     /// As [`Node::stopped`].
@@ -161,8 +171,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// Waits until the node has stopped.
     ///
     /// # Errors
-    /// [`Error::Stopped`] if it was removed or is on another history than its cluster, its disk has failed, or
-    /// the state machine has failed.
+    /// [`Error::Stopped`] if it was removed or is on another history than its cluster, its disk has
+    /// failed, or the state machine has failed.
     pub async fn stopped(&self) -> Result<(), Error> {
         self.shared().ended().await.map_err(Error::Stopped)
     }

@@ -7,11 +7,12 @@ use crate::engine::{Edit, Guard, MemberChange};
 use crate::{DiskStateMachine, Error};
 
 impl<S: DiskStateMachine> Node<S> {
-    /// Adds a node with a new ID at `host:port`, without a vote. Start it with [`join_as`](crate::Config::join_as), then
-    /// [promote](Node::promote) it.
+    /// Adds a node with a new ID at `host:port`, without a vote. Start it with
+    /// [`join_as`](crate::Config::join_as), then [promote](Node::promote) it.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the ID was removed, or the ID or the address belongs to another member.
+    /// [`Error::Refused`] if the ID was removed, or the ID or the address belongs to another
+    /// member.
     pub async fn add_learner(&self, id: u64, address: &str) -> Result<(), Error> {
         let url = self.shared().config.url(address).map_err(Error::Refused)?;
         let is_taken = self.shared().engine.members().contains(NodeId(id))
@@ -45,19 +46,22 @@ impl<S: DiskStateMachine> Node<S> {
         self.change(Edit::Remove(NodeId(id)), Guard::Quorum).await
     }
 
-    /// Tells all nodes a member's new `host:port`. Start that member there with [`moved`](crate::Config::moved).
+    /// Tells all nodes a member's new `host:port`. Start that member there with
+    /// [`moved`](crate::Config::moved).
     ///
     /// # Errors
     /// [`Error::Refused`] if there is no such member, or another one has that address.
     pub async fn set_address(&self, id: u64, address: &str) -> Result<(), Error> {
         let url = self.shared().config.url(address).map_err(Error::Refused)?;
-        self.change(Edit::Update { id: NodeId(id), peer_urls: vec![url.to_string()] }, Guard::None).await
+        self.change(Edit::Update { id: NodeId(id), peer_urls: vec![url.to_string()] }, Guard::None)
+            .await
     }
 
     /// Makes the voter `id` the leader.
     ///
     /// # Errors
-    /// [`Error::Refused`] if this node is not the leader, and [`Error::Timeout`] if that one does not take over.
+    /// [`Error::Refused`] if this node is not the leader, and [`Error::Timeout`] if that one does
+    /// not take over.
     pub async fn transfer_leadership(&self, id: u64) -> Result<(), Error> {
         self.shared().checked(self.shared().engine.move_leader(NodeId(id)).await).await
     }

@@ -80,7 +80,8 @@ impl<S: DiskStateMachine> Node<S> {
             counter "synod_history_conflicts_total" = counters.history_conflicts.load(Relaxed);
             /// How often its data directory was found to be an older copy.
             counter "synod_rollbacks_total" = counters.rollbacks.load(Relaxed);
-            /// How often a majority was rolled back, and it has continued from the newest copy without the later commands.
+            /// How often a majority was rolled back, and it has continued from the newest copy
+            /// without the later commands.
             counter "synod_rollback_losses_total" = counters.accepted_losses.load(Relaxed);
             /// How often it has found damage in its files.
             counter "synod_damage_found_total" = counters.damage_found.load(Relaxed) + counters.repairs.load(Relaxed);
@@ -95,7 +96,9 @@ impl<S: DiskStateMachine> Node<S> {
         }
         let mut by_peer = |name, kind, help, values: Vec<(u64, u64)>| {
             page.family(name, kind, help);
-            values.into_iter().for_each(|(id, value)| page.sample(name, &[("peer", &id.to_string())], value));
+            values
+                .into_iter()
+                .for_each(|(id, value)| page.sample(name, &[("peer", &id.to_string())], value));
         };
         let lags = followers.iter().map(|it| (it.id, it.lag)).collect();
         by_peer(
@@ -105,8 +108,14 @@ impl<S: DiskStateMachine> Node<S> {
             lags,
         );
         let peers = engine.peer_numbers();
-        let connected = peers.iter().map(|(id, it)| (id.0, it.connected.load(Relaxed).into())).collect();
-        by_peer("synod_peer_connected", Kind::Gauge, "1 while it is connected to a peer.", connected);
+        let connected =
+            peers.iter().map(|(id, it)| (id.0, it.connected.load(Relaxed).into())).collect();
+        by_peer(
+            "synod_peer_connected",
+            Kind::Gauge,
+            "1 while it is connected to a peer.",
+            connected,
+        );
         let sent = peers.iter().map(|(id, it)| (id.0, it.sent_bytes.load(Relaxed))).collect();
         by_peer("synod_peer_sent_bytes_total", Kind::Counter, "Bytes sent to a peer.", sent);
         page.into_text()

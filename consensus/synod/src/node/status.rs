@@ -65,13 +65,19 @@ impl Stream for StatusChanges {
 fn status_of(shared: &Shared) -> Status {
     let engine = &shared.engine;
     let stopped = shared.stop_reason();
-    let (status, members, progress) = (engine.status(), engine.members(), shared.state.jobs.progress());
+    let (status, members, progress) =
+        (engine.status(), engine.members(), shared.state.jobs.progress());
     let member = |id: NodeId| Member {
         id: id.0,
-        address: engine.addresses(id).first().map(|address| address.authority()).unwrap_or_default(),
+        address: engine
+            .addresses(id)
+            .first()
+            .map(|address| address.authority())
+            .unwrap_or_default(),
         is_learner: members.learners.contains(&id),
     };
-    let feature_level = shared.state.members.lock().values().filter_map(Version::of).map(|it| it.level).min();
+    let feature_level =
+        shared.state.members.lock().values().filter_map(Version::of).map(|it| it.level).min();
     Status {
         id: shared.config.id,
         leader: status.leader.filter(|_| !progress.is_closed).map(|leader| leader.0),
@@ -90,24 +96,28 @@ impl<S: DiskStateMachine> Node<S> {
         status_of(self.shared())
     }
 
-    /// The present status, and then each that differs from the one before. A slow reader gets only the newest.
+    /// The present status, and then each that differs from the one before. A slow reader gets only
+    /// the newest.
     pub fn status_changes(&self) -> StatusChanges {
-        let changes = stream::unfold((self.shared().clone(), None::<Status>), |(shared, last)| async move {
-            if last.as_ref().is_some_and(|last| last.stopped.is_some()) {
-                return None;
-            }
-            let status =
-                shared.until(|| Some(status_of(&shared)).filter(|it| last.as_ref() != Some(it))).await;
-            Some((status.clone(), (shared, Some(status))))
-        });
+        let changes =
+            stream::unfold((self.shared().clone(), None::<Status>), |(shared, last)| async move {
+                if last.as_ref().is_some_and(|last| last.stopped.is_some()) {
+                    return None;
+                }
+                let status = shared
+                    .until(|| Some(status_of(&shared)).filter(|it| last.as_ref() != Some(it)))
+                    .await;
+                Some((status.clone(), (shared, Some(status))))
+            });
         StatusChanges(changes.boxed().fuse())
     }
 
-    /// Runs `task` each time that this node becomes the leader and has applied all earlier commands, and drops it when
-    /// that leadership ends. Returns when the node has stopped.
+    /// Runs `task` each time that this node becomes the leader and has applied all earlier
+    /// commands, and drops it when that leadership ends. Returns when the node has stopped.
     ///
-    /// A leader that is cut off learns it late, so two tasks may overlap. Their argument is the term, which is higher for
-    /// the later leader: use it as a fencing token. Basic Paxos has no leader.
+    /// A leader that is cut off learns it late, so two tasks may overlap. Their argument is the
+    /// term, which is higher for the later leader: use it as a fencing token. Basic Paxos has no
+    /// leader.
     ///
     /// # Errors
     /// As [`Node::stopped`].
@@ -121,8 +131,9 @@ impl<S: DiskStateMachine> Node<S> {
             let leads = status.leader == Some(NodeId(shared.config.id)) && !status.is_isolated;
             (leads && !shared.is_stopping()).then_some(status.term)
         };
-        while let Some(term) =
-            shared.until(|| if shared.is_stopping() { Some(None) } else { leadership().map(Some) }).await
+        while let Some(term) = shared
+            .until(|| if shared.is_stopping() { Some(None) } else { leadership().map(Some) })
+            .await
         {
             let work = async {
                 if shared.barrier().await.is_ok() {

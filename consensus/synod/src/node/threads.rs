@@ -1,4 +1,5 @@
-//! The two threads of a node beside those of its disk: one runs the protocol, and one the application.
+//! The two threads of a node beside those of its disk: one runs the protocol, and one the
+//! application.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -40,7 +41,9 @@ impl Threads {
         let shared = Arc::new(Shared::new(config, Application::of::<S>())?);
         let theirs = shared.clone();
         let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));
-        thread.spawn(move || theirs.end(guarded(|| run::<P, S>(&theirs, machine)))).map_err(Error::start)?;
+        thread
+            .spawn(move || theirs.end(guarded(|| run::<P, S>(&theirs, machine))))
+            .map_err(Error::start)?;
         let threads = Threads { shared };
         match threads.shared.replayed().await {
             Err(Error::Stopped(why)) => Err(Error::Start(why)),
@@ -68,22 +71,26 @@ fn run<P: Described + Send + 'static, S: DiskStateMachine>(
     let position = applier.position();
     let starting = Arc::new(Mutex::new(Some(applier)));
     let host = RealHost { shared: shared.clone(), starting: starting.clone() };
-    let replicated = Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage);
+    let replicated =
+        Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     shared.runtime.get_or_init(|| runtime.handle().clone());
     let event_loop =
-        runtime.block_on(start::open::<P>(shared, replicated, position)).map_err(|error| match error {
-            Error::Start(why) => why,
-            other => other.to_string(),
+        runtime.block_on(start::open::<P>(shared, replicated, position)).map_err(|error| {
+            match error {
+                Error::Start(why) => why,
+                other => other.to_string(),
+            }
         })?;
 
     let (applier, theirs) = (starting.lock().take().expect("it is taken once"), shared.clone());
-    let applying = thread::Builder::new().name(format!("apply-{}", shared.config.id)).spawn(move || {
-        let outcome = guarded(|| apply(applier, &theirs));
-        theirs.state.jobs.close();
-        theirs.engine.stop();
-        outcome
-    })?;
+    let applying =
+        thread::Builder::new().name(format!("apply-{}", shared.config.id)).spawn(move || {
+            let outcome = guarded(|| apply(applier, &theirs));
+            theirs.state.jobs.close();
+            theirs.engine.stop();
+            outcome
+        })?;
     // As a task, so that it takes turns with the connections.
     let ended = runtime.block_on(runtime.spawn(event_loop));
     shared.close();

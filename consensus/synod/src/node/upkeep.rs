@@ -32,12 +32,12 @@ impl Comparison {
 }
 
 impl<S: DiskStateMachine> Node<S> {
-    /// Takes a snapshot on this node, which replaces the log of all commands that were acknowledged before. Returns its
-    /// index.
+    /// Takes a snapshot on this node, which replaces the log of all commands that were acknowledged
+    /// before. Returns its index.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it cannot be written or restored; [`Error::Refused`] while a member runs Synod 0.2;
-    /// otherwise as [`Node::read`].
+    /// [`Error::Snapshot`] if it cannot be written or restored; [`Error::Refused`] while a member
+    /// runs Synod 0.2; otherwise as [`Node::read`].
     pub async fn snapshot(&self) -> Result<u64, Error> {
         let shared = self.shared();
         shared.barrier().await?;
@@ -56,18 +56,21 @@ impl<S: DiskStateMachine> Node<S> {
             }
             // A stop has its own reason.
             (shared.snapshot_failures() > failures && !shared.is_stopping()).then(|| {
-                let (known, directory) =
-                    (shared.state.snapshots.lock().last_error.clone(), shared.config.data_dir.display());
-                Err(Error::Snapshot(
-                    known.unwrap_or(format!("cannot write to {directory}; check that its disk has room")),
-                ))
+                let (known, directory) = (
+                    shared.state.snapshots.lock().last_error.clone(),
+                    shared.config.data_dir.display(),
+                );
+                Err(Error::Snapshot(known.unwrap_or(format!(
+                    "cannot write to {directory}; check that its disk has room"
+                ))))
             })
         };
         shared.while_running(outcome).await?
     }
 
-    /// Writes the state and the client sessions to a file for [`restore_from`](crate::Config::restore_from), with all
-    /// commands that were acknowledged before. It replaces an earlier file only when it is complete and synced.
+    /// Writes the state and the client sessions to a file for
+    /// [`restore_from`](crate::Config::restore_from), with all commands that were acknowledged
+    /// before. It replaces an earlier file only when it is complete and synced.
     ///
     /// # Errors
     /// [`Error::Snapshot`] if it cannot be written; otherwise as [`Node::read`].
@@ -94,16 +97,18 @@ impl<S: DiskStateMachine> Node<S> {
         shared.engine.between_batches(move || state.jobs.push(job));
         let capture = shared.or_stopped(captured.await.ok()).await?.map_err(&failed)?;
         let state = shared.state.clone();
-        let written =
-            shared.runtime().spawn_blocking(move || backup::write(&path, capture, &state.jobs)).await;
+        let written = shared
+            .runtime()
+            .spawn_blocking(move || backup::write(&path, capture, &state.jobs))
+            .await;
         written.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(error.to_string()))
     }
 
-    /// Has every node compute a digest of its whole state at one position of the log. Different digests show a state
-    /// machine that is not deterministic, or damaged files.
+    /// Has every node compute a digest of its whole state at one position of the log. Different
+    /// digests show a state machine that is not deterministic, or damaged files.
     ///
-    /// The digest covers the bytes of a snapshot, in which [`encode`](crate::encode) sorts hash maps and hash sets. So
-    /// versions with different snapshots differ, too.
+    /// The digest covers the bytes of a snapshot, in which [`encode`](crate::encode) sorts hash
+    /// maps and hash sets. So versions with different snapshots differ, too.
     ///
     /// # Errors
     /// As [`Node::propose`].
@@ -114,22 +119,29 @@ impl<S: DiskStateMachine> Node<S> {
         let began = Instant::now();
         shared.commit(Header::Compare(number).with(&[])).await?;
 
-        let missing =
-            shared.engine.members().all().map(|id| (id.0, "it has not answered".to_owned())).collect();
+        let missing = shared
+            .engine
+            .members()
+            .all()
+            .map(|id| (id.0, "it has not answered".to_owned()))
+            .collect();
         let mut found = Comparison { digests: BTreeMap::new(), missing };
         let (own, timeout) = (shared.config.id, shared.request_timeout);
         // On the node's runtime, because the caller's may have no timers.
         let collecting = shared.runtime().spawn(async move {
             let mut patience = std::time::Duration::MAX;
             for _ in 0..found.missing.len() {
-                let Ok(Some((id, digest))) = tokio::time::timeout(patience, answers.recv()).await else {
+                let Ok(Some((id, digest))) = tokio::time::timeout(patience, answers.recv()).await
+                else {
                     break;
                 };
                 if id == own {
                     patience = timeout + began.elapsed() * 2;
                 }
                 match digest {
-                    Ok(digest) => found.digests.extend(found.missing.remove(&id).map(|_| (id, digest))),
+                    Ok(digest) => {
+                        found.digests.extend(found.missing.remove(&id).map(|_| (id, digest)))
+                    }
                     Err(why) => _ = found.missing.insert(id, why),
                 }
             }

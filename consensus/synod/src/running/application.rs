@@ -33,7 +33,9 @@ impl Application {
             name: type_name::<S>(),
             version: Version { level: S::FEATURE_LEVEL, build },
             storage: Storage::of::<S>(),
-            reread: |bytes| Format::Sorted.append(&Format::Named.command::<S::Command>(bytes)?, Vec::new()),
+            reread: |bytes| {
+                Format::Sorted.append(&Format::Named.command::<S::Command>(bytes)?, Vec::new())
+            },
             to_postcard: to_postcard::<S>,
         }
     }

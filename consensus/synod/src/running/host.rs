@@ -35,7 +35,8 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
 
     fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef> {
         // After a crash, the log deletes a file with such a name.
-        let path = self.shared.config.data_dir.join(format!("snapshot-for-peer-{:x}.tmp", entropy()));
+        let path =
+            self.shared.config.data_dir.join(format!("snapshot-for-peer-{:x}.tmp", entropy()));
         let spool = Spool(create_private(&path)?);
         fs::remove_file(path)?;
         write_long(&spool.0, &self.shared.state.jobs, fill)?;

@@ -1,4 +1,5 @@
-//! What a real node adds around the [state](crate::state): queues for its callers, messages to its peers, and files.
+//! What a real node adds around the [state](crate::state): queues for its callers, messages to its
+//! peers, and files.
 
 pub(crate) mod application;
 pub(crate) mod host;

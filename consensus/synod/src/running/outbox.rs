@@ -41,9 +41,8 @@ impl Proposal {
         let mut singles = Vec::new();
         for ((id, command), replies) in commands.iter().zip(self.replies.split(self.count)) {
             match payload(commands.level, id, command) {
-                Ok(payload) => {
-                    singles.push(Proposal { deadline: self.deadline, ..Proposal::new(payload, replies) })
-                }
+                Ok(payload) => singles
+                    .push(Proposal { deadline: self.deadline, ..Proposal::new(payload, replies) }),
                 Err(error) => replies.fail(error),
             }
         }
@@ -87,8 +86,10 @@ impl Outbox {
                 && group.body.len() + bytes <= GROUP_BYTES_MAX
         };
         if !self.groups.last().is_some_and(|(group, _)| fits(group)) {
-            self.groups
-                .push((GroupBuilder { level, count: 0, body: Vec::with_capacity(512) }, Replies::new()));
+            self.groups.push((
+                GroupBuilder { level, count: 0, body: Vec::with_capacity(512) },
+                Replies::new(),
+            ));
         }
         let (group, replies) = self.groups.last_mut().expect("it was just added");
         group.push(id, command);

@@ -1,7 +1,9 @@
-//! While members run different programs, each is asked whether it can read a command before that is proposed.
+//! While members run different programs, each is asked whether it can read a command before that is
+//! proposed.
 //!
-//! A member that cannot read a committed command must stop, so this turns an outage into a refusal. A member that
-//! would read it as another command causes a refusal, too. A member that does not answer is passed over.
+//! A member that cannot read a committed command must stop, so this turns an outage into a refusal.
+//! A member that would read it as another command causes a refusal, too. A member that does not
+//! answer is passed over.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,7 +19,8 @@ use crate::engine::entropy;
 use crate::state::payload::Commands;
 use crate::state::version::Version;
 
-/// A question is repeated at this interval: once for a member that is not connected, and otherwise so often.
+/// A question is repeated at this interval: once for a member that is not connected, and otherwise
+/// so often.
 const INTERVAL: Duration = Duration::from_millis(100);
 const REPEATS: u32 = 10;
 
@@ -41,8 +44,11 @@ impl Previews {
     /// The members that run another program. Nodes of 0.2 cannot be asked.
     pub(super) fn others(shared: &Shared) -> Vec<(NodeId, Version)> {
         let members = shared.state.members.lock();
-        let versions = members.iter().filter_map(|(id, member)| Some((NodeId(*id), Version::of(member)?)));
-        versions.filter(|(_, it)| it.build != 0 && it.build != shared.application.version.build).collect()
+        let versions =
+            members.iter().filter_map(|(id, member)| Some((NodeId(*id), Version::of(member)?)));
+        versions
+            .filter(|(_, it)| it.build != 0 && it.build != shared.application.version.build)
+            .collect()
     }
 
     pub(super) fn begin(
@@ -90,17 +96,24 @@ impl Previews {
     }
 
     /// The next proposal that waits for nobody, with the reason if it is refused.
-    pub(super) fn take(&mut self, shared: &Shared, now: Time) -> Option<(Proposal, Option<String>)> {
+    pub(super) fn take(
+        &mut self,
+        shared: &Shared,
+        now: Time,
+    ) -> Option<(Proposal, Option<String>)> {
         let first = self.open.front_mut()?;
         if now >= first.repeat_at {
             let peers = shared.engine.peer_numbers();
-            let is_connected = |id| peers.iter().any(|(peer, it)| *peer == id && it.connected.load(Relaxed));
-            let is_silent = |id: &&NodeId| first.repeats >= if is_connected(**id) { REPEATS } else { 1 };
+            let is_connected =
+                |id| peers.iter().any(|(peer, it)| *peer == id && it.connected.load(Relaxed));
+            let is_silent =
+                |id: &&NodeId| first.repeats >= if is_connected(**id) { REPEATS } else { 1 };
             self.silent.extend(first.awaited.iter().filter(is_silent));
             (first.repeat_at, first.repeats) = (now + INTERVAL, first.repeats + 1);
             ask(shared, &first.awaited, first.number, &first.proposal);
         }
-        let done = self.open.pop_front_if(|it| it.awaited.iter().all(|id| self.silent.contains(id)))?;
+        let done =
+            self.open.pop_front_if(|it| it.awaited.iter().all(|id| self.silent.contains(id)))?;
         Some((done.proposal, done.refusal))
     }
 
@@ -109,7 +122,8 @@ impl Previews {
     }
 }
 
-/// Fails if a peer has lost a part of a command, such as a `false` for a new field whose default is `true`.
+/// Fails if a peer has lost a part of a command, such as a `false` for a new field whose default is
+/// `true`.
 fn check_readings(
     application: &Application,
     proposal: &Proposal,
@@ -128,7 +142,7 @@ fn check_readings(
 }
 
 fn ask(shared: &Shared, members: &[NodeId], number: u64, proposal: &Proposal) {
-    members
-        .iter()
-        .for_each(|id| shared.engine.send(*id, Message::Preview(number, &proposal.payload).to_bytes()));
+    members.iter().for_each(|id| {
+        shared.engine.send(*id, Message::Preview(number, &proposal.payload).to_bytes())
+    });
 }

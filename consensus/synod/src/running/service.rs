@@ -1,4 +1,5 @@
-//! The library's part of the event loop: proposes the callers' commands, unless state machines are too far behind.
+//! The library's part of the event loop: proposes the callers' commands, unless state machines are
+//! too far behind.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -67,8 +68,11 @@ impl Library {
 
     fn dispatch(&mut self, now: Time, status: &NodeStatus) {
         let is_open = self.has_caught_up && now >= self.hold_until && !self.is_congested(status);
-        let others =
-            if is_open && !self.held.is_empty() { Previews::others(&self.shared) } else { Vec::new() };
+        let others = if is_open && !self.held.is_empty() {
+            Previews::others(&self.shared)
+        } else {
+            Vec::new()
+        };
         while let Some(next) = self.held.front() {
             let failure = match () {
                 () if status.is_isolated => Some(Error::Unavailable),
@@ -83,7 +87,9 @@ impl Library {
             self.uncommitted_load += if failure.is_none() { proposal.load } else { 0 };
             match failure {
                 Some(error) => self.fail(proposal, error),
-                None if others.is_empty() && self.previews.is_empty() => self.shared.submit(proposal),
+                None if others.is_empty() && self.previews.is_empty() => {
+                    self.shared.submit(proposal)
+                }
                 None => self.previews.begin(&self.shared, now, proposal, &others),
             }
         }
@@ -93,8 +99,8 @@ impl Library {
                 None => self.shared.submit(proposal),
                 Some(why) if proposal.count == 1 => self.fail(proposal, Error::Refused(why)),
                 Some(_) => {
-                    let singles =
-                        proposal.split(|level, id, command| Ok(GroupBuilder::single(level, id, command)));
+                    let singles = proposal
+                        .split(|level, id, command| Ok(GroupBuilder::single(level, id, command)));
                     singles.into_iter().for_each(|single| self.hold(single));
                 }
             }
@@ -104,7 +110,8 @@ impl Library {
     /// Keeps the proposals in the order of their arrival.
     fn hold(&mut self, proposal: Proposal) {
         self.held_load += proposal.load;
-        self.held.insert(self.held.partition_point(|it| it.deadline <= proposal.deadline), proposal);
+        self.held
+            .insert(self.held.partition_point(|it| it.deadline <= proposal.deadline), proposal);
     }
 
     fn propose(&mut self, proposal: Proposal) {
@@ -117,7 +124,8 @@ impl Library {
         proposal.replies.fail(error);
     }
 
-    /// A slow follower may fall behind, as long as a majority of the voters is connected and keeps up.
+    /// A slow follower may fall behind, as long as a majority of the voters is connected and keeps
+    /// up.
     fn is_congested(&self, status: &NodeStatus) -> bool {
         if self.shared.state.jobs.is_congested() {
             return true;
@@ -126,8 +134,10 @@ impl Library {
         if self.congested.keys().all(|id| *id == me) {
             return false;
         }
-        let (voters, peers) = (self.shared.engine.members().voters, self.shared.engine.peer_numbers());
-        let is_up = |id: &NodeId| peers.iter().any(|(peer, it)| peer == id && it.connected.load(Relaxed));
+        let (voters, peers) =
+            (self.shared.engine.members().voters, self.shared.engine.peer_numbers());
+        let is_up =
+            |id: &NodeId| peers.iter().any(|(peer, it)| peer == id && it.connected.load(Relaxed));
         let keeps_up = |id: &NodeId| *id == me || is_up(id) && !self.congested.contains_key(id);
         status.leader.is_some_and(|leader| !keeps_up(&leader))
             || voters.iter().filter(|id| keeps_up(id)).count() * 2 <= voters.len()
@@ -157,12 +167,13 @@ impl Library {
             self.hold_until = self.shared.engine.now() + POLL * 5;
             return self.hold(proposal);
         }
-        let singles = proposal.split(|_, id, command| match (self.shared.application.to_postcard)(command) {
-            Ok(command) => Ok(id.map_or(Header::Apply, Header::ApplyOnce).with(&command)),
-            Err(why) => Err(Error::Refused(format!(
-                "upgrade the nodes that run Synod 0.2 before this command: {why}"
-            ))),
-        });
+        let singles =
+            proposal.split(|_, id, command| match (self.shared.application.to_postcard)(command) {
+                Ok(command) => Ok(id.map_or(Header::Apply, Header::ApplyOnce).with(&command)),
+                Err(why) => Err(Error::Refused(format!(
+                    "upgrade the nodes that run Synod 0.2 before this command: {why}"
+                ))),
+            });
         singles.into_iter().for_each(|single| self.propose(single));
     }
 }
@@ -206,13 +217,17 @@ impl Service for Library {
     fn received(&mut self, from: NodeId, message: Bytes) {
         let Shared { engine, application, .. } = &*self.shared;
         match postcard::from_bytes(&message) {
-            Ok(Message::Congested) => _ = self.congested.insert(from, engine.now() + CONGESTION_INTERVAL * 3),
+            Ok(Message::Congested) => {
+                _ = self.congested.insert(from, engine.now() + CONGESTION_INTERVAL * 3)
+            }
             Ok(Message::Preview(number, payload)) => {
                 let commands = Commands::of(&message.slice_ref(payload));
                 let read: Result<_, _> = commands
                     .iter()
                     .flat_map(Commands::iter)
-                    .map(|(_, it)| (application.reread)(it).map(|read| (read != it).then_some(read)))
+                    .map(|(_, it)| {
+                        (application.reread)(it).map(|read| (read != it).then_some(read))
+                    })
                     .collect();
                 engine.send(
                     from,
@@ -253,11 +268,13 @@ impl Service for Library {
         self.shared.notify();
         self.announce_congestion(now);
         self.dispatch(now, &status);
-        // Without waiting for a command: later, a member may be down whose release this one has never learned.
+        // Without waiting for a command: later, a member may be down whose release this one has
+        // never learned.
         if self.has_caught_up && self.switch_at.is_some_and(|at| at <= now) {
             self.switch_at = Some(now + SWITCH_INTERVAL);
             self.propose(Proposal::new(GroupBuilder::default().payload(), Replies::new()));
         }
-        (!self.held.is_empty() || !self.previews.is_empty() || !self.congested.is_empty()).then(|| now + POLL)
+        (!self.held.is_empty() || !self.previews.is_empty() || !self.congested.is_empty())
+            .then(|| now + POLL)
     }
 }

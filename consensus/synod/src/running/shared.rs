@@ -73,7 +73,12 @@ impl Shared {
         self.runtime.get().expect("the node has started")
     }
 
-    pub(crate) fn propose(&self, level: u64, id: Option<RequestId>, command: &[u8]) -> Result<Ticket, Error> {
+    pub(crate) fn propose(
+        &self,
+        level: u64,
+        id: Option<RequestId>,
+        command: &[u8],
+    ) -> Result<Ticket, Error> {
         let mut outbox = self.outbox.lock();
         let is_first = outbox.groups.is_empty();
         let ticket = outbox.push(level, id, command);
@@ -88,8 +93,9 @@ impl Shared {
         ticket.inspect_err(|_| _ = self.failed.fetch_add(1, Relaxed))
     }
 
-    /// Callers that got their replies together propose again together. Lets such a burst end, because its first commands
-    /// would take a sync of their own, and the rest would wait for that. Returns how many commands are still `expected`.
+    /// Callers that got their replies together propose again together. Lets such a burst end,
+    /// because its first commands would take a sync of their own, and the rest would wait for that.
+    /// Returns how many commands are still `expected`.
     pub(super) fn await_burst(&self, expected: usize) -> usize {
         let mut outbox = self.outbox.lock();
         if outbox.count == 0 {
@@ -113,7 +119,8 @@ impl Shared {
     /// `held_load` is that of earlier groups which still wait.
     pub(super) fn take_groups(&self, held_load: usize) -> Vec<(GroupBuilder, Replies)> {
         let mut outbox = self.outbox.lock();
-        outbox.load = held_load + outbox.groups.iter().map(|(group, _)| group.body.len()).sum::<usize>();
+        outbox.load =
+            held_load + outbox.groups.iter().map(|(group, _)| group.body.len()).sum::<usize>();
         outbox.count = 0;
         std::mem::take(&mut outbox.groups)
     }
@@ -165,8 +172,14 @@ impl Shared {
     }
 
     /// As [`Shared::until`], and fails if the node stops first.
-    pub(crate) async fn while_running<T>(&self, mut look: impl FnMut() -> Option<T>) -> Result<T, Error> {
-        self.until(|| look().map(Ok).or_else(|| self.stop_reason().map(|why| Err(Error::Stopped(why))))).await
+    pub(crate) async fn while_running<T>(
+        &self,
+        mut look: impl FnMut() -> Option<T>,
+    ) -> Result<T, Error> {
+        self.until(|| {
+            look().map(Ok).or_else(|| self.stop_reason().map(|why| Err(Error::Stopped(why))))
+        })
+        .await
     }
 
     pub(crate) async fn jobs_done(&self, count: u64) -> Result<(), Error> {

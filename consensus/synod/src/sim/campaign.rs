@@ -37,10 +37,16 @@ pub struct Campaign {
 }
 
 /// Runs all seeds, with these options of the protocol.
-pub(super) fn run<F: Family>(campaign: &Campaign, options: &[(&str, &str)]) -> Result<Summary, Failure> {
+pub(super) fn run<F: Family>(
+    campaign: &Campaign,
+    options: &[(&str, &str)],
+) -> Result<Summary, Failure> {
     let options = RunOptions {
         safety: campaign.duration,
-        options: options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+        options: options
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect(),
         ..RunOptions::default()
     };
     let mut summary = Summary::default();
@@ -87,11 +93,18 @@ fn run_seed<F: Family>(
 }
 
 /// Shrinks a failed run, and records it.
-fn investigate<F: Family>(setup: &Setup, seed: u64, options: &RunOptions, found: Violation) -> Failure {
+fn investigate<F: Family>(
+    setup: &Setup,
+    seed: u64,
+    options: &RunOptions,
+    found: Violation,
+) -> Failure {
     let start = Instant::now();
-    let has_time = || start.elapsed() < SHRINK_TIME_MAX && !Mutant::ALL.iter().any(|mutant| mutant.is_on());
-    let (shrunk, _) =
-        panics::capture(|| shrink::shrink::<F, MachineSubject>(setup, seed, options, &found, has_time));
+    let has_time =
+        || start.elapsed() < SHRINK_TIME_MAX && !Mutant::ALL.iter().any(|mutant| mutant.is_on());
+    let (shrunk, _) = panics::capture(|| {
+        shrink::shrink::<F, MachineSubject>(setup, seed, options, &found, has_time)
+    });
     let smallest = shrunk.expect(VALID).wishes;
     let record = |options| run_seed::<F>(setup, seed, options, Recorder::recording());
     let failed_at = |outcome: &Outcome<_>| {
@@ -100,18 +113,26 @@ fn investigate<F: Family>(setup: &Setup, seed: u64, options: &RunOptions, found:
     let repetitions: Vec<_> = (0..REPETITIONS).map(|_| record(&smallest)).collect();
     let first = failed_at(&repetitions[0]);
     let is_reproducible = first.is_some() && repetitions.iter().all(|it| failed_at(it) == first);
-    let (options, violation, events) = match repetitions.into_iter().find(|it| failed_at(it).is_some()) {
-        Some(Outcome { violation: Some(violation), happenings, .. }) => (&smallest, violation, happenings),
-        // It depends on more than the seed. Up to the failure, the original run still has the same faults.
-        _ => {
-            let mut events = record(options).happenings;
-            events.retain(|event| event.at <= found.at && !matches!(event.what, TraceKind::Violated(_)));
-            (options, found, events)
-        }
-    };
+    let (options, violation, events) =
+        match repetitions.into_iter().find(|it| failed_at(it).is_some()) {
+            Some(Outcome { violation: Some(violation), happenings, .. }) => {
+                (&smallest, violation, happenings)
+            }
+            // It depends on more than the seed. Up to the failure, the original run still has the
+            // same faults.
+            _ => {
+                let mut events = record(options).happenings;
+                events.retain(|event| {
+                    event.at <= found.at && !matches!(event.what, TraceKind::Violated(_))
+                });
+                (options, found, events)
+            }
+        };
     let plan = swarm::draw::<F, MachineSubject>(seed, options).expect(VALID);
-    let cluster =
-        format!("nodes: {}; kinds of faults: {}; fails at {:?}", plan.nodes, plan.faults, violation.at);
+    let cluster = format!(
+        "nodes: {}; kinds of faults: {}; fails at {:?}",
+        plan.nodes, plan.faults, violation.at
+    );
     let kind = FailureKind::of(violation.property);
     let mut message = match kind {
         FailureKind::Protocol => format!("{} is violated: {}", violation.property, violation.what),
@@ -129,7 +150,10 @@ fn investigate<F: Family>(setup: &Setup, seed: u64, options: &RunOptions, found:
 /// One line for each fault of a run.
 fn faults(events: &[TraceEvent]) -> Vec<String> {
     let is_fault = |event: &&TraceEvent| {
-        matches!(event.what, TraceKind::Injected { .. } | TraceKind::Fault(_) | TraceKind::Mended { .. })
+        matches!(
+            event.what,
+            TraceKind::Injected { .. } | TraceKind::Fault(_) | TraceKind::Mended { .. }
+        )
     };
     let line = |event: &TraceEvent| {
         let node = event.node.map(|node| format!("{node:?} ")).unwrap_or_default();
@@ -143,9 +167,14 @@ fn faults(events: &[TraceEvent]) -> Vec<String> {
     lines
 }
 
-fn write_page<F: Family>(seed: u64, violation: &Violation, events: &[TraceEvent]) -> io::Result<PathBuf> {
+fn write_page<F: Family>(
+    seed: u64,
+    violation: &Violation,
+    events: &[TraceEvent],
+) -> io::Result<PathBuf> {
     // Cargo's test runner names each thread after its test.
-    let test = thread::current().name().filter(|name| *name != "main").unwrap_or_default().to_owned();
+    let test =
+        thread::current().name().filter(|name| *name != "main").unwrap_or_default().to_owned();
     let command = format!("{SEED_VARIABLE}={seed} cargo test {test}");
     let run = diagram::Run {
         protocol: F::NAME,
@@ -156,13 +185,15 @@ fn write_page<F: Family>(seed: u64, violation: &Violation, events: &[TraceEvent]
     };
     let directory = page_directory();
     fs::create_dir_all(&directory)?;
-    let name = format!("{}-{seed}-{test}", F::NAME).replace(|letter: char| !letter.is_alphanumeric(), "-");
+    let name =
+        format!("{}-{seed}-{test}", F::NAME).replace(|letter: char| !letter.is_alphanumeric(), "-");
     let path = directory.join(format!("{}.html", name.trim_end_matches('-')));
     fs::write(&path, diagram::page(&run, &Filter::default()))?;
     Ok(path)
 }
 
-/// A directory in cargo's target directory, if this program runs from there; otherwise a temporary one.
+/// A directory in cargo's target directory, if this program runs from there; otherwise a temporary
+/// one.
 fn page_directory() -> PathBuf {
     let program = env::current_exe().unwrap_or_default();
     match program.ancestors().find(|directory| directory.join("CACHEDIR.TAG").is_file()) {

@@ -14,7 +14,8 @@ pub(super) fn between(one: (&str, &dyn Debug), other: (&str, &dyn Debug)) -> Str
     // The order is ignored first, because equal hash maps print in different orders.
     let mut surplus = [surplus(&left, &right), surplus(&right, &left)];
     if surplus.iter().all(Vec::is_empty) {
-        let Some((left, right)) = left.iter().zip(&right).find(|(left, right)| left != right) else {
+        let Some((left, right)) = left.iter().zip(&right).find(|(left, right)| left != right)
+        else {
             return "\n  they are not equal, although their Debug output is".to_owned();
         };
         surplus = [vec![left], vec![right]];

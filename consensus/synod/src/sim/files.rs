@@ -1,4 +1,5 @@
-//! The files of a simulated state machine: a real directory, and copies of it as a crash would leave it.
+//! The files of a simulated state machine: a real directory, and copies of it as a crash would
+//! leave it.
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -35,11 +36,13 @@ impl Image {
 
     /// A new directory with this content; in memory if possible, where syncs take no time.
     pub(super) fn unpack(&self) -> io::Result<TempDir> {
-        let directory =
-            TempDir::with_prefix_in("synod-", "/dev/shm").or_else(|_| TempDir::with_prefix("synod-"))?;
+        let directory = TempDir::with_prefix_in("synod-", "/dev/shm")
+            .or_else(|_| TempDir::with_prefix("synod-"))?;
         for (name, bytes) in &self.0 {
             let path = directory.path().join(name);
-            bytes.as_ref().map_or_else(|| fs::create_dir(&path), |bytes| fs::write(&path, bytes))?;
+            bytes
+                .as_ref()
+                .map_or_else(|| fs::create_dir(&path), |bytes| fs::write(&path, bytes))?;
         }
         Ok(directory)
     }
@@ -74,7 +77,12 @@ pub(super) fn interrupted<R>(
     clock_offset: i64,
     work: impl FnOnce() -> R,
 ) -> (R, Image) {
-    SAMPLE.set(Some(Sample { directory: directory.to_owned(), rng, points: 0, image: Image::default() }));
+    SAMPLE.set(Some(Sample {
+        directory: directory.to_owned(),
+        rng,
+        points: 0,
+        image: Image::default(),
+    }));
     let result = libc_hooks::scope(clock_offset, Some(on_crash_point), work);
     on_crash_point();
     (result, SAMPLE.take().expect("it was set").image)

@@ -1,7 +1,8 @@
 //! Moves the system clock, and finds the moments between a state machine's writes.
 //!
-//! The functions here take the place of the C library's in a program that links this module. They only pass the call on,
-//! except on a thread that is inside a simulated state machine. That needs Linux with a dynamically linked glibc.
+//! The functions here take the place of the C library's in a program that links this module. They
+//! only pass the call on, except on a thread that is inside a simulated state machine. That needs
+//! Linux with a dynamically linked glibc.
 
 use std::cell::Cell;
 
@@ -11,7 +12,11 @@ thread_local! {
 }
 
 /// Runs `work` with the system clock so many seconds ahead.
-pub(super) fn scope<R>(clock_offset: i64, before_write: Option<fn()>, work: impl FnOnce() -> R) -> R {
+pub(super) fn scope<R>(
+    clock_offset: i64,
+    before_write: Option<fn()>,
+    work: impl FnOnce() -> R,
+) -> R {
     struct Reset;
     impl Drop for Reset {
         fn drop(&mut self) {
@@ -53,7 +58,8 @@ mod glibc {
             unsafe extern "C" fn $name($($argument: $type),*) -> $result {
                 static NEXT: AtomicPtr<c_void> = AtomicPtr::new(ptr::null_mut());
                 let body: &dyn Fn(&dyn Fn() -> $result) -> $result = &$body;
-                // SAFETY: glibc has a function with this name and signature, and our caller keeps its contract.
+                // SAFETY: glibc has a function with this name and signature, and our caller keeps
+                // its contract.
                 body(&|| unsafe {
                     if NEXT.load(Relaxed).is_null() {
                         NEXT.store(libc::dlsym(libc::RTLD_NEXT, concat!(stringify!($name), "\0").as_ptr().cast()), Relaxed);

@@ -1,6 +1,7 @@
 //! Tests a state machine in a simulated cluster, under crashes, partitions and disk faults.
 //!
-//! The nodes are the production code; their clocks, network and disks are simulated, and a seed determines each run.
+//! The nodes are the production code; their clocks, network and disks are simulated, and a seed
+//! determines each run.
 //!
 //! ```
 //! # use synod::{BoxError, StateMachine};
@@ -83,10 +84,11 @@ fn of_machine<S: 'static, T>(function: impl Fn(&S) -> T + 'static) -> OfMachine<
 }
 
 impl<S: Testable> Simulation<S> {
-    /// A test of the machines that `machine` creates, whose clients send the commands that `command` returns.
+    /// A test of the machines that `machine` creates, whose clients send the commands that
+    /// `command` returns.
     ///
-    /// `command` must take all randomness from its argument. It may keep state, such as a clock: each run starts with
-    /// a fresh clone of it.
+    /// `command` must take all randomness from its argument. It may keep state, such as a clock:
+    /// each run starts with a fresh clone of it.
     pub fn new(
         machine: impl Fn() -> S + 'static,
         command: impl FnMut(&mut Rng) -> S::Command + Clone + 'static,
@@ -96,8 +98,8 @@ impl<S: Testable> Simulation<S> {
 }
 
 impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S> {
-    /// As [`Simulation::new`], for a state machine with files. `open` gets a directory that is empty, or as a crash has
-    /// left it. `contents` returns the whole state as a value to compare.
+    /// As [`Simulation::new`], for a state machine with files. `open` gets a directory that is
+    /// empty, or as a crash has left it. `contents` returns the whole state as a value to compare.
     pub fn on_disk<T: PartialEq + Debug + 'static>(
         open: impl Fn(&Path) -> Result<S, BoxError> + 'static,
         contents: impl Fn(&S) -> T + 'static,
@@ -118,8 +120,9 @@ impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S
         }
     }
 
-    /// In every second run, some nodes begin with the state machine of `older`, and are upgraded when they restart.
-    /// Clients send the commands of both versions. An older state is compared after this version has restored its snapshot.
+    /// In every second run, some nodes begin with the state machine of `older`, and are upgraded
+    /// when they restart. Clients send the commands of both versions. An older state is compared
+    /// after this version has restored its snapshot.
     pub fn upgrade_from<Older>(mut self, older: Simulation<Older>) -> Self {
         self.campaign.setup.older = Some(older.campaign.setup.present);
         self
@@ -132,8 +135,8 @@ impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S
         self
     }
 
-    /// Sets a simple implementation without replication. It gets the commands in the order of the log, and every
-    /// reply of the state machine must equal its reply.
+    /// Sets a simple implementation without replication. It gets the commands in the order of the
+    /// log, and every reply of the state machine must equal its reply.
     pub fn model<M: Clone + 'static>(
         mut self,
         initial: M,
@@ -149,7 +152,8 @@ impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S
         self
     }
 
-    /// Sets the seeds; by default 1 to 20. The environment variable `SYNOD_SIM_SEED` replaces them with one seed.
+    /// Sets the seeds; by default 1 to 20. The environment variable `SYNOD_SIM_SEED` replaces them
+    /// with one seed.
     pub fn seeds(mut self, seeds: RangeInclusive<u64>) -> Self {
         self.campaign.seeds = seeds;
         self
@@ -160,7 +164,8 @@ impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S
         self.seeds(seed..=seed)
     }
 
-    /// Sets the simulated time with faults in each run; by default 10 s. Afterwards the cluster must recover.
+    /// Sets the simulated time with faults in each run; by default 10 s. Afterwards the cluster
+    /// must recover.
     pub fn duration(mut self, duration: Duration) -> Self {
         self.campaign.duration = duration;
         self

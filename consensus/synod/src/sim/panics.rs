@@ -1,7 +1,7 @@
 //! Records where a simulated run panics, and keeps such panics off the terminal.
 //!
-//! The panic hook belongs to the whole process, and tests run in parallel. So the hook is installed once, and passes
-//! on the panics of all threads that are not in a run.
+//! The panic hook belongs to the whole process, and tests run in parallel. So the hook is installed
+//! once, and passes on the panics of all threads that are not in a run.
 
 use std::cell::RefCell;
 use std::panic;
@@ -19,7 +19,10 @@ pub(super) fn capture<R>(run: impl FnOnce() -> R) -> (R, Option<String>) {
         let previous = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             let is_captured = CAPTURE.try_with(|capture| {
-                capture.borrow_mut().as_mut().map(|last| *last = info.location().map(ToString::to_string))
+                capture
+                    .borrow_mut()
+                    .as_mut()
+                    .map(|last| *last = info.location().map(ToString::to_string))
             });
             if !matches!(is_captured, Ok(Some(()))) {
                 previous(info);

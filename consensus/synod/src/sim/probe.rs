@@ -16,13 +16,18 @@ pub(super) struct Probe<S> {
 
 impl<S: DiskStateMachine<Command: Debug>> Probe<S> {
     fn apply(&mut self, index: u64, commands: Vec<S::Command>) -> Result<Vec<S::Reply>, BoxError> {
-        let shown: String =
-            commands.iter().map(|command| format!("\n  {}", shorten(&format!("{command:?}")))).collect();
+        let shown: String = commands
+            .iter()
+            .map(|command| format!("\n  {}", shorten(&format!("{command:?}"))))
+            .collect();
         match catch_unwind(AssertUnwindSafe(|| self.machine.apply_batch(index, commands))) {
-            Ok(replies) => replies.map_err(|error| format!("{error}\nwhile it applied:{shown}").into()),
-            Err(panic) => {
-                resume_unwind(Box::new(format!("{}\nwhile it applied:{shown}", panic_message(&*panic))))
+            Ok(replies) => {
+                replies.map_err(|error| format!("{error}\nwhile it applied:{shown}").into())
             }
+            Err(panic) => resume_unwind(Box::new(format!(
+                "{}\nwhile it applied:{shown}",
+                panic_message(&*panic)
+            ))),
         }
     }
 }
@@ -38,11 +43,18 @@ impl<S: DiskStateMachine<Command: Debug>> DiskStateMachine for Probe<S> {
         self.machine.applied_position()
     }
 
-    fn apply_batch(&mut self, index: u64, commands: Vec<S::Command>) -> Result<Vec<S::Reply>, BoxError> {
+    fn apply_batch(
+        &mut self,
+        index: u64,
+        commands: Vec<S::Command>,
+    ) -> Result<Vec<S::Reply>, BoxError> {
         if !S::IS_IN_MEMORY {
             return self.apply(index, commands);
         }
-        commands.into_iter().map(|command| Ok(self.apply(index, vec![command])?.remove(0))).collect()
+        commands
+            .into_iter()
+            .map(|command| Ok(self.apply(index, vec![command])?.remove(0)))
+            .collect()
     }
 
     fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError> {
@@ -63,7 +75,11 @@ impl<S: DiskStateMachine<Command: Debug>> DiskStateMachine for Probe<S> {
         self.machine.state_view()
     }
 
-    fn install_snapshot(&mut self, position: Position, snapshot: &mut dyn Read) -> Result<(), BoxError> {
+    fn install_snapshot(
+        &mut self,
+        position: Position,
+        snapshot: &mut dyn Read,
+    ) -> Result<(), BoxError> {
         self.machine.install_snapshot(position, snapshot)
     }
 }

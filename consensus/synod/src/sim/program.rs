@@ -1,4 +1,5 @@
-//! One version of the application, without its types. So a run can mix two versions, and the simulator is compiled once.
+//! One version of the application, without its types. So a run can mix two versions, and the
+//! simulator is compiled once.
 
 use std::any::{Any, type_name};
 use std::fmt::Debug;
@@ -71,8 +72,8 @@ impl Program {
             Box::new(move |rng| {
                 let command = command(rng);
                 let bytes = Format::Named.append(&command, Vec::new());
-                let bytes =
-                    bytes.and_then(|bytes| Format::Named.command::<S::Command>(&bytes).map(|_| bytes));
+                let bytes = bytes
+                    .and_then(|bytes| Format::Named.command::<S::Command>(&bytes).map(|_| bytes));
                 (
                     bytes.unwrap_or_else(|error| panic!("cannot encode {command:?}: {error}")),
                     S::feature_level(&command),
@@ -93,8 +94,11 @@ impl Program {
                 }))
             }),
             commands: Box::new(generate),
-            describe: |bytes| Ok(shorten(&format!("{:?}", Format::Named.command::<S::Command>(bytes)?))),
-            result: |ticket| match ticket.poll::<S::Reply>(&mut Context::from_waker(Waker::noop())) {
+            describe: |bytes| {
+                Ok(shorten(&format!("{:?}", Format::Named.command::<S::Command>(bytes)?)))
+            },
+            result: |ticket| match ticket.poll::<S::Reply>(&mut Context::from_waker(Waker::noop()))
+            {
                 Poll::Ready(Some(result)) => result.map(|reply| {
                     let bytes = Format::Named.encode(&reply).unwrap_or_default();
                     (Rc::new(reply) as Value, bytes)
@@ -136,7 +140,9 @@ impl<S: DiskStateMachine<Command: Debug>> Instance for Opened<S> {
     }
 
     fn restore(&mut self, restore: Restore) -> io::Result<()> {
-        self.applier.restore(restore).map_err(|error| io::Error::new(error.kind(), renamed::<S>(error)))
+        self.applier
+            .restore(restore)
+            .map_err(|error| io::Error::new(error.kind(), renamed::<S>(error)))
     }
 
     fn position(&self) -> Position {

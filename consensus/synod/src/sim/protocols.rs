@@ -12,7 +12,8 @@ use super::campaign::{self, Campaign};
 use super::report::{Failure, Summary};
 use crate::protocol::{MultiPaxos, Paxos, PrimaryBackup, Raft};
 
-/// A protocol that can be simulated. It must deliver in one order, never undo a decision, and serve linearizable reads.
+/// A protocol that can be simulated. It must deliver in one order, never undo a decision, and serve
+/// linearizable reads.
 pub trait Simulate: Described + 'static {
     /// The cluster sizes that it supports.
     const NODES: RangeInclusive<u64> = 1..=9;
@@ -22,8 +23,9 @@ pub trait Simulate: Described + 'static {
         Self::Options::default()
     }
 
-    /// The longest time in which a healthy cluster replies; usually the longest election timeout. Faults and network
-    /// delays are scaled to it, and a cluster must recover within 30 times this time.
+    /// The longest time in which a healthy cluster replies; usually the longest election timeout.
+    /// Faults and network delays are scaled to it, and a cluster must recover within 30 times this
+    /// time.
     fn timeout(options: &Self::Options) -> Duration;
 
     /// Our protocols override this, because the simulator also checks their logs and promises.

@@ -1,8 +1,9 @@
 //! What all replicas of a run are compared with.
 //!
-//! The first replica that applies a proposal adds the state and the replies, which are checked against the invariants and
-//! the model. Every other replica, every replay, and every set of files after a crash must have equal ones. States are
-//! compared with `==`, because equal states may have different snapshots.
+//! The first replica that applies a proposal adds the state and the replies, which are checked
+//! against the invariants and the model. Every other replica, every replay, and every set of files
+//! after a crash must have equal ones. States are compared with `==`, because equal states may have
+//! different snapshots.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -47,9 +48,16 @@ pub(super) struct Reference {
 /// The commands of a payload, for a report.
 pub(super) fn describe(program: &Program, payload: &Bytes) -> String {
     let commands = Commands::of(payload).expect("clients send commands");
-    let last =
-        commands.iter().last().and_then(|(_, bytes)| (program.describe)(bytes).ok()).unwrap_or_default();
-    if commands.count > 1 { format!("{last} (the last of {} at once)", commands.count) } else { last }
+    let last = commands
+        .iter()
+        .last()
+        .and_then(|(_, bytes)| (program.describe)(bytes).ok())
+        .unwrap_or_default();
+    if commands.count > 1 {
+        format!("{last} (the last of {} at once)", commands.count)
+    } else {
+        last
+    }
 }
 
 impl Reference {
@@ -79,7 +87,8 @@ impl Reference {
 
     /// Whether a proposal after this one continues the history that is checked.
     pub(super) fn ends_at(&self, position: Position) -> bool {
-        // A snapshot in the format of 0.2 has no position, and is written only before the first command.
+        // A snapshot in the format of 0.2 has no position, and is written only before the first
+        // command.
         self.last == position || self.steps.is_empty()
     }
 
@@ -98,13 +107,22 @@ impl Reference {
     ) {
         self.check_replies(replica, &payload, &results);
         let state = call(&self.setup.contents, machine);
-        let step =
-            Step { replica: replica.to_owned(), number: self.setup.commands.get(), payload, state, results };
-        if let Some((_, location)) = self.setup.invariants.iter().find(|(holds, _)| !call(holds, machine)) {
+        let step = Step {
+            replica: replica.to_owned(),
+            number: self.setup.commands.get(),
+            payload,
+            state,
+            results,
+        };
+        if let Some((_, location)) =
+            self.setup.invariants.iter().find(|(holds, _)| !call(holds, machine))
+        {
             let (command, state) = (self.name(&step), shorten(&format!("{:?}", step.state)));
             self.fail(
                 FailureKind::Invariant,
-                format!("the invariant at {location} is false after {command}:\n  {replica}: {state}"),
+                format!(
+                    "the invariant at {location} is false after {command}:\n  {replica}: {state}"
+                ),
             );
         }
         self.steps.insert(position.to_bytes(), step);
@@ -112,14 +130,17 @@ impl Reference {
         if self.steps.len().is_multiple_of(SNAPSHOT_TEST_INTERVAL) {
             match self.setup.copy_of(machine) {
                 Ok(copy) => self.check_state(FailureKind::SnapshotLosesState, "", position, &*copy),
-                Err(error) => self
-                    .fail(FailureKind::SnapshotLosesState, format!("a snapshot cannot be restored: {error}")),
+                Err(error) => self.fail(
+                    FailureKind::SnapshotLosesState,
+                    format!("a snapshot cannot be restored: {error}"),
+                ),
             }
         }
     }
 
     fn check_replies(&mut self, replica: &str, payload: &Bytes, results: &Results) {
-        for ((id, bytes), result) in Commands::of(payload).expect("clients send commands").iter().zip(results)
+        for ((id, bytes), result) in
+            Commands::of(payload).expect("clients send commands").iter().zip(results)
         {
             self.setup.commands.update(|count| count + 1);
             let earlier = id.and_then(|id| Some((id.sequence, self.requests.get(&id.client)?)));
@@ -133,15 +154,20 @@ impl Reference {
             let difference = match (result, expected) {
                 (Err(error), _) => format!("is an error: {error}"),
                 (Ok(reply), Some(expected)) if **reply != *expected => {
-                    format!("differs from the {source}'s:{}", between((replica, reply), (source, &expected)))
+                    format!(
+                        "differs from the {source}'s:{}",
+                        between((replica, reply), (source, &expected))
+                    )
                 }
                 (Ok(reply), _) => {
                     self.requests.extend(id.map(|id| (id.client, (id.sequence, reply.clone()))));
                     continue;
                 }
             };
-            let (number, command) =
-                (self.setup.commands.get(), (self.setup.present.describe)(bytes).unwrap_or_default());
+            let (number, command) = (
+                self.setup.commands.get(),
+                (self.setup.present.describe)(bytes).unwrap_or_default(),
+            );
             self.fail(
                 FailureKind::NotLinearizable,
                 format!("the reply to command {number}, {command}, {difference}"),
@@ -154,7 +180,8 @@ impl Reference {
         let Some(step) = self.step(position) else { return };
         let commands = Commands::of(&step.payload).expect("clients send commands");
         let numbered = (step.number + 1 - commands.count..).zip(commands.iter());
-        let found = step.results.iter().zip(results).zip(numbered).find(|((first, own), _)| first != own);
+        let found =
+            step.results.iter().zip(results).zip(numbered).find(|((first, own), _)| first != own);
         let Some(((first, own), (number, (_, bytes)))) = found else { return };
         let (kind, difference) = match (first, own) {
             (Ok(first), Ok(own)) => {
@@ -163,10 +190,14 @@ impl Reference {
             _ => (FailureKind::NotLinearizable, between((&step.replica, first), (replica, own))),
         };
         let command = (self.setup.present.describe)(bytes).unwrap_or_default();
-        self.fail(kind, format!("the replies differ after command {number}, {command}:{difference}"));
+        self.fail(
+            kind,
+            format!("the replies differ after command {number}, {command}:{difference}"),
+        );
     }
 
-    /// Checks a state machine of the present version that says it is at `position`. `kind` is how it got there.
+    /// Checks a state machine of the present version that says it is at `position`. `kind` is how
+    /// it got there.
     pub(super) fn check_state(
         &mut self,
         kind: FailureKind,
@@ -183,7 +214,10 @@ impl Reference {
         let message = match kind {
             FailureKind::SnapshotLosesState => {
                 let difference = difference("original", "restored");
-                format!("the snapshot after command {} restores a different state:{difference}", step.number)
+                format!(
+                    "the snapshot after command {} restores a different state:{difference}",
+                    step.number
+                )
             }
             FailureKind::NotCrashSafe => format!(
                 "after a crash, the files of {replica} have the position of {}, but another state:{}",
@@ -191,7 +225,11 @@ impl Reference {
                 difference("at that position", "in the files")
             ),
             _ => {
-                format!("the states differ after {}:{}", self.name(step), difference(&step.replica, replica))
+                format!(
+                    "the states differ after {}:{}",
+                    self.name(step),
+                    difference(&step.replica, replica)
+                )
             }
         };
         self.fail(kind, message);

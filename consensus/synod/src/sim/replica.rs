@@ -1,5 +1,5 @@
-//! The state of a simulated node: the production code, with its applier on the same thread, and compared with the
-//! [reference](super::reference) after every change.
+//! The state of a simulated node: the production code, with its applier on the same thread, and
+//! compared with the [reference](super::reference) after every change.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,7 +24,9 @@ use super::setup::Setup;
 use crate::disk_machine::Storage;
 use crate::state::jobs::Restore;
 use crate::state::payload::Commands;
-use crate::state::replicated::{Filler, PendingSnapshot, Receipt, Replicated, SharedState, StateHost};
+use crate::state::replicated::{
+    Filler, PendingSnapshot, Receipt, Replicated, SharedState, StateHost,
+};
 use crate::state::replies::{Replies, Ticket};
 use crate::state::version::Version;
 use crate::{Error, Position};
@@ -112,12 +114,14 @@ impl Process {
         let stays_older = last.as_ref().map_or(0.6, |last| if last.is_older { 0.3 } else { 0.0 });
         let older = run.setup.older.clone().filter(|_| rng.chance(stays_older));
         let (is_older, program) = (older.is_some(), older.unwrap_or(run.setup.present.clone()));
-        let ((seconds, unit), count) = (CLOCK_UNITS[rng.below(5) as usize], rng.below(41) as i64 - 10);
+        let ((seconds, unit), count) =
+            (CLOCK_UNITS[rng.below(5) as usize], rng.below(41) as i64 - 10);
         let version = if is_older { "older version, " } else { "" };
         let restart = if last.is_some() { " after a restart" } else { "" };
         let name = format!("{node:?}{restart} ({version}system clock {count:+} {unit})");
         let instance = (program.open)(&last.map(|last| last.files).unwrap_or_default());
-        let instance = instance.unwrap_or_else(|error| panic!("{name} cannot open its files: {error}"));
+        let instance =
+            instance.unwrap_or_else(|error| panic!("{name} cannot open its files: {error}"));
         let host = Arc::new(SimulatedHost(Mutex::new(instance)));
         let (shared, queued, clock_offset) = (Arc::default(), Vec::new(), count * seconds);
         let process = Process {
@@ -148,9 +152,15 @@ impl Process {
     }
 
     /// Shows a state machine of this version as one of the present version.
-    fn as_present(&self, instance: &dyn Instance, look: impl FnOnce(&mut Reference, &dyn Instance)) {
+    fn as_present(
+        &self,
+        instance: &dyn Instance,
+        look: impl FnOnce(&mut Reference, &dyn Instance),
+    ) {
         match self.is_older.then(|| self.run.setup.copy_of(instance)).transpose() {
-            Ok(copy) => look(&mut self.run.reference.borrow_mut(), copy.as_deref().unwrap_or(instance)),
+            Ok(copy) => {
+                look(&mut self.run.reference.borrow_mut(), copy.as_deref().unwrap_or(instance))
+            }
             Err(error) => self.fail(
                 FailureKind::Upgrade,
                 format!("the present version cannot restore its snapshot: {error}"),
@@ -164,7 +174,8 @@ impl Process {
         });
     }
 
-    /// Runs the application's code. With these odds, also returns its files as a crash meanwhile would leave them.
+    /// Runs the application's code. With these odds, also returns its files as a crash meanwhile
+    /// would leave them.
     fn enter<R>(&mut self, crash_odds: f64, work: impl FnOnce() -> R) -> (R, Option<Image>) {
         let (directory, syncs) = {
             let instance = self.host.0.lock();
@@ -186,24 +197,25 @@ impl Process {
     fn check_crashed(&self, files: Option<Image>) {
         match files.map(|files| (self.program.open)(&files)) {
             Some(Ok(instance)) => self.check_state(FailureKind::NotCrashSafe, &*instance),
-            Some(Err(error)) => {
-                self.fail(FailureKind::NotCrashSafe, format!("after a crash, its files do not open: {error}"))
-            }
+            Some(Err(error)) => self.fail(
+                FailureKind::NotCrashSafe,
+                format!("after a crash, its files do not open: {error}"),
+            ),
             None => {}
         }
     }
 
     fn results(&self, tickets: &mut [Ticket]) -> Results {
         let result = |ticket: &mut Ticket| match (self.program.result)(ticket)? {
-            (_, bytes) if self.is_older => {
-                (self.run.setup.present.decode_reply)(&bytes).map_err(|it| Error::ReplyLost(it.to_string()))
-            }
+            (_, bytes) if self.is_older => (self.run.setup.present.decode_reply)(&bytes)
+                .map_err(|it| Error::ReplyLost(it.to_string())),
             (reply, _) => Ok(reply),
         };
         tickets.iter_mut().map(result).collect()
     }
 
-    /// Does all jobs, and returns the results of the last proposal. A wrong state afterwards is a failure of this kind.
+    /// Does all jobs, and returns the results of the last proposal. A wrong state afterwards is a
+    /// failure of this kind.
     fn drain(&mut self, kind: FailureKind) -> Results {
         let (host, shared, mut results) = (self.host.clone(), self.shared.clone(), Vec::new());
         let (before, progress) = (host.0.lock().position(), shared.jobs.progress());
@@ -213,7 +225,10 @@ impl Process {
         shared.jobs.release(0);
         let (outcome, crashed) = self.enter(CRASH_SHARE, || host.0.lock().run(&shared.jobs));
         if let Err(error) = outcome {
-            self.fail(if kind == FailureKind::Divergence { FailureKind::Stopped } else { kind }, error);
+            self.fail(
+                if kind == FailureKind::Divergence { FailureKind::Stopped } else { kind },
+                error,
+            );
             shared.jobs.close();
             return results;
         }
@@ -243,7 +258,10 @@ impl Drop for Process {
     fn drop(&mut self) {
         let present = || self.host.0.lock().directory().map(Image::of).unwrap_or_default();
         let files = self.unsynced.take().filter(|_| self.rng.chance(0.5)).unwrap_or_else(present);
-        self.run.stopped.borrow_mut().insert(self.node, StoppedProcess { files, is_older: self.is_older });
+        self.run
+            .stopped
+            .borrow_mut()
+            .insert(self.node, StoppedProcess { files, is_older: self.is_older });
     }
 }
 
@@ -256,7 +274,8 @@ pub(super) struct CheckedMachine {
 impl CheckedMachine {
     pub(super) fn start(run: Rc<Run>, start: Start) -> CheckedMachine {
         let process = Process::start(run, start);
-        let inner = Replicated::new(process.shared.clone(), process.host.clone(), process.program.storage);
+        let inner =
+            Replicated::new(process.shared.clone(), process.host.clone(), process.program.storage);
         CheckedMachine { inner, process: RefCell::new(process), count: 0 }
     }
 
@@ -293,14 +312,17 @@ impl Machine for CheckedMachine {
                 process.shared.jobs.attach(replies);
                 process.queued.push(Queued { position, payload: command.payload.clone(), tickets });
                 // So that nodes divide the log into different batches.
-                let may_wait = audience == Audience::None && process.program.storage == Storage::Files;
-                let waits =
-                    may_wait && process.run.reference.borrow().has(position) && process.rng.chance(0.6);
+                let may_wait =
+                    audience == Audience::None && process.program.storage == Storage::Files;
+                let waits = may_wait
+                    && process.run.reference.borrow().has(position)
+                    && process.rng.chance(0.6);
                 if waits { Vec::new() } else { process.drain(FailureKind::Divergence) }
             }
             Receipt::Refused(error) => vec![Err(error)],
             Receipt::Done => {
-                let published = process.shared.members.lock().values().filter_map(Version::of).count();
+                let published =
+                    process.shared.members.lock().values().filter_map(Version::of).count();
                 process.run.published.replace_with(|most| published.max(*most));
                 Vec::new()
             }
@@ -325,7 +347,8 @@ impl Machine for CheckedMachine {
         let (outcome, crashed) = process.enter(1.0, || self.inner.restore(&source));
         outcome.inspect_err(|error| {
             let is_lost = error.kind() == io::ErrorKind::NotFound;
-            let kind = if is_lost { FailureKind::NotCrashSafe } else { FailureKind::SnapshotLosesState };
+            let kind =
+                if is_lost { FailureKind::NotCrashSafe } else { FailureKind::SnapshotLosesState };
             process.fail(kind, format!("a snapshot cannot be restored: {error}"));
         })?;
         process.check_state(FailureKind::SnapshotLosesState, &**process.host.0.lock());

@@ -49,7 +49,8 @@ pub enum FailureKind {
     NotLinearizable,
     /// The protocol violated another property, such as agreement, durability or termination.
     Protocol,
-    /// After a crash, a state machine's files do not open, or do not match the position that they report.
+    /// After a crash, a state machine's files do not open, or do not match the position that they
+    /// report.
     NotCrashSafe,
     /// One version cannot read what the other has written.
     Upgrade,
@@ -75,8 +76,8 @@ impl FailureKind {
 
     pub(super) fn of(property: &str) -> FailureKind {
         use FailureKind::{
-            Divergence, Invariant, NotCrashSafe, NotLinearizable, Panic, Protocol, SnapshotLosesState,
-            Stopped, Upgrade,
+            Divergence, Invariant, NotCrashSafe, NotLinearizable, Panic, Protocol,
+            SnapshotLosesState, Stopped, Upgrade,
         };
         let kinds = [
             Divergence,
@@ -93,15 +94,15 @@ impl FailureKind {
 
     fn advice(self) -> Option<&'static str> {
         match self {
-            FailureKind::Divergence => {
-                Some("`apply` must not depend on the clock, on random numbers, or on the order of a hash map")
-            }
+            FailureKind::Divergence => Some(
+                "`apply` must not depend on the clock, on random numbers, or on the order of a hash map",
+            ),
             FailureKind::SnapshotLosesState => {
                 Some("`snapshot` must include every field, and `restore` must replace every field")
             }
-            FailureKind::NotCrashSafe => {
-                Some("store the position in the same transaction as the data, and replace files by renaming")
-            }
+            FailureKind::NotCrashSafe => Some(
+                "store the position in the same transaction as the data, and replace files by renaming",
+            ),
             FailureKind::Upgrade => Some(
                 "give new fields a default, and commands that the older version cannot read a feature level",
             ),
@@ -138,7 +139,8 @@ pub struct Failure {
     pub protocol: &'static str,
     /// The seed.
     pub seed: u64,
-    /// The smallest run that fails: a line for the cluster, then one for each fault before the failure.
+    /// The smallest run that fails: a line for the cluster, then one for each fault before the
+    /// failure.
     pub schedule: Vec<String>,
     /// The HTML page of that run, if it could be written.
     pub page: Option<PathBuf>,
@@ -159,7 +161,10 @@ impl fmt::Display for Failure {
         }
         write!(f, "rerun: set {SEED_VARIABLE}={seed}, or call .seed({seed})")?;
         if !self.is_reproducible {
-            write!(f, "\nnote: the failure depends on more than the seed, so a rerun may differ or pass")?;
+            write!(
+                f,
+                "\nnote: the failure depends on more than the seed, so a rerun may differ or pass"
+            )?;
         }
         Ok(())
     }

@@ -46,13 +46,15 @@ impl Setup {
         let keeps_disks = setup.older.is_some() || self.present.storage == Storage::Files;
         let is_left_out = |kind: &FaultKind| match kind {
             Byzantine | OlderRelease => true,
-            // The simulator copies a process by repeating its run, which a user's state machine may not allow.
+            // The simulator copies a process by repeating its run, which a user's state machine may
+            // not allow.
             Revert => true,
             Snapshots => setup.is_long,
             Growth | Members => setup.older.is_some(),
             _ => keeps_disks && (kind.is_accident() || *kind == Wipe),
         };
-        let faults = FaultSet::all().kinds().filter(is_left_out).fold(FaultSet::all(), FaultSet::without);
+        let faults =
+            FaultSet::all().kinds().filter(is_left_out).fold(FaultSet::all(), FaultSet::without);
         (setup, faults)
     }
 
@@ -63,8 +65,9 @@ impl Setup {
             copy.install(original.position(), &format.scope(|| original.snapshot())?).map(|()| copy)
         };
         // A node does the same, but only for its own version.
-        copy(Format::Named)
-            .or_else(|error| self.older.is_none().then(|| copy(Format::Postcard).ok()).flatten().ok_or(error))
+        copy(Format::Named).or_else(|error| {
+            self.older.is_none().then(|| copy(Format::Postcard).ok()).flatten().ok_or(error)
+        })
     }
 }
 

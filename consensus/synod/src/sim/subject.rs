@@ -39,7 +39,10 @@ pub(super) struct Request(Option<(Bytes, Rc<Program>)>);
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
-            &self.0.as_ref().map_or("a read".to_owned(), |(payload, program)| describe(program, payload)),
+            &self
+                .0
+                .as_ref()
+                .map_or("a read".to_owned(), |(payload, program)| describe(program, payload)),
         )
     }
 }
@@ -63,7 +66,8 @@ impl MachineSubject {
         }
         let (bytes, level) = older(rng);
         if let Err(error) = (self.run.setup.present.describe)(&bytes) {
-            let message = format!("the present version cannot read a command of the older one: {error}");
+            let message =
+                format!("the present version cannot read a command of the older one: {error}");
             self.run.reference.borrow_mut().fail(FailureKind::Upgrade, message);
             return (self.commands)(rng);
         }
@@ -71,12 +75,14 @@ impl MachineSubject {
     }
 
     fn add_command(&mut self, group: &mut GroupBuilder, rng: &mut Rng) {
-        let repeated = self.requests.iter().nth_back(rng.below(CLIENTS) as usize).filter(|_| rng.chance(0.1));
+        let repeated =
+            self.requests.iter().nth_back(rng.below(CLIENTS) as usize).filter(|_| rng.chance(0.1));
         let (id, bytes, level) = match repeated.cloned() {
             Some((id, bytes, level)) => (Some(id), bytes, level),
             None => {
                 let (bytes, level) = self.command(rng);
-                let id = RequestId { client: rng.below(CLIENTS), sequence: self.requests.len() as u64 };
+                let id =
+                    RequestId { client: rng.below(CLIENTS), sequence: self.requests.len() as u64 };
                 let id = rng.chance(0.3).then_some(id);
                 self.requests.extend(id.map(|id| (id, bytes.clone(), level)));
                 (id, bytes, level)
@@ -118,12 +124,19 @@ impl Subject for MachineSubject {
     }
 
     fn choose(&mut self, _: usize, _: i64, rng: &mut Rng) -> Request {
-        if rng.chance(self.read_share) || self.has_had_enough() { self.read(rng) } else { self.write(rng) }
+        if rng.chance(self.read_share) || self.has_had_enough() {
+            self.read(rng)
+        } else {
+            self.write(rng)
+        }
     }
 
     fn write(&mut self, rng: &mut Rng) -> Request {
-        let count =
-            if self.run.setup.is_long && !self.has_had_enough() { rng.between(1, LONG_GROUP) } else { 1 };
+        let count = if self.run.setup.is_long && !self.has_had_enough() {
+            rng.between(1, LONG_GROUP)
+        } else {
+            1
+        };
         let mut group = GroupBuilder::default();
         (0..count).for_each(|_| self.add_command(&mut group, rng));
         Request(Some((group.payload(), self.run.setup.present.clone())))
@@ -162,7 +175,8 @@ impl Subject for MachineSubject {
         self.run.reference.borrow_mut().violation.take()
     }
 
-    /// Each reply has been checked: against the reference at its position, and its position against real time.
+    /// Each reply has been checked: against the reference at its position, and its position against
+    /// real time.
     fn judge(&self, _: &str, _: Consistency, _: &[RecordOf<Self>]) -> Result<Judged, Broken> {
         Ok(Judged::Holds)
     }

@@ -1,7 +1,8 @@
 //! The applier: does the [jobs](super::jobs) on the application's state machine.
 //!
-//! A state machine with files may be *ahead* of the jobs: after a restart, and after a peer's snapshot. Commands up to its
-//! position then only update the sessions. That is safe because it has applied nothing but committed commands.
+//! A state machine with files may be *ahead* of the jobs: after a restart, and after a peer's
+//! snapshot. Commands up to its position then only update the sessions. That is safe because it has
+//! applied nothing but committed commands.
 
 use std::any::type_name;
 use std::collections::BTreeSet;
@@ -29,7 +30,8 @@ enum Lead {
     PeersSnapshot,
 }
 
-/// Invariant: `applied.position` is that of the state machine, and never goes back for one with files.
+/// Invariant: `applied.position` is that of the state machine, and never goes back for one with
+/// files.
 pub(crate) struct Applier<S> {
     machine: Arc<MachineLock<S>>,
     applied: AppliedPart,
@@ -38,7 +40,8 @@ pub(crate) struct Applier<S> {
 
 impl<S: DiskStateMachine> Applier<S> {
     pub(crate) fn new(machine: Arc<MachineLock<S>>) -> Result<Self, BoxError> {
-        let position = machine.read(S::applied_position).map_err(failed::<S>("read its position"))?;
+        let position =
+            machine.read(S::applied_position).map_err(failed::<S>("read its position"))?;
         let position = if Mutant::AppliesAgain.is_on() { Position::default() } else { position };
         let lead = if position.index > 0 { Lead::OwnFiles } else { Lead::None };
         Ok(Applier { machine, applied: AppliedPart { position, ..AppliedPart::default() }, lead })
@@ -71,8 +74,8 @@ impl<S: DiskStateMachine> Applier<S> {
         // A commit is expensive. Without one, a longer batch would only delay replies.
         while !S::IS_IN_MEMORY
             && load < TRANSACTION_BYTES_MAX
-            && let Some(Job::Apply(next)) =
-                jobs.take_if(|job| matches!(job, Job::Apply(next) if next.commands.format == format))
+            && let Some(Job::Apply(next)) = jobs
+                .take_if(|job| matches!(job, Job::Apply(next) if next.commands.format == format))
         {
             load += next.commands.load();
             batch.push(next);
@@ -85,8 +88,9 @@ impl<S: DiskStateMachine> Applier<S> {
             self.use_level(committed.commands.level)?;
             self.applied.position = committed.position;
         }
-        let results =
-            self.machine.write(|machine| batch::apply(machine, &mut self.applied.sessions, &batch))?;
+        let results = self
+            .machine
+            .write(|machine| batch::apply(machine, &mut self.applied.sessions, &batch))?;
         jobs.finish(batch.len());
         for (committed, results) in batch.into_iter().zip(results) {
             if let Some(replies) = committed.replies {
@@ -113,7 +117,8 @@ impl<S: DiskStateMachine> Applier<S> {
         }
         for client in clients {
             let stored = self.machine.read(|machine| machine.stored_reply(client));
-            sessions.recover(client, &stored.map_err(failed::<S>("read a reply"))?.unwrap_or_default());
+            sessions
+                .recover(client, &stored.map_err(failed::<S>("read a reply"))?.unwrap_or_default());
         }
         if let Some(replies) = committed.replies {
             replies.fail(Error::Timeout);
@@ -144,7 +149,8 @@ impl<S: DiskStateMachine> Applier<S> {
         .into()
     }
 
-    /// Continues from a snapshot. Only an error that a peer's snapshot would cure has the kind of damage.
+    /// Continues from a snapshot. Only an error that a peer's snapshot would cure has the kind of
+    /// damage.
     pub(crate) fn restore(&mut self, Restore { index, applied, state }: Restore) -> io::Result<()> {
         self.use_level(applied.level).map_err(io::Error::other)?;
         let (own, needed) = (self.position(), applied.position);
@@ -208,8 +214,12 @@ impl<S: DiskStateMachine> Applier<S> {
         Ok(view.map(|view| Capture { applied: self.applied.clone(), view }))
     }
 
-    /// A program for 0.2 may read its snapshots as another type than it writes, which works only without names.
-    fn readable_view(&self, format: Format) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
+    /// A program for 0.2 may read its snapshots as another type than it writes, which works only
+    /// without names.
+    fn readable_view(
+        &self,
+        format: Format,
+    ) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
         let proved = self.proved_view(format)?;
         match proved {
             Err(error) if format != Format::Postcard => {
@@ -223,7 +233,8 @@ impl<S: DiskStateMachine> Applier<S> {
         }
     }
 
-    /// A snapshot of a state in memory that was restored once. There is no second machine, so this one restores it.
+    /// A snapshot of a state in memory that was restored once. There is no second machine, so this
+    /// one restores it.
     fn proved_view(&self, format: Format) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
         let take = |machine: &mut S, format: Format| {
             let mut bytes = Vec::new();

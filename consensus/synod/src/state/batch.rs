@@ -46,14 +46,19 @@ pub(super) fn apply<S: DiskStateMachine>(
     }
 
     let failed = |error| {
-        format!("`{}` cannot apply the log up to index {}: {error}", type_name::<S>(), position.index)
+        format!(
+            "`{}` cannot apply the log up to index {}: {error}",
+            type_name::<S>(),
+            position.index
+        )
     };
     let count = commands.len();
     let replies = format.scope(|| machine.apply_batch(position.index, commands)).map_err(failed)?;
     if replies.len() != count {
-        return Err(
-            failed(format!("it has returned {} replies to {count} commands", replies.len()).into()).into()
-        );
+        return Err(failed(
+            format!("it has returned {} replies to {count} commands", replies.len()).into(),
+        )
+        .into());
     }
 
     let (mut replies, mut requests) = (replies.into_iter(), requests.into_iter().peekable());
@@ -62,7 +67,9 @@ pub(super) fn apply<S: DiskStateMachine>(
     for (proposal, committed) in batch.iter().enumerate() {
         let results = (0..committed.commands.count).map(|number| {
             Some(
-                match requests.next_if(|(place, _)| *place == (proposal, number)).map(|(_, request)| request)
+                match requests
+                    .next_if(|(place, _)| *place == (proposal, number))
+                    .map(|(_, request)| request)
                 {
                     None => Ok(next_reply()),
                     Some(Request::New(id)) => {

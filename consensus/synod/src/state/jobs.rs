@@ -11,7 +11,8 @@ use super::snapshot::{AppliedPart, SnapshotReader};
 use crate::encoding::Format;
 use crate::{Position, StateView};
 
-/// Bytes of commands that wait for a library node's state machine; with more, it asks all nodes to hold proposals back.
+/// Bytes of commands that wait for a library node's state machine; with more, it asks all nodes to
+/// hold proposals back.
 const BACKLOG_BYTES_MAX: usize = 16 << 20;
 /// Bytes of such commands beyond which the node ignores its peers, and so falls behind them.
 const LAGGING_BYTES_MAX: usize = 96 << 20;
@@ -101,7 +102,10 @@ impl Jobs {
     /// Names the receivers of the replies to the commands that were just pushed.
     pub(crate) fn attach(&self, replies: Replies) {
         let mut queue = self.queue.lock();
-        assert!(queue.released < queue.jobs.len() || queue.progress.is_closed, "they are not released yet");
+        assert!(
+            queue.released < queue.jobs.len() || queue.progress.is_closed,
+            "they are not released yet"
+        );
         if let Some(Job::Apply(committed)) = queue.jobs.back_mut() {
             committed.replies = Some(replies);
         }

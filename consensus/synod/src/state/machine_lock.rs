@@ -1,4 +1,5 @@
-//! The lock around the application's state machine. Readers share it if the machine is `Sync`, and take turns if not.
+//! The lock around the application's state machine. Readers share it if the machine is `Sync`, and
+//! take turns if not.
 
 use std::cell::Cell;
 use std::iter::FusedIterator;
@@ -12,12 +13,16 @@ pub(crate) struct MachineLock<S> {
     readers: Option<Mutex<()>>,
 }
 
-// SAFETY: two threads have a reference to the machine at once only without `readers`, and then it is `Sync`.
+// SAFETY: two threads have a reference to the machine at once only without `readers`, and then it
+// is `Sync`.
 unsafe impl<S: Send> Sync for MachineLock<S> {}
 
 impl<S: 'static> MachineLock<S> {
     pub(crate) fn new(machine: S) -> Self {
-        MachineLock { machine: RwLock::new(machine), readers: (!is_sync::<S>()).then(Mutex::default) }
+        MachineLock {
+            machine: RwLock::new(machine),
+            readers: (!is_sync::<S>()).then(Mutex::default),
+        }
     }
 
     pub(crate) fn read<R>(&self, query: impl FnOnce(&S) -> R) -> R {
@@ -37,7 +42,8 @@ impl<S: 'static> MachineLock<S> {
 
 /// Whether `S` is `Sync`, which the traits do not require.
 ///
-/// `Fuse` may call an iterator again after its end only if that is a `FusedIterator`. So true is always right.
+/// `Fuse` may call an iterator again after its end only if that is a `FusedIterator`. So true is
+/// always right.
 fn is_sync<S: 'static>() -> bool {
     struct Probe<'a, S>(&'a Cell<u8>, PhantomData<S>);
     impl<S> Iterator for Probe<'_, S> {

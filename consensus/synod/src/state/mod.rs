@@ -1,4 +1,5 @@
-//! The replicated state of a library node. It is deterministic: a real node and the simulator run the same code.
+//! The replicated state of a library node. It is deterministic: a real node and the simulator run
+//! the same code.
 //!
 //! ```text
 //! protocol's thread   replicated: members, history, feature levels

@@ -1,6 +1,7 @@
 //! The payload of a proposal: a [`Header`] in the postcard format, and the application's commands.
 //!
-//! Commands that wait at the same time form one *group*, so that the protocol's work is shared among them.
+//! Commands that wait at the same time form one *group*, so that the protocol's work is shared
+//! among them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,8 @@ pub(crate) enum Header {
     Publish(u64, Attributes),
     Forget(u64),
     Mark(u64),
-    /// Followed by so many commands in the named format, each after its optional request ID and its length.
+    /// Followed by so many commands in the named format, each after its optional request ID and its
+    /// length.
     Group {
         level: u64,
         count: u32,
@@ -77,7 +79,9 @@ impl GroupBuilder {
     pub(crate) fn push(&mut self, id: Option<RequestId>, command: &[u8]) {
         match (id, command.len()) {
             (None, short @ ..0x80) => self.body.extend_from_slice(&[0, short as u8]),
-            head => self.body.extend_from_slice(postcard::to_slice(&head, &mut [0; 32]).expect("it fits")),
+            head => self
+                .body
+                .extend_from_slice(postcard::to_slice(&head, &mut [0; 32]).expect("it fits")),
         }
         self.body.extend_from_slice(command);
         self.count += 1;

@@ -1,5 +1,5 @@
-//! The state machine that the protocol sees. It keeps the members and the history, and turns the rest into
-//! [jobs](super::jobs).
+//! The state machine that the protocol sees. It keeps the members and the history, and turns the
+//! rest into [jobs](super::jobs).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,8 +12,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::repair::LogNeed;
 use synod_core::{
-    Audience, Command, Frozen, Index, Level, Lineage, Machine, Managed, MemberAttributes, NodeCommand,
-    NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire,
+    Audience, Command, Frozen, Index, Level, Lineage, Machine, Managed, MemberAttributes,
+    NodeCommand, NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire,
 };
 use synod_node::Application;
 
@@ -85,7 +85,8 @@ pub(crate) struct Replicated {
     level: u64,
     last: Position,
     storage: Storage,
-    /// Whether the last snapshot is a second copy of the state machine's files, or leaves data of 0.2.
+    /// Whether the last snapshot is a second copy of the state machine's files, or leaves data of
+    /// 0.2.
     wants_snapshot: bool,
     /// The number of the job that restores the last snapshot of a peer.
     restoring: u64,
@@ -93,7 +94,11 @@ pub(crate) struct Replicated {
 }
 
 impl Replicated {
-    pub(crate) fn new(shared: Arc<SharedState>, host: Arc<dyn StateHost>, storage: Storage) -> Replicated {
+    pub(crate) fn new(
+        shared: Arc<SharedState>,
+        host: Arc<dyn StateHost>,
+        storage: Storage,
+    ) -> Replicated {
         Replicated {
             shared,
             host,
@@ -120,7 +125,8 @@ impl Replicated {
         self.shared.is_named.load(Relaxed)
     }
 
-    /// Changed types would misread the postcard format, so it is replaced as soon as all nodes know the named one.
+    /// Changed types would misread the postcard format, so it is replaced as soon as all nodes know
+    /// the named one.
     fn use_format(&mut self, format: Format) {
         if format == Format::Postcard {
             self.has_postcard = true;
@@ -138,8 +144,10 @@ impl Replicated {
         let needed = commands.level;
         // The table is replicated, so all nodes decide alike.
         if needed > self.level
-            && let Some((id, _)) =
-                self.members.iter().find(|(_, it)| Version::of(it).is_some_and(|it| it.level < needed))
+            && let Some((id, _)) = self
+                .members
+                .iter()
+                .find(|(_, it)| Version::of(it).is_some_and(|it| it.level < needed))
             && !Mutant::IgnoresFeatureLevels.is_on()
         {
             return Receipt::Refused(Error::Refused(format!(
@@ -150,7 +158,11 @@ impl Replicated {
             return Receipt::Done;
         }
         self.level = self.level.max(needed);
-        self.shared.jobs.push(Job::Apply(Committed { position: self.last, commands, replies: None }));
+        self.shared.jobs.push(Job::Apply(Committed {
+            position: self.last,
+            commands,
+            replies: None,
+        }));
         Receipt::Queued
     }
 
@@ -161,7 +173,9 @@ impl Replicated {
 
     fn capture(&self, purpose: Purpose) -> Receiver<Result<Capture, String>> {
         let (sender, captured) = sync_channel(1);
-        self.shared.jobs.push(Job::Capture(purpose, Box::new(move |capture| drop(sender.send(capture)))));
+        self.shared
+            .jobs
+            .push(Job::Capture(purpose, Box::new(move |capture| drop(sender.send(capture)))));
         captured
     }
 }
@@ -188,13 +202,18 @@ impl Machine for Replicated {
             _ => self.lineage.add_command(at, logged),
         }
         match header {
-            Header::Publish(id, member) => self.change_members(|all| _ = all.insert(id, member.into())),
+            Header::Publish(id, member) => {
+                self.change_members(|all| _ = all.insert(id, member.into()))
+            }
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
             Header::Compare(number) => {
                 self.use_format(Format::Named);
                 self.host.compare(logged.id.origin, number);
             }
-            _ => return Commands::new(&header, body).map_or(Receipt::Done, |commands| self.queue(commands)),
+            _ => {
+                return Commands::new(&header, body)
+                    .map_or(Receipt::Done, |commands| self.queue(commands));
+            }
         }
         Receipt::Done
     }
@@ -213,9 +232,16 @@ impl Machine for Replicated {
             members: self.members.iter().map(|(id, member)| (*id, member.clone().into())).collect(),
             is_named: self.is_named(),
         };
-        let captured =
-            self.capture(Purpose::Snapshot(if self.is_named() { Format::Named } else { Format::Postcard }));
-        PendingSnapshot { cluster, captured: Arc::new(Mutex::new(captured)), shared: self.shared.clone() }
+        let captured = self.capture(Purpose::Snapshot(if self.is_named() {
+            Format::Named
+        } else {
+            Format::Postcard
+        }));
+        PendingSnapshot {
+            cluster,
+            captured: Arc::new(Mutex::new(captured)),
+            shared: self.shared.clone(),
+        }
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
@@ -223,7 +249,11 @@ impl Machine for Replicated {
         let lineage = cluster.lineage.map(|bytes| Wire::decode_all(bytes.into())).transpose();
         let lineage = lineage.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let level = applied.level;
-        self.host.restore(Restore { index: source.at.0, applied, state: has_state.then_some(state) })?;
+        self.host.restore(Restore {
+            index: source.at.0,
+            applied,
+            state: has_state.then_some(state),
+        })?;
         (self.lineage, self.level) = (lineage.into(), level);
         self.shared.is_named.store(cluster.is_named, Relaxed);
         self.has_postcard = !cluster.is_named;
@@ -236,7 +266,8 @@ impl Machine for Replicated {
         Ok(())
     }
 
-    /// The state machine has moved on since the snapshot. The peer gets its present state, and is then ahead of its log.
+    /// The state machine has moved on since the snapshot. The peer gets its present state, and is
+    /// then ahead of its log.
     fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
         let snapshot = snapshot.clone();
         if self.storage == Storage::Memory {
@@ -247,7 +278,10 @@ impl Machine for Replicated {
             let mut head = Head::read(&snapshot)?.0;
             let Capture { applied, view } = wait_for(&captured)?;
             let mut view = view.expect("a copy has a view");
-            assert!(applied.position.order() >= head.applied.position.order(), "files never go back");
+            assert!(
+                applied.position.order() >= head.applied.position.order(),
+                "files never go back"
+            );
             (head.applied.position, head.has_state) = (applied.position, true);
             host.spool(snapshot.at, &mut |out| {
                 head.write_to(out)?;
@@ -270,8 +304,8 @@ impl Tuning for Replicated {
 
     /// During a restore the snapshot's thread would wait for long, and it has other work.
     fn log_need(&self) -> LogNeed {
-        let waits =
-            self.shared.jobs.progress().done < self.restoring || self.shared.snapshots.lock().is_paused;
+        let waits = self.shared.jobs.progress().done < self.restoring
+            || self.shared.snapshots.lock().is_paused;
         if waits { LogNeed::LastCopy } else { LogNeed::None }
     }
 }
@@ -351,7 +385,8 @@ impl Frozen for PendingSnapshot {
         let capture = wait_for(&self.captured.lock());
         let is_paused = capture.is_err();
         let written = capture.and_then(|Capture { applied, view }| {
-            Head { cluster: self.cluster, applied, has_state: view.is_some() }.write_compatible(out)?;
+            Head { cluster: self.cluster, applied, has_state: view.is_some() }
+                .write_compatible(out)?;
             view.map_or(Ok(()), |mut view| view.write_to(out).map_err(io::Error::other))
         });
         written.inspect_err(|error| {

@@ -13,7 +13,8 @@ pub(crate) type Results<R> = Vec<Option<Result<R, Error>>>;
 
 enum Outcome {
     Waiting(Vec<Waker>),
-    /// Holds [`Results`]. Without their type, the protocol is compiled only once for all state machines.
+    /// Holds [`Results`]. Without their type, the protocol is compiled only once for all state
+    /// machines.
     Applied(Box<dyn Any + Send>),
     Failed(Error),
     /// Each command has become a group of its own.
@@ -79,7 +80,10 @@ pub(crate) struct Ticket {
 
 impl Ticket {
     /// `None` if the node has stopped.
-    pub(crate) fn poll<R: 'static>(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<R, Error>>> {
+    pub(crate) fn poll<R: 'static>(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<R, Error>>> {
         let outcome = match &mut *self.outcome.lock() {
             Outcome::Waiting(wakers) => {
                 match self.waker {
@@ -92,7 +96,8 @@ impl Ticket {
                 return Poll::Pending;
             }
             Outcome::Applied(results) => {
-                let results: &mut Results<R> = results.downcast_mut().expect("a node has one type of reply");
+                let results: &mut Results<R> =
+                    results.downcast_mut().expect("a node has one type of reply");
                 return Poll::Ready(results[self.number].take());
             }
             Outcome::Failed(error) => return Poll::Ready(Some(Err(error.clone()))),

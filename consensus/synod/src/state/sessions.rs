@@ -1,12 +1,13 @@
-//! Client sessions (Ongaro's thesis, 6.3): the last request of each client with its reply, so that a retry is not
-//! applied again.
+//! Client sessions (Ongaro's thesis, 6.3): the last request of each client with its reply, so that
+//! a retry is not applied again.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Clients whose last request a library node remembers; the one that has been idle longest is forgotten first.
+/// Clients whose last request a library node remembers; the one that has been idle longest is
+/// forgotten first.
 const SESSIONS_MAX: usize = 100_000;
 
 /// Stands for a reply that is not known; no value has this encoding.
@@ -55,7 +56,8 @@ impl Sessions {
         }
     }
 
-    /// Records a new request, whose reply follows. Returns the client that is forgotten in its place.
+    /// Records a new request, whose reply follows. Returns the client that is forgotten in its
+    /// place.
     pub(crate) fn record(&mut self, id: RequestId) -> Option<u64> {
         let age = self.by_age.last_key_value().map_or(0, |(age, _)| age + 1);
         self.by_age.insert(age, id.client);
@@ -63,13 +65,16 @@ impl Sessions {
         if let Some(before) = self.by_client.insert(id.client, session) {
             self.by_age.remove(&before.age);
         }
-        let (_, client) = (self.by_client.len() > SESSIONS_MAX).then(|| self.by_age.pop_first())??;
+        let (_, client) =
+            (self.by_client.len() > SESSIONS_MAX).then(|| self.by_age.pop_first())??;
         self.by_client.remove(&client).map(|_| client)
     }
 
     /// Stores a reply, if its request is the client's last one.
     pub(crate) fn set_reply(&mut self, id: RequestId, reply: &[u8]) {
-        if let Some(session) = self.by_client.get_mut(&id.client).filter(|it| it.sequence == id.sequence) {
+        if let Some(session) =
+            self.by_client.get_mut(&id.client).filter(|it| it.sequence == id.sequence)
+        {
             session.reply = reply.to_vec();
         }
     }
@@ -95,7 +100,8 @@ mod tests {
 
     #[test]
     fn the_longest_idle_client_is_forgotten() {
-        let (mut sessions, id) = (Sessions::default(), |client, sequence| RequestId { client, sequence });
+        let (mut sessions, id) =
+            (Sessions::default(), |client, sequence| RequestId { client, sequence });
         assert!((0..SESSIONS_MAX as u64).all(|client| sessions.record(id(client, 1)).is_none()));
         sessions.record(id(0, 2));
         sessions.set_reply(id(0, 2), &[7]);

@@ -1,6 +1,8 @@
-//! The format of a node's snapshots: a [`Head`] in the postcard format, and then what the application has written.
+//! The format of a node's snapshots: a [`Head`] in the postcard format, and then what the
+//! application has written.
 //!
-//! Versions 1 and 2 are for clusters with nodes of 0.2. Version 3 has the length of its head after the first line.
+//! Versions 1 and 2 are for clusters with nodes of 0.2. Version 3 has the length of its head after
+//! the first line.
 
 use std::io::{self, Read, Write};
 
@@ -77,8 +79,8 @@ impl Head {
                 return Err(io::Error::new(io::ErrorKind::Unsupported, why));
             }
         }
-        let bytes =
-            snapshot.read(reader.offset, u64::from_le_bytes(length).try_into().unwrap_or(usize::MAX))?;
+        let bytes = snapshot
+            .read(reader.offset, u64::from_le_bytes(length).try_into().unwrap_or(usize::MAX))?;
         let (head, rest) = Head::parse(&magic, &bytes, snapshot.at.0)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         reader.offset += (bytes.len() - rest.len()) as u64;
@@ -88,7 +90,9 @@ impl Head {
     fn parse<'a>(magic: &[u8], bytes: &'a [u8], index: u64) -> postcard::Result<(Head, &'a [u8])> {
         let (lineage, rest) = match magic {
             MAGIC_3 => return postcard::take_from_bytes(bytes),
-            MAGIC_2 => postcard::take_from_bytes(bytes).map(|(lineage, rest)| (Some(lineage), rest))?,
+            MAGIC_2 => {
+                postcard::take_from_bytes(bytes).map(|(lineage, rest)| (Some(lineage), rest))?
+            }
             _ => (None, bytes),
         };
         let ((members, sessions), rest) = postcard::take_from_bytes(rest)?;
@@ -111,7 +115,9 @@ impl Read for SnapshotReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = (self.snapshot.bytes - self.offset).min(buffer.len() as u64) as usize;
         let read = self.snapshot.source.read_at(self.offset, &mut buffer[..length]);
-        read.inspect_err(|error| self.error = Some(io::Error::new(error.kind(), error.to_string())))?;
+        read.inspect_err(|error| {
+            self.error = Some(io::Error::new(error.kind(), error.to_string()))
+        })?;
         self.offset += length as u64;
         Ok(length)
     }

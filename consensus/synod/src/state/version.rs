@@ -12,15 +12,21 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    /// The name that this member publishes. Nodes of other releases parse it, so its words must never change.
+    /// The name that this member publishes. Nodes of other releases parse it, so its words must
+    /// never change.
     pub(crate) fn name(self) -> String {
         format!("level={} build={}", self.level, self.build)
     }
 
     /// `None` for a member that has not started, or was removed.
     pub(crate) fn of(member: &MemberAttributes) -> Option<Version> {
-        let number =
-            |key| member.name.split(' ').find_map(|word| word.strip_prefix(key)?.parse().ok()).unwrap_or(0);
+        let number = |key| {
+            member
+                .name
+                .split(' ')
+                .find_map(|word| word.strip_prefix(key)?.parse().ok())
+                .unwrap_or(0)
+        };
         member.has_started().then(|| Version { level: number("level="), build: number("build=") })
     }
 }
@@ -37,7 +43,8 @@ mod tests {
         assert_eq!(version.name(), name);
 
         let urls = vec!["http://a:7001".to_owned()];
-        let member = MemberAttributes { name: name.to_owned(), client_urls: urls.clone(), peer_urls: urls };
+        let member =
+            MemberAttributes { name: name.to_owned(), client_urls: urls.clone(), peer_urls: urls };
         assert_eq!(Version::of(&member), Some(version));
     }
 }

@@ -29,7 +29,8 @@ impl Ledger {
     pub(crate) fn open(directory: &Path, bug: Bug) -> Result<Ledger, BoxError> {
         fs::create_dir_all(directory)?;
         let read = |name| fs::read(directory.join(name));
-        let (sum, mut position, replies) = read("ledger").map_or(Ok(Default::default()), |it| decode(&it))?;
+        let (sum, mut position, replies) =
+            read("ledger").map_or(Ok(Default::default()), |it| decode(&it))?;
         if bug == Bug::PositionApart {
             position = read("position").map_or(Ok(Position::default()), |it| decode(&it))?;
         }

@@ -59,7 +59,8 @@ async fn replicates_and_restarts<P: Described + Send + 'static>() {
     let site = Site::with_founders(3);
     let nodes = site.start::<P>(|config| config.snapshot_bytes(2000)).await;
     let replies =
-        join_all((0..300).map(|number| nodes[number as usize % 3].propose(Command::Push(number)))).await;
+        join_all((0..300).map(|number| nodes[number as usize % 3].propose(Command::Push(number))))
+            .await;
     let list = nodes[0].read(|list| list.0.clone()).await.unwrap();
     assert_eq!(list.len(), 300, "{}: {replies:?}", P::NAME);
     for (number, reply) in (0..).zip(replies) {
@@ -67,7 +68,10 @@ async fn replicates_and_restarts<P: Described + Send + 'static>() {
     }
     for node in nodes {
         node.shutdown().await.unwrap();
-        assert_eq!(node.propose(Command::Push(0)).await, Err(Error::Stopped("it was shut down".to_owned())));
+        assert_eq!(
+            node.propose(Command::Push(0)).await,
+            Err(Error::Stopped("it was shut down".to_owned()))
+        );
     }
     for node in &site.start::<P>(|config| config).await {
         assert_eq!(node.read(|list| list.0.clone()).await.unwrap(), list, "{}", P::NAME);
@@ -90,7 +94,8 @@ async fn proposals_outlive_the_leader<P: Described + Send + 'static>() {
     let mut nodes = site.start::<P>(|config| config).await;
     drop(nodes.remove(nodes[0].status().leader.unwrap() as usize - 1));
     let replies =
-        join_all((0..100).map(|number| nodes[number as usize % 2].propose(Command::Push(number)))).await;
+        join_all((0..100).map(|number| nodes[number as usize % 2].propose(Command::Push(number))))
+            .await;
     assert!(replies.iter().all(Result::is_ok), "{}: {replies:?}", P::NAME);
     let mut list = nodes[0].read(|list| list.0.clone()).await.unwrap();
     list.sort_unstable();
@@ -125,8 +130,9 @@ async fn a_new_member_gets_the_state_and_the_sessions() {
     assert!(matches!(nodes[0].add_learner(4, &site.0[1]).await, Err(Error::Refused(_))));
     assert!(matches!(nodes[0].add_learner(2, &site.0[3]).await, Err(Error::Refused(_))));
     nodes[0].add_learner(4, &site.0[3]).await.unwrap();
-    let new =
-        Node::start(site.config(4).join_as(&site.0[3]).leader_priority(1), List::default()).await.unwrap();
+    let new = Node::start(site.config(4).join_as(&site.0[3]).leader_priority(1), List::default())
+        .await
+        .unwrap();
     until(async || nodes[1].promote(4).await.is_ok()).await;
     until(async || new.status().leader == Some(4)).await;
     until(async || new.remove(1).await.is_ok()).await;
@@ -148,10 +154,13 @@ async fn tls_keeps_out_a_node_of_another_ca() {
         let mut ca = rcgen::CertificateParams::default();
         ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         ca.distinguished_name.push(rcgen::DnType::CommonName, name);
-        let ca = rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap()).unwrap();
+        let ca =
+            rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap()).unwrap();
         let key = rcgen::KeyPair::generate().unwrap();
-        let leaf =
-            rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
+        let leaf = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])
+            .unwrap()
+            .signed_by(&key, &ca)
+            .unwrap();
         [("pem", leaf.pem()), ("key", key.serialize_pem()), ("ca", ca.pem())].map(|(kind, text)| {
             let path = site.1.path().join(format!("{name}.{kind}"));
             std::fs::write(&path, text).unwrap();
@@ -160,10 +169,12 @@ async fn tls_keeps_out_a_node_of_another_ca() {
     };
     let (ours, theirs) = (tls("ours"), tls("theirs"));
     let start = async |id, [certificate, key, ca]: [_; 3], timeout| {
-        let config = site.config(id).tls(certificate, key, ca).request_timeout(Duration::from_secs(timeout));
+        let config =
+            site.config(id).tls(certificate, key, ca).request_timeout(Duration::from_secs(timeout));
         Node::start(config, List::default()).await.unwrap()
     };
-    let nodes = [start(1, ours.clone(), 30).await, start(2, ours, 30).await, start(3, theirs, 1).await];
+    let nodes =
+        [start(1, ours.clone(), 30).await, start(2, ours, 30).await, start(3, theirs, 1).await];
     assert_eq!(nodes[0].propose(Command::Push(1)).await, Ok(1));
     assert!(nodes[2].read(|_| ()).await.is_err());
     assert_eq!(nodes[2].read_stale(|list| list.0.len()), 0);
@@ -173,7 +184,8 @@ async fn tls_keeps_out_a_node_of_another_ca() {
 async fn a_node_without_its_data_does_not_start() {
     let site = Site::with_founders(3);
     let nodes = site.start::<Raft>(|config| config).await;
-    // Until node 1 has published itself, a twin without data gets as far as the port, which is taken.
+    // Until node 1 has published itself, a twin without data gets as far as the port, which is
+    // taken.
     until(async || {
         let empty = tempfile::tempdir().unwrap();
         refusal(site.config_in(1, empty.path())).await.contains("has run before")
@@ -189,8 +201,10 @@ async fn a_node_without_its_data_does_not_start() {
             .contains("belongs to node 1")
     );
     assert!(refusal(site.config(1).cluster_name("other")).await.contains("another name"));
-    for file in
-        std::fs::read_dir(&directory).unwrap().flatten().filter(|file| file.file_name() != "node.json")
+    for file in std::fs::read_dir(&directory)
+        .unwrap()
+        .flatten()
+        .filter(|file| file.file_name() != "node.json")
     {
         std::fs::remove_file(file.path()).unwrap();
     }
@@ -229,7 +243,8 @@ async fn a_bad_command_is_refused_and_a_panic_stops_the_node() {
     assert_eq!(node.read(|_| ()).await, Err(error));
 }
 
-/// The only founder of a cluster that has grown loses its disk: it does not start, or stops when it meets the other node.
+/// The only founder of a cluster that has grown loses its disk: it does not start, or stops when it
+/// meets the other node.
 #[tokio::test]
 async fn a_founder_without_its_data_stops() {
     let site = Site::with_founders(1);
@@ -239,22 +254,25 @@ async fn a_founder_without_its_data_stops() {
     first.propose(Command::Push(1)).await.unwrap();
     until(async || first.promote(2).await.is_ok()).await;
     first.shutdown().await.unwrap();
-    let error = match Node::start(site.config_in(1, &site.1.path().join("empty")), List::default()).await {
-        Ok(node) => node.stopped().await.unwrap_err(),
-        Err(error) => error,
-    };
+    let error =
+        match Node::start(site.config_in(1, &site.1.path().join("empty")), List::default()).await {
+            Ok(node) => node.stopped().await.unwrap_err(),
+            Err(error) => error,
+        };
     assert!(error.to_string().contains("add a node with a new ID"), "{error}");
     assert_eq!(second.read_stale(|list| list.0.clone()), [1]);
 }
 
-/// A node on an older copy of its directory is repaired, applies nothing twice, and gets the replies of its own commands.
+/// A node on an older copy of its directory is repaired, applies nothing twice, and gets the
+/// replies of its own commands.
 #[tokio::test]
 async fn an_older_copy_is_repaired() {
     let site = Site::with_founders(3);
     let (nodes, copy) = (site.start::<Raft>(|config| config).await, site.1.path().join("copy"));
     nodes[0].propose(Command::Push(1)).await.unwrap();
     nodes[0].shutdown().await.unwrap();
-    let copied = std::process::Command::new("cp").arg("-a").args([&site.1.path().join("1"), &copy]).status();
+    let copied =
+        std::process::Command::new("cp").arg("-a").args([&site.1.path().join("1"), &copy]).status();
     assert!(copied.unwrap().success());
     for (number, config) in [(2, site.config(1)), (3, site.config_in(1, &copy))] {
         let node = Node::start(config, List::default()).await.unwrap();
@@ -265,7 +283,8 @@ async fn an_older_copy_is_repaired() {
     assert_eq!(nodes[1].read(|list| list.0.clone()).await.unwrap(), [1, 2, 3]);
 }
 
-/// A new cluster with the same name and IDs takes over the address of a node that never ran; each keeps its own commands.
+/// A new cluster with the same name and IDs takes over the address of a node that never ran; each
+/// keeps its own commands.
 #[tokio::test]
 async fn clusters_at_one_address_refuse_each_other() {
     let site = Site::with_founders(3);
@@ -274,7 +293,9 @@ async fn clusters_at_one_address_refuse_each_other() {
     let name = site.1.path().to_string_lossy();
     let mut nodes = Vec::new();
     for (site, id) in [(&site, 1), (&site, 2), (&other, 3), (&other, 1)] {
-        nodes.push(Node::start(site.config(id).cluster_name(name.clone()), List::default()).await.unwrap());
+        nodes.push(
+            Node::start(site.config(id).cluster_name(name.clone()), List::default()).await.unwrap(),
+        );
     }
     for (node, number) in [(&nodes[0], 1), (&nodes[2], 2)] {
         until(async || node.read(|_| ()).await.is_ok()).await;

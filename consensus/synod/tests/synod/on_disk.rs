@@ -76,7 +76,10 @@ async fn files_of_another_log_are_refused() {
             node.propose(1).await.unwrap();
         }
     }
-    fails_with(Node::start(Site::with_founders(1).config(1), long.ledger(1)).await, &["is empty, but"]);
+    fails_with(
+        Node::start(Site::with_founders(1).config(1), long.ledger(1)).await,
+        &["is empty, but"],
+    );
     for (log, files) in [(&long, &short), (&short, &long)] {
         let outcome = async { Node::start(log.config(1), files.ledger(1)).await?.propose(1).await };
         fails_with(outcome.await, &["another cluster"]);

@@ -40,7 +40,8 @@ async fn the_leaders_task_and_the_status_follow_the_leadership() {
     assert!(last.stopped.is_some() && last.leader.is_none() && changes.next().await.is_none());
 
     nodes[next].propose(1).await.unwrap();
-    until(async || nodes[next].followers().await.iter().any(|it| it.id == last.id && it.lag > 0)).await;
+    until(async || nodes[next].followers().await.iter().any(|it| it.id == last.id && it.lag > 0))
+        .await;
     let metrics = nodes[next].metrics().await;
     assert!(
         metrics.contains("\nsynod_is_leader 1\n")
@@ -57,12 +58,18 @@ async fn a_backup_founds_another_cluster() {
     node.backup(&path).await.unwrap();
     fails_with(node.backup(path.join("below")).await, &["cannot write the backup"]);
     drop(node);
-    fails_with(Node::start(old.config(1).restore_from(&path), old.ledger(1)).await, &["empty directory"]);
+    fails_with(
+        Node::start(old.config(1).restore_from(&path), old.ledger(1)).await,
+        &["empty directory"],
+    );
     fs::write(&cut, &fs::read(&path).unwrap()[..60]).unwrap();
     fails_with(Node::start(new.config(1).restore_from(cut), new.ledger(1)).await, &["checksum"]);
     for sum in [6, 7] {
         let nodes = new.ledgers(|config| config.restore_from(&path)).await;
-        assert_eq!((nodes[0].propose_once(ONCE, 5).await, nodes[1].propose(1).await), (Ok(5), Ok(sum)));
+        assert_eq!(
+            (nodes[0].propose_once(ONCE, 5).await, nodes[1].propose(1).await),
+            (Ok(5), Ok(sum))
+        );
     }
 }
 
@@ -90,8 +97,9 @@ async fn nodes_move_to_new_addresses() {
         assert_eq!(node.propose(0).await, Ok(5));
     }
     // The cluster has stored them, so each node needs only its own.
-    let start =
-        async |id, address: &str| Node::start(site.config(id).moved([(id, address)]), site.ledger(id)).await;
+    let start = async |id, address: &str| {
+        Node::start(site.config(id).moved([(id, address)]), site.ledger(id)).await
+    };
     let nodes = [start(1, &new[0]).await.unwrap(), start(2, &new[1]).await.unwrap()];
     until(async || nodes[0].set_address(3, &new[3]).await.is_ok()).await;
     let third = start(3, &new[3]).await.unwrap();
@@ -103,7 +111,8 @@ async fn the_scrub_replaces_a_damaged_snapshot() {
     let site = Site::with_founders(1);
     let node = site.ledgers(|config| config.scrub(1 << 30, Duration::ZERO)).await.remove(0);
     node.propose(5).await.unwrap();
-    let snapshot = site.1.path().join(format!("1/snapshot-{:016x}", node.snapshot().await.unwrap()));
+    let snapshot =
+        site.1.path().join(format!("1/snapshot-{:016x}", node.snapshot().await.unwrap()));
     fs::File::options().write(true).open(&snapshot).unwrap().write_all_at(b"damage", 70).unwrap();
     until(async || !snapshot.exists()).await;
     assert!(node.metrics().await.contains("\nsynod_damage_found_total 1\n"));

@@ -4,7 +4,8 @@ use synod::{Config, Node};
 
 use crate::site::{Site, until};
 
-/// A founder of three is restored as a cluster of one, while the others serve. It counts the conflict, and they continue.
+/// A founder of three is restored as a cluster of one, while the others serve. It counts the
+/// conflict, and they continue.
 #[tokio::test]
 async fn a_node_that_is_restored_alone_counts_the_conflict() {
     let site = Site::with_founders(3);
@@ -19,7 +20,8 @@ async fn a_node_that_is_restored_alone_counts_the_conflict() {
     let restored = Node::start(config.restore_from(&backup), site.ledger(9)).await.unwrap();
     until(async || {
         let page = restored.metrics().await;
-        let count = page.lines().find_map(|line| line.strip_prefix("synod_history_conflicts_total "));
+        let count =
+            page.lines().find_map(|line| line.strip_prefix("synod_history_conflicts_total "));
         count.is_some_and(|count| count != "0")
     })
     .await;

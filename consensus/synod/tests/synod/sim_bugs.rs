@@ -1,4 +1,5 @@
-//! The simulator finds bugs that need a wrong clock, many commands, a crash or a second version; and the node's mutants.
+//! The simulator finds bugs that need a wrong clock, many commands, a crash or a second version;
+//! and the node's mutants.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -65,7 +66,11 @@ fn an_overflow_after_three_thousand_commands() {
 }
 
 fn ledger(bug: Bug) -> Simulation<Ledger> {
-    Simulation::on_disk(move |directory| Ledger::open(directory, bug), |it| it.sum, |rng| rng.between(1, 9))
+    Simulation::on_disk(
+        move |directory| Ledger::open(directory, bug),
+        |it| it.sum,
+        |rng| rng.between(1, 9),
+    )
 }
 
 /// `SYNOD_SEEDS` sets the number of seeds.

@@ -83,12 +83,14 @@ fn a_hash_map_passes_under_primary_backup() {
 
 #[test]
 fn a_broken_invariant_is_reported_with_its_location_and_its_seed_repeats_it() {
-    let simulation = || Simulation::new(Map::default, command).invariant(|map| map.values.len() < 12);
+    let simulation =
+        || Simulation::new(Map::default, command).invariant(|map| map.values.len() < 12);
     let failure = simulation().run().expect_err("twelve keys are reached");
     println!("{failure}");
     assert_eq!(failure.kind, FailureKind::Invariant);
     assert!(failure.is_reproducible && failure.message.contains(file!()));
-    let page = std::fs::read_to_string(failure.page.as_ref().expect("a page")).expect("the page is readable");
+    let page = std::fs::read_to_string(failure.page.as_ref().expect("a page"))
+        .expect("the page is readable");
     assert!(page.contains("the invariant at"));
     let again = simulation().seed(failure.seed).run().expect_err("the seed fails again");
     assert_eq!(again.schedule, failure.schedule);
@@ -97,8 +99,9 @@ fn a_broken_invariant_is_reported_with_its_location_and_its_seed_repeats_it() {
 /// Only a running node that installs a peer's snapshot shows this, so the schedule needs a fault.
 #[test]
 fn a_restore_that_keeps_old_state_is_reported() {
-    let failure =
-        Simulation::new(|| Map { merges: true, ..Map::default() }, command).run().expect_err("a bug");
+    let failure = Simulation::new(|| Map { merges: true, ..Map::default() }, command)
+        .run()
+        .expect_err("a bug");
     println!("{failure}");
     assert_eq!(failure.kind, FailureKind::SnapshotLosesState);
     assert!(failure.message.contains("restored: Map > values > "));
@@ -108,7 +111,8 @@ fn a_restore_that_keeps_old_state_is_reported() {
 fn a_failure_that_never_repeats_is_still_reported() {
     let is_first = AtomicBool::new(true);
     let holds = move |map: &Map| map.values.len() < 5 || !is_first.swap(false, Ordering::Relaxed);
-    let failure = Simulation::new(Map::default, command).invariant(holds).run().expect_err("it fails once");
+    let failure =
+        Simulation::new(Map::default, command).invariant(holds).run().expect_err("it fails once");
     assert_eq!(failure.kind, FailureKind::Invariant, "{failure}");
     assert!(
         !failure.is_reproducible && failure.page.as_ref().is_some_and(|page| page.is_file()),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod::protocol::{
-    Batch, Config, Described, Index, Input, Members, NodeId, Output, Protocol, Recovered, Refusal, Role,
-    Status, Time, wire_enum,
+    Batch, Config, Described, Index, Input, Members, NodeId, Output, Protocol, Recovered, Refusal,
+    Role, Status, Time, wire_enum,
 };
 use synod::sim::{FailureKind, Rng, Simulate, Simulation};
 use synod::{BoxError, StateMachine};
@@ -13,8 +13,9 @@ use synod::{BoxError, StateMachine};
 const LEADER: NodeId = NodeId(1);
 const TICK: Duration = Duration::from_millis(50);
 
-/// A fixed leader copies its log to all replicas, and commits what all of them have. So every log holds every
-/// committed entry, and any replica can serve reads. The bug: it commits what one of them has.
+/// A fixed leader copies its log to all replicas, and commits what all of them have. So every log
+/// holds every committed entry, and any replica can serve reads. The bug: it commits what one of
+/// them has.
 struct WriteAll<const HAS_BUG: bool> {
     id: NodeId,
     members: Members,
@@ -54,7 +55,8 @@ impl<const HAS_BUG: bool> WriteAll<HAS_BUG> {
     fn receive(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
         match message {
             // The network may duplicate it.
-            Message::Forward { batch } if self.log.iter().any(|known| known[0].id == batch[0].id) => {}
+            Message::Forward { batch }
+                if self.log.iter().any(|known| known[0].id == batch[0].id) => {}
             Message::Forward { batch } => self.append(batch, out),
             Message::Append { after, entries, committed } => {
                 for batch in entries.into_iter().skip((self.length() - after) as usize) {
@@ -78,7 +80,12 @@ impl<const HAS_BUG: bool> Protocol for WriteAll<HAS_BUG> {
     type Record = Batch;
     type Options = ();
 
-    fn open(config: &Config<()>, found: Recovered<Batch>, now: Time, out: &mut Output<Self>) -> Self {
+    fn open(
+        config: &Config<()>,
+        found: Recovered<Batch>,
+        now: Time,
+        out: &mut Output<Self>,
+    ) -> Self {
         let mut replica = WriteAll {
             id: config.id,
             members: config.members.clone(),
@@ -101,10 +108,15 @@ impl<const HAS_BUG: bool> Protocol for WriteAll<HAS_BUG> {
                 self.next_tick = now + TICK;
                 for (&follower, &after) in &self.matched {
                     let entries = self.log[after as usize..].to_vec();
-                    out.send(follower, Message::Append { after, entries, committed: self.delivered });
+                    out.send(
+                        follower,
+                        Message::Append { after, entries, committed: self.delivered },
+                    );
                 }
             }
-            Input::Reconfigure(_) | Input::Transfer(_) => out.decline(Refusal::Unsupported("changes")),
+            Input::Reconfigure(_) | Input::Transfer(_) => {
+                out.decline(Refusal::Unsupported("changes"))
+            }
             _ => {}
         }
     }

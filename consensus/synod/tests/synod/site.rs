@@ -30,7 +30,9 @@ impl Site {
         let founders = (1..).zip(self.0[..self.2].to_vec());
         let config = Config::new(id, directory, founders);
         // Another test may get a port that this one has used.
-        config.cluster_name(self.1.path().to_string_lossy()).request_timeout(Duration::from_secs(30))
+        config
+            .cluster_name(self.1.path().to_string_lossy())
+            .request_timeout(Duration::from_secs(30))
     }
 
     pub(crate) async fn start_each<P: Described + Send + 'static, S: DiskStateMachine>(
@@ -38,8 +40,8 @@ impl Site {
         change: impl Fn(Config) -> Config,
         machine: impl Fn(u64) -> S,
     ) -> Vec<Node<S>> {
-        let starts =
-            (1..=self.2 as u64).map(|id| Node::start_with::<P>(change(self.config(id)), machine(id)));
+        let starts = (1..=self.2 as u64)
+            .map(|id| Node::start_with::<P>(change(self.config(id)), machine(id)));
         let nodes: Vec<_> = join_all(starts).await.into_iter().map(Result::unwrap).collect();
         for node in &nodes {
             until(async || node.read(|_| ()).await.is_ok()).await;

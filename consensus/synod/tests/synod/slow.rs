@@ -25,7 +25,8 @@ impl StateMachine for Lengths {
     usual_snapshot!();
 }
 
-/// While two reads hold the leader's state, followers' writes succeed until its backlog is full, and are then refused.
+/// While two reads hold the leader's state, followers' writes succeed until its backlog is full,
+/// and are then refused.
 #[tokio::test]
 async fn a_stalled_leader_keeps_leading_and_pushes_back() {
     let (site, timeout) = (Site::with_founders(3), Duration::from_secs(4));
@@ -48,5 +49,8 @@ async fn a_stalled_leader_keeps_leading_and_pushes_back() {
     TOGETHER.wait();
     until(async || nodes[place].read(|it| it.0.len()).await == Ok(120 - refused)).await;
     let comparison = follower.compare_states().await.unwrap();
-    assert!(comparison.digests.len() > 1 && !comparison.differs(), "the order of hash maps does not count");
+    assert!(
+        comparison.digests.len() > 1 && !comparison.differs(),
+        "the order of hash maps does not count"
+    );
 }

@@ -21,7 +21,8 @@ async fn a_command_is_refused_until_all_nodes_can_read_it() {
     }
     old.pop();
     let new = Node::start(site.config(3), New(0)).await.unwrap();
-    let mut outcomes = join_all([0, 5].map(|fee| new.propose(NewCommand::Add { amount: 1, fee }))).await;
+    let mut outcomes =
+        join_all([0, 5].map(|fee| new.propose(NewCommand::Add { amount: 1, fee }))).await;
     fails_with(outcomes.remove(1), &["refused", "OldCommand", "`fee`"]);
     fails_with(new.propose(NewCommand::Negate).await, &["refused", "feature level 1"]);
     assert_eq!((outcomes.remove(0), old[0].read(|it| it.0).await), (Ok(31), Ok(31)));
@@ -31,7 +32,10 @@ async fn a_command_is_refused_until_all_nodes_can_read_it() {
     until(async || new.status().feature_level == 1 && new.read(|_| ()).await.is_ok()).await;
     assert_eq!(new.propose(NewCommand::Negate).await, Ok(-31));
     drop(new);
-    fails_with(Node::start(site.config(3), Old(0)).await, &["feature level 1", "versions::Old", "upgrade"]);
+    fails_with(
+        Node::start(site.config(3), Old(0)).await,
+        &["feature level 1", "versions::Old", "upgrade"],
+    );
 }
 
 /// It can read neither its snapshots nor its replies.
@@ -71,7 +75,10 @@ async fn an_unreadable_snapshot_or_reply_loses_nothing() {
         fails_with(node.snapshot().await, &["WriteOnly", "the log is kept", "not written yet"]);
     }
     drop(node);
-    assert_eq!(Node::start(site.config(1), WriteOnly(0)).await.unwrap().read(|it| it.0).await, Ok(1));
+    assert_eq!(
+        Node::start(site.config(1), WriteOnly(0)).await.unwrap().read(|it| it.0).await,
+        Ok(1)
+    );
 }
 
 #[tokio::test]
@@ -81,8 +88,14 @@ async fn the_start_reports_what_the_program_cannot_read() {
     nodes[0].propose(OldCommand::Add { amount: 1 }).await.unwrap();
     nodes[1].snapshot().await.unwrap();
     drop(nodes);
-    fails_with(Node::start(site.config(1), WriteOnly(0)).await, &["cannot decode a `()`", "serde(default)"]);
-    fails_with(Node::start(site.config(2), WriteOnly(0)).await, &["WriteOnly", "intact", "not written yet"]);
+    fails_with(
+        Node::start(site.config(1), WriteOnly(0)).await,
+        &["cannot decode a `()`", "serde(default)"],
+    );
+    fails_with(
+        Node::start(site.config(2), WriteOnly(0)).await,
+        &["WriteOnly", "intact", "not written yet"],
+    );
 }
 
 /// Adds up commands of any type.
@@ -137,29 +150,38 @@ async fn a_false_is_not_dropped_where_the_default_is_true() {
     until(async || old.read(|_| ()).await.is_ok()).await;
     assert_eq!(old.propose(Amount { amount: 5 }).await, Ok(5));
     assert_eq!(new.read(|it| it.0).await, Ok(5));
-    fails_with(new.propose(Signed { amount: 1, is_positive: false }).await, &["node 1", "drop a field"]);
+    fails_with(
+        new.propose(Signed { amount: 1, is_positive: false }).await,
+        &["node 1", "drop a field"],
+    );
     assert_eq!(old.propose(Amount { amount: 1 }).await, Ok(6));
 }
 
-/// The counter example of release 0.2 wrote the directory, with the commands 1, 2 and 4. As `i64` they would be -1, 1 and 2.
+/// The counter example of release 0.2 wrote the directory, with the commands 1, 2 and 4. As `i64`
+/// they would be -1, 1 and 2.
 #[tokio::test]
 async fn a_new_node_with_other_types_gets_no_log_of_release_0_2() {
     let site = Site::with_founders(1);
     let directory = |id: u64| site.1.path().join(id.to_string());
     std::fs::create_dir(directory(1)).unwrap();
-    for file in
-        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/counter-0.2")).unwrap().flatten()
+    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/counter-0.2"))
+        .unwrap()
+        .flatten()
     {
         std::fs::copy(file.path(), directory(1).join(file.file_name())).unwrap();
     }
     // The repository has the segment without its preallocated zeros.
-    let segment = std::fs::File::options().write(true).open(directory(1).join("log-0000000000000001"));
+    let segment =
+        std::fs::File::options().write(true).open(directory(1).join("log-0000000000000001"));
     segment.unwrap().set_len(4_194_432).unwrap();
-    let config = |id| Config::new(id, directory(id), [(1, "127.0.0.1:7001")]).moved([(1, site.0[0].clone())]);
+    let config = |id| {
+        Config::new(id, directory(id), [(1, "127.0.0.1:7001")]).moved([(1, site.0[0].clone())])
+    };
     let first = Node::start(config(1), Sum::<u32>(0, PhantomData)).await.unwrap();
     first.snapshot().await.unwrap();
     first.add_learner(2, &site.0[1]).await.unwrap();
-    let second = Node::start(config(2).join_as(&site.0[1]), Sum::<i64>(0, PhantomData)).await.unwrap();
+    let second =
+        Node::start(config(2).join_as(&site.0[1]), Sum::<i64>(0, PhantomData)).await.unwrap();
     until(async || second.read(|_| ()).await.is_ok()).await;
     assert_eq!((first.read(|it| it.0).await, second.read(|it| it.0).await), (Ok(7), Ok(7)));
 }

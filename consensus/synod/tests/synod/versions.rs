@@ -52,7 +52,11 @@ impl StateMachine for New {
     }
 
     fn apply(&mut self, command: NewCommand) -> i64 {
-        self.0 = if let NewCommand::Add { fee, amount } = command { self.0 + amount - fee } else { -self.0 };
+        self.0 = if let NewCommand::Add { fee, amount } = command {
+            self.0 + amount - fee
+        } else {
+            -self.0
+        };
         self.0
     }
 

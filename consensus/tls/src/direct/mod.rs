@@ -1,8 +1,8 @@
 //! A crypto provider that calls AWS-LC directly, and so needs no provider feature of rustls.
 //!
-//! rustls panics in `ClientConfig::builder()` if both of its provider features are on. A library that enables one
-//! therefore breaks the programs that enable the other. These adapters have only what nodes negotiate with each other:
-//! TLS 1.3 with one cipher suite.
+//! rustls panics in `ClientConfig::builder()` if both of its provider features are on. A library
+//! that enables one therefore breaks the programs that enable the other. These adapters have only
+//! what nodes negotiate with each other: TLS 1.3 with one cipher suite.
 
 mod exchange;
 mod keys;

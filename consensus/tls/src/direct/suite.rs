@@ -1,11 +1,12 @@
-//! The cipher suite TLS_AES_128_GCM_SHA256: its hash, its HMAC, and record protection (RFC 8446, section 5.2).
+//! The cipher suite TLS_AES_128_GCM_SHA256: its hash, its HMAC, and record protection (RFC 8446,
+//! section 5.2).
 
 use aws_lc_rs::aead::{self, AES_128_GCM, Aad, LessSafeKey, UnboundKey};
 use aws_lc_rs::digest::{self, SHA256, SHA256_OUTPUT_LEN};
 use aws_lc_rs::hmac;
 use rustls::crypto::cipher::{
-    AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, MessageDecrypter, MessageEncrypter, Nonce,
-    OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload, Tls13AeadAlgorithm,
+    AeadKey, InboundOpaqueMessage, InboundPlainMessage, Iv, MessageDecrypter, MessageEncrypter,
+    Nonce, OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload, Tls13AeadAlgorithm,
     UnsupportedOperationError, make_tls13_aad,
 };
 use rustls::crypto::hash::{Context, Hash, HashAlgorithm, Output};
@@ -108,7 +109,11 @@ impl Tls13AeadAlgorithm for Aes128Gcm {
         AES_128_GCM.key_len()
     }
 
-    fn extract_keys(&self, _: AeadKey, _: Iv) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
+    fn extract_keys(
+        &self,
+        _: AeadKey,
+        _: Iv,
+    ) -> Result<ConnectionTrafficSecrets, UnsupportedOperationError> {
         Err(UnsupportedOperationError)
     }
 }
@@ -121,7 +126,8 @@ struct TrafficKey {
 
 impl TrafficKey {
     fn new(key: &AeadKey, iv: Iv) -> TrafficKey {
-        let key = UnboundKey::new(&AES_128_GCM, key.as_ref()).expect("rustls derives `key_len` bytes");
+        let key =
+            UnboundKey::new(&AES_128_GCM, key.as_ref()).expect("rustls derives `key_len` bytes");
         TrafficKey { key: LessSafeKey::new(key), iv }
     }
 
@@ -161,7 +167,8 @@ impl MessageDecrypter for TrafficKey {
         sequence: u64,
     ) -> Result<InboundPlainMessage<'a>, Error> {
         // `make_tls13_aad` assumes these two, so the tag does not cover the received ones.
-        if (record.typ, record.version) != (ContentType::ApplicationData, ProtocolVersion::TLSv1_2) {
+        if (record.typ, record.version) != (ContentType::ApplicationData, ProtocolVersion::TLSv1_2)
+        {
             return Err(Error::DecryptError);
         }
         let header = Aad::from(make_tls13_aad(record.payload.len()));

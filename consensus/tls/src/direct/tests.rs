@@ -32,15 +32,20 @@ fn input(side: &mut Connection, mut bytes: &[u8]) -> Result<(), Error> {
 
 /// A client and a server after their handshake.
 fn connect([client, server]: [CryptoProvider; 2], key: &rcgen::KeyPair) -> [Connection; 2] {
-    let certificate = rcgen::CertificateParams::new(["node".to_owned()]).unwrap().self_signed(key).unwrap();
+    let certificate =
+        rcgen::CertificateParams::new(["node".to_owned()]).unwrap().self_signed(key).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate.der().clone()).unwrap();
-    let client = ClientConfig::builder_with_provider(client.into()).with_safe_default_protocol_versions();
+    let client =
+        ClientConfig::builder_with_provider(client.into()).with_safe_default_protocol_versions();
     let client = client.unwrap().with_root_certificates(roots).with_no_client_auth();
-    let server = ServerConfig::builder_with_provider(server.into()).with_safe_default_protocol_versions();
+    let server =
+        ServerConfig::builder_with_provider(server.into()).with_safe_default_protocol_versions();
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    let server = server.unwrap().with_no_client_auth().with_single_cert(vec![certificate.into()], key);
-    let mut client = ClientConnection::new(Arc::new(client), "node".try_into().unwrap()).unwrap().into();
+    let server =
+        server.unwrap().with_no_client_auth().with_single_cert(vec![certificate.into()], key);
+    let mut client =
+        ClientConnection::new(Arc::new(client), "node".try_into().unwrap()).unwrap().into();
     let mut server = ServerConnection::new(Arc::new(server.unwrap())).unwrap().into();
     for _ in 0..3 {
         input(&mut server, &output(&mut client)).unwrap();
@@ -90,10 +95,13 @@ fn it_interoperates_with_rustls() {
 /// Keys in SEC 1 and PKCS #1 are read too.
 #[test]
 fn older_key_formats_are_read() {
-    for kind in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_RSA_SHA256] {
+    for kind in
+        [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_RSA_SHA256]
+    {
         let pkcs8 = rcgen::KeyPair::generate_for(kind).unwrap().serialize_der();
         // PKCS #8 has the older format as its third field.
-        let older = parse_der(&pkcs8).unwrap().1.as_sequence().unwrap()[2].as_slice().unwrap().to_vec();
+        let older =
+            parse_der(&pkcs8).unwrap().1.as_sequence().unwrap()[2].as_slice().unwrap().to_vec();
         let [a, b] = [pkcs8, older]
             .map(|der| provider().key_provider.load_private_key(der.try_into().unwrap()).unwrap());
         assert_eq!(a.public_key().unwrap(), b.public_key().unwrap());
@@ -119,12 +127,14 @@ fn damaged_records_are_refused() {
     }
 }
 
-/// A key share of the wrong length, or one that forces a secret of zeros, is an error on both sides.
+/// A key share of the wrong length, or one that forces a secret of zeros, is an error on both
+/// sides.
 #[test]
 fn bad_key_shares_are_refused() {
     for group in provider().kx_groups {
         let wrong_lengths = [0, 31, 33, 1119, 1121, 1215, 1217].map(|length| vec![9; length]);
-        for share in wrong_lengths.into_iter().chain([32, 1120, 1216].map(|length| vec![0; length])) {
+        for share in wrong_lengths.into_iter().chain([32, 1120, 1216].map(|length| vec![0; length]))
+        {
             assert!(group.start_and_complete(&share).is_err(), "{}", share.len());
             assert!(group.start().unwrap().complete(&share).is_err(), "{}", share.len());
         }

@@ -1,7 +1,8 @@
 //! Path validation by AWS-LC.
 //!
-//! AWS-LC validates paths, but tries only the first issuer that fits. So it is asked once for each trusted certificate
-//! that could end the path, and once for each of several intermediate CAs with the same name.
+//! AWS-LC validates paths, but tries only the first issuer that fits. So it is asked once for each
+//! trusted certificate that could end the path, and once for each of several intermediate CAs with
+//! the same name.
 
 use aws_lc_sys as sys;
 use x509_parser::prelude::X509Certificate;
@@ -41,8 +42,9 @@ impl<'a> Certificate<'a> for Parsed<'a> {
 
     fn search(chain: &[Self], anchor: &Self, purpose: Purpose, now: i64) -> Result<(), Refusal> {
         let leaf = &chain[0];
-        // AWS-LC takes a leaf with the subject of its CA for self-signed, and looks no further. Such pairs come from
-        // answering OpenSSL's questions twice in the same way. Without constraints, only the signature links the two.
+        // AWS-LC takes a leaf with the subject of its CA for self-signed, and looks no further.
+        // Such pairs come from answering OpenSSL's questions twice in the same way. Without
+        // constraints, only the signature links the two.
         if leaf.subject() == anchor.subject()
             && !profile::has_constraints(&leaf.fields)
             && !profile::has_constraints(&anchor.fields)
@@ -52,22 +54,24 @@ impl<'a> Certificate<'a> for Parsed<'a> {
             validate(&[anchor, anchor], Lookup::NameAndKeyId, now)?;
             return profile::check_path(&[&leaf.fields, &anchor.fields], purpose);
         }
-        let repeats_a_name =
-            |index: &usize| chain[1..*index].iter().any(|one| one.subject() == chain[*index].subject());
+        let repeats_a_name = |index: &usize| {
+            chain[1..*index].iter().any(|one| one.subject() == chain[*index].subject())
+        };
         let mut refusal = Refusal::UnknownIssuer;
         for lookup in [Lookup::NameAndKeyId, Lookup::Name] {
             for first in std::iter::once(1).chain((2..chain.len()).filter(repeats_a_name)) {
                 let mut order: Vec<&Parsed<'_>> = chain.iter().chain([anchor]).collect();
                 order[1..=first].rotate_right(1);
-                match validate(&order, lookup, now).and_then(|path| profile::check_path(&path, purpose)) {
+                match validate(&order, lookup, now)
+                    .and_then(|path| profile::check_path(&path, purpose))
+                {
                     Ok(()) => return Ok(()),
                     Err(why) => keep_specific(&mut refusal, why),
                 }
             }
         }
         // AWS-LC skips such an issuer without saying so.
-        let may_not_sign =
-            |ca: &&Parsed<'_>| matches!(ca.fields.key_usage(), Ok(Some(it)) if !it.value.key_cert_sign());
+        let may_not_sign = |ca: &&Parsed<'_>| matches!(ca.fields.key_usage(), Ok(Some(it)) if !it.value.key_cert_sign());
         if let Some(ca) = chain[1..].iter().chain([anchor]).find(may_not_sign) {
             keep_specific(
                 &mut refusal,

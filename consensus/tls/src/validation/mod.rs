@@ -1,4 +1,5 @@
-//! Certification path validation (RFC 5280, section 6): by AWS-LC if it is linked, and otherwise by webpki.
+//! Certification path validation (RFC 5280, section 6): by AWS-LC if it is linked, and otherwise by
+//! webpki.
 
 #[cfg(feature = "aws-lc")]
 pub(crate) mod aws_lc;

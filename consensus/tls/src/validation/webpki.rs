@@ -1,14 +1,17 @@
 //! Path validation by webpki, for builds without AWS-LC.
 //!
-//! webpki takes only the name, key and name constraints of a trusted certificate, and ignores key usage and policies.
-//! [`check_path`] adds those checks, so that no chain passes here that AWS-LC refuses.
+//! webpki takes only the name, key and name constraints of a trusted certificate, and ignores key
+//! usage and policies. [`check_path`] adds those checks, so that no chain passes here that AWS-LC
+//! refuses.
 
 use std::cell::RefCell;
 use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, Error, ExtendedKeyUsageValidator, KeyPurposeIdIter, VerifiedPath};
-use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Version};
+use x509_parser::prelude::{
+    GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Version,
+};
 
 use super::{CA_EXPIRED, CRITICAL_EXTENSION, Certificate, NOT_A_CA, NOT_YET_VALID, keep_specific};
 use crate::profile::{self, Purpose};
@@ -40,17 +43,23 @@ impl<'a> Certificate<'a> for Parsed<'a> {
         let leaf = &chain[0];
         // So that an error about dates below is known to be a CA's.
         leaf.check_alone(purpose, now)?;
-        let end = EndEntityCert::try_from(&leaf.der).map_err(|error| reason(&error, &leaf.fields))?;
-        let anchors =
-            [webpki::anchor_from_trusted_cert(&anchor.der)
-                .map_err(|error| reason(&error, &anchor.fields))?];
+        let end =
+            EndEntityCert::try_from(&leaf.der).map_err(|error| reason(&error, &leaf.fields))?;
+        let anchors = [webpki::anchor_from_trusted_cert(&anchor.der)
+            .map_err(|error| reason(&error, &anchor.fields))?];
         let others: Vec<_> = chain[1..].iter().map(|one| one.der.clone()).collect();
         let refusal = RefCell::new(Refusal::UnknownIssuer);
         // After an error from here, webpki tries the next path.
         let check = |found: &VerifiedPath<'_>| {
             let mut path = vec![&leaf.fields];
             for ca in found.intermediate_certificates() {
-                path.push(&chain.iter().find(|one| one.der == ca.der()).ok_or(Error::UnknownIssuer)?.fields);
+                path.push(
+                    &chain
+                        .iter()
+                        .find(|one| one.der == ca.der())
+                        .ok_or(Error::UnknownIssuer)?
+                        .fields,
+                );
             }
             path.push(&anchor.fields);
             check_path(&path, purpose, now).map_err(|why| {
@@ -60,8 +69,15 @@ impl<'a> Certificate<'a> for Parsed<'a> {
         };
         let time = UnixTime::since_unix_epoch(Duration::from_secs(now.try_into().unwrap_or(0)));
         let algorithms = PROVIDER.signature_verification_algorithms.all;
-        let outcome =
-            end.verify_for_usage(algorithms, &anchors, &others, time, AnyPurpose, None, Some(&check));
+        let outcome = end.verify_for_usage(
+            algorithms,
+            &anchors,
+            &others,
+            time,
+            AnyPurpose,
+            None,
+            Some(&check),
+        );
         let Err(error) = outcome else { return Ok(()) };
         let mut refusal = refusal.into_inner();
         keep_specific(&mut refusal, reason(&error, &leaf.fields));
@@ -69,7 +85,8 @@ impl<'a> Certificate<'a> for Parsed<'a> {
     }
 }
 
-/// Leaves the purposes to [`profile::check_path`], which also checks those of the trusted certificate.
+/// Leaves the purposes to [`profile::check_path`], which also checks those of the trusted
+/// certificate.
 struct AnyPurpose;
 
 impl ExtendedKeyUsageValidator for AnyPurpose {
@@ -78,7 +95,8 @@ impl ExtendedKeyUsageValidator for AnyPurpose {
     }
 }
 
-/// Checks a path from the leaf to the trusted certificate, except for signatures and webpki's name constraints.
+/// Checks a path from the leaf to the trusted certificate, except for signatures and webpki's name
+/// constraints.
 fn check_path(path: &[&X509Certificate<'_>], purpose: Purpose, now: i64) -> Result<(), Refusal> {
     for (depth, certificate) in path.iter().enumerate() {
         let why = if now > certificate.validity().not_after.timestamp() {
@@ -102,7 +120,8 @@ fn check_path(path: &[&X509Certificate<'_>], purpose: Purpose, now: i64) -> Resu
 
 fn may_sign(ca: &X509Certificate<'_>) -> bool {
     // Version 1 has no extensions.
-    let is_old_root = ca.version() == X509Version::V1 && ca.subject().as_raw() == ca.issuer().as_raw();
+    let is_old_root =
+        ca.version() == X509Version::V1 && ca.subject().as_raw() == ca.issuer().as_raw();
     (ca.is_ca() || is_old_root)
         && ca.key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.key_cert_sign()))
 }
@@ -110,19 +129,21 @@ fn may_sign(ca: &X509Certificate<'_>) -> bool {
 /// Refuses a restriction that would not be enforced.
 fn objection(extension: &X509Extension<'_>) -> Option<&'static str> {
     match extension.parsed_extension() {
-        ParsedExtension::PolicyConstraints(_) | ParsedExtension::PolicyMappings(_) => {
-            Some("has policy constraints or mappings, which need a build with AWS-LC instead of ring")
-        }
+        ParsedExtension::PolicyConstraints(_) | ParsedExtension::PolicyMappings(_) => Some(
+            "has policy constraints or mappings, which need a build with AWS-LC instead of ring",
+        ),
         ParsedExtension::NameConstraints(limits) => {
-            let mut subtrees = limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten();
+            let mut subtrees =
+                limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten();
             subtrees
                 .any(|it| !matches!(it.base, GeneralName::DNSName(_) | GeneralName::IPAddress(_)))
                 .then_some(
                     "constrains names other than hosts, which needs a build with AWS-LC instead of ring",
                 )
         }
-        ParsedExtension::BasicConstraints(basic) => (!basic.ca && basic.path_len_constraint.is_some())
-            .then_some("has a path length, but is not a CA: issue it again"),
+        ParsedExtension::BasicConstraints(basic) => (!basic.ca
+            && basic.path_len_constraint.is_some())
+        .then_some("has a path length, but is not a CA: issue it again"),
         ParsedExtension::KeyUsage(_)
         | ParsedExtension::ExtendedKeyUsage(_)
         | ParsedExtension::SubjectAlternativeName(_) => None,
@@ -133,7 +154,9 @@ fn objection(extension: &X509Extension<'_>) -> Option<&'static str> {
 fn reason(error: &Error, certificate: &X509Certificate<'_>) -> Refusal {
     let why = match error {
         // The second: signed by another CA of the same name.
-        Error::UnknownIssuer | Error::InvalidSignatureForPublicKey => return Refusal::UnknownIssuer,
+        Error::UnknownIssuer | Error::InvalidSignatureForPublicKey => {
+            return Refusal::UnknownIssuer;
+        }
         Error::NameConstraintViolation => return constraints::not_allowed(certificate),
         Error::CertExpired { .. } | Error::CertNotValidYet { .. } => {
             "has an intermediate CA that has expired or is not yet valid: renew it, or correct the clock"

@@ -30,7 +30,10 @@ impl Sides {
     fn server(&self, asks_clients: bool) -> ServerSide {
         let (certificate, key) = self.certificate.clone();
         let files = ServerFiles {
-            rules: Rules { authorities: asks_clients.then(|| certificate.clone()), ..Rules::default() },
+            rules: Rules {
+                authorities: asks_clients.then(|| certificate.clone()),
+                ..Rules::default()
+            },
             certificate,
             key,
             asks_clients,
@@ -99,7 +102,9 @@ async fn converse() {
         while !left.is_empty() || writing.has_unsent() {
             match writing.try_write(left) {
                 Ok(written) => left = &left[written..],
-                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => std::thread::yield_now(),
+                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                    std::thread::yield_now()
+                }
                 Err(error) => panic!("{error}"),
             }
         }
@@ -116,7 +121,8 @@ async fn converse() {
     assert_eq!(&heard[..], b"thanks");
 }
 
-/// Who shows no certificate, or is somebody else, gets no connection; a replaced certificate is used at once.
+/// Who shows no certificate, or is somebody else, gets no connection; a replaced certificate is
+/// used at once.
 #[tokio::test]
 async fn strangers_are_refused() {
     let sides = Sides::new();

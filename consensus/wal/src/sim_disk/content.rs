@@ -1,7 +1,7 @@
 //! The content of a simulated file, with a tail of zeros that takes no memory.
 //!
-//! A log segment is preallocated with zeros and filled step by step; storing the zeros would dominate the
-//! simulator's cost.
+//! A log segment is preallocated with zeros and filled step by step; storing the zeros would
+//! dominate the simulator's cost.
 
 /// A file's content.
 ///

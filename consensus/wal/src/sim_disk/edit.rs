@@ -1,5 +1,5 @@
-//! Direct access to the files of a simulated disk, for tests that need a particular damage and not a random one.
-//! Nothing here passes the gate or draws a random number.
+//! Direct access to the files of a simulated disk, for tests that need a particular damage and not
+//! a random one. Nothing here passes the gate or draws a random number.
 
 use std::ops::Range;
 
@@ -38,8 +38,8 @@ impl SimDisk {
         file.writes.clear();
     }
 
-    /// The power fails, and `parts` says what survives of each unsynced write. It gets the write's offset and
-    /// bytes, and returns ranges within those bytes. All names and lengths survive.
+    /// The power fails, and `parts` says what survives of each unsynced write. It gets the write's
+    /// offset and bytes, and returns ranges within those bytes. All names and lengths survive.
     pub fn power_cut_keeping(&self, mut parts: impl FnMut(usize, &[u8]) -> Vec<Range<usize>>) {
         for file in self.state().files.values_mut() {
             for write in std::mem::take(&mut file.writes) {

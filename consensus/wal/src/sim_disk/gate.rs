@@ -1,4 +1,5 @@
-//! Injects disk faults: every call to a simulated disk passes this gate, which counts calls and triggers traps.
+//! Injects disk faults: every call to a simulated disk passes this gate, which counts calls and
+//! triggers traps.
 
 use std::fmt;
 use std::io;
@@ -155,7 +156,9 @@ fn kind_of(name: &str) -> &'static str {
         "" => "folder",
         "outline" => "outline",
         "runs" | "peers" => "record of runs",
-        name if name.ends_with(".tmp") || name.ends_with(".part") || name.ends_with(".new") => "temporary",
+        name if name.ends_with(".tmp") || name.ends_with(".part") || name.ends_with(".new") => {
+            "temporary"
+        }
         name if name.contains("snap") => "snapshot",
         name if name.contains("lock") => "lock",
         name if name.contains("incoming") => "incoming",

@@ -1,18 +1,19 @@
 //! A simulated disk that guarantees only what real disks guarantee.
 //!
 //! It implements [`Disk`] in memory and tracks, for every file and for the folder, what was synced
-//! and what was only written. On a power failure ([`SimDisk::power_cut`]) unsynced data may be lost in any of
-//! the ways of real disks and file systems: all of it, a suffix (torn at any byte), any set of 512-byte
-//! sectors, folder entries without their files or files without their names ([`Loss`]). When only the process
-//! is killed ([`SimDisk::process_ended`]) nothing is lost, because the page cache survives.
+//! and what was only written. On a power failure ([`SimDisk::power_cut`]) unsynced data may be lost
+//! in any of the ways of real disks and file systems: all of it, a suffix (torn at any byte), any
+//! set of 512-byte sectors, folder entries without their files or files without their names
+//! ([`Loss`]). When only the process is killed ([`SimDisk::process_ended`]) nothing is lost,
+//! because the page cache survives.
 //!
-//! Every call passes a *gate* (`gate`), which counts it by crash point, and can cut the power there, fail
-//! once or for ever, or tear the write. So every write, sync, rename and removal is a crash point, and coverage
-//! is counted.
+//! Every call passes a *gate* (`gate`), which counts it by crash point, and can cut the power
+//! there, fail once or for ever, or tear the write. So every write, sync, rename and removal is a
+//! crash point, and coverage is counted.
 //!
-//! `damage` corrupts durable data (bit rot, misdirected and lost writes, a wiped disk). For tests, `edit`
-//! changes chosen bytes, and [`SimDisk::on_call`] fails chosen calls. Left out: permissions; anything but one flat
-//! directory.
+//! `damage` corrupts durable data (bit rot, misdirected and lost writes, a wiped disk). For tests,
+//! `edit` changes chosen bytes, and [`SimDisk::on_call`] fails chosen calls. Left out: permissions;
+//! anything but one flat directory.
 
 mod content;
 mod damage;
@@ -57,8 +58,14 @@ pub enum Loss {
 
 impl Loss {
     /// All of them.
-    pub const ALL: [Loss; 6] =
-        [Loss::Nothing, Loss::Everything, Loss::Suffix, Loss::Sectors, Loss::Reordered, Loss::Names];
+    pub const ALL: [Loss; 6] = [
+        Loss::Nothing,
+        Loss::Everything,
+        Loss::Suffix,
+        Loss::Sectors,
+        Loss::Reordered,
+        Loss::Names,
+    ];
 }
 
 /// A simulated disk; clones share it.
@@ -153,7 +160,8 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A simulation runs on one thread: a poisoned lock only follows a panic that is already unwinding.
+        // A simulation runs on one thread: a poisoned lock only follows a panic that is already
+        // unwinding.
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
@@ -194,8 +202,8 @@ impl SimDisk {
         self.state().gate.arm(trap);
     }
 
-    /// Asks `check` before every call, reads included, with the name under which the file was opened. If it returns
-    /// an error, the call fails with that. It must not use this disk itself.
+    /// Asks `check` before every call, reads included, with the name under which the file was
+    /// opened. If it returns an error, the call fails with that. It must not use this disk itself.
     pub fn on_call(&self, check: impl FnMut(Call, &str) -> io::Result<()> + Send + 'static) {
         self.state().gate.check = Some(Box::new(check));
     }
@@ -223,7 +231,8 @@ impl SimDisk {
         self.state().gate.is_to_fail()
     }
 
-    /// The crash point at which a trap cut the power, if one did: the process is dead from there on.
+    /// The crash point at which a trap cut the power, if one did: the process is dead from there
+    /// on.
     #[must_use]
     pub fn died_at(&self) -> Option<Site> {
         self.state().gate.died_at()
@@ -263,8 +272,10 @@ impl SimDisk {
             target.names_durable.clone_from(&state.names_durable);
             target.next_inode = state.next_inode;
             for (inode, file) in &state.files {
-                let (durable, now, writes) = (file.durable.clone(), file.now.clone(), file.writes.clone());
-                let same = File { durable, now, writes, open: 0, unreadable: file.unreadable.clone() };
+                let (durable, now, writes) =
+                    (file.durable.clone(), file.now.clone(), file.writes.clone());
+                let same =
+                    File { durable, now, writes, open: 0, unreadable: file.unreadable.clone() };
                 target.files.insert(*inode, same);
             }
         }
@@ -275,7 +286,11 @@ impl SimDisk {
     #[must_use]
     pub fn files(&self) -> Vec<(String, usize)> {
         let state = self.state();
-        state.names.iter().map(|(name, inode)| (name.clone(), state.files[inode].durable.len())).collect()
+        state
+            .names
+            .iter()
+            .map(|(name, inode)| (name.clone(), state.files[inode].durable.len()))
+            .collect()
     }
 
     /// The number of unsynced bytes of a file.
@@ -297,7 +312,8 @@ impl SimDisk {
         }
     }
 
-    /// Keeps only the first `keep` bytes of a file's unsynced writes: for tearing a record at every byte.
+    /// Keeps only the first `keep` bytes of a file's unsynced writes: for tearing a record at every
+    /// byte.
     pub fn tear(&self, name: &str, keep: usize) {
         let mut state = self.state();
         let Some(&inode) = state.names.get(name) else { return };
@@ -349,7 +365,9 @@ fn survive(durable: &mut Content, writes: &[Write], loss: Loss, rng: &mut Rng) {
                         let mut from = 0;
                         while from < bytes.len() {
                             // Up to the end of the sector that contains this byte.
-                            let to = bytes.len().min((offset + from) / SECTOR * SECTOR + SECTOR - offset);
+                            let to = bytes
+                                .len()
+                                .min((offset + from) / SECTOR * SECTOR + SECTOR - offset);
                             if rng.chance(0.5) {
                                 durable.put(offset + from, &bytes[from..to]);
                             }
@@ -380,8 +398,9 @@ impl State {
     fn forget_the_nameless(&mut self) {
         let State { files, names, names_durable, name_changes, .. } = self;
         if files.len() > names.len() && name_changes.is_empty() {
-            let named =
-                |inode: &u64| names.values().chain(names_durable.values()).any(|known| known == inode);
+            let named = |inode: &u64| {
+                names.values().chain(names_durable.values()).any(|known| known == inode)
+            };
             files.retain(|inode, file| file.open > 0 || named(inode));
         }
     }
@@ -441,7 +460,11 @@ impl Disk for SimDisk {
         state.gate.pass(Call::Rename, to)?;
         let inode = state.names.remove(from).ok_or_else(|| State::missing(from))?;
         state.names.insert(to.to_owned(), inode);
-        state.name_changes.push(NameChange::Rename { from: from.to_owned(), to: to.to_owned(), inode });
+        state.name_changes.push(NameChange::Rename {
+            from: from.to_owned(),
+            to: to.to_owned(),
+            inode,
+        });
         state.gate.leave()
     }
 
@@ -547,7 +570,11 @@ impl DiskFile for SimFile {
         state.gate.pass(Call::Read, &self.name)?;
         let file = state.files.get(&self.inode).ok_or(io::ErrorKind::NotFound)?;
         file.check_readable(offset as usize, buffer.len())?;
-        if file.now.read(offset as usize, buffer) { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+        if file.now.read(offset as usize, buffer) {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::UnexpectedEof.into())
+        }
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -558,7 +585,8 @@ impl DiskFile for SimFile {
         let Some(file) = files.get_mut(&self.inode) else { return passed };
         let offset = offset as usize;
         // A write that fails, or during which the power fails, is done in part.
-        let kept = if passed.is_ok() { bytes.len() } else { rng.below(bytes.len() as u64 + 1) as usize };
+        let kept =
+            if passed.is_ok() { bytes.len() } else { rng.below(bytes.len() as u64 + 1) as usize };
         let grows = (offset + kept).saturating_sub(file.now.len()) as u64;
         if used.saturating_add(grows) > capacity {
             return Err(io::ErrorKind::StorageFull.into());

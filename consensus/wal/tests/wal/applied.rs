@@ -12,7 +12,8 @@ fn open(disk: &Arc<SimDisk>) -> (Log, Recovery) {
     Log::open(disk.clone(), IDENTITY, LogOptions::default()).expect("a sound folder")
 }
 
-/// Noting a position writes nothing; the next batch, mark or checkpoint stores it, and it never decreases.
+/// Noting a position writes nothing; the next batch, mark or checkpoint stores it, and it never
+/// decreases.
 #[test]
 fn the_next_write_carries_the_position() {
     let disk = Arc::new(SimDisk::new(0));

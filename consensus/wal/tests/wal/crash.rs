@@ -20,7 +20,10 @@ enum Failure {
 }
 
 fn failures() -> impl Iterator<Item = Failure> {
-    Loss::ALL.map(Failure::Losing).into_iter().chain([Failure::LosingBytes, Failure::TearingEachWrite])
+    Loss::ALL
+        .map(Failure::Losing)
+        .into_iter()
+        .chain([Failure::LosingBytes, Failure::TearingEachWrite])
 }
 
 fn crash(disk: &SimDisk, failure: Failure, rng: &mut Rng) {
@@ -37,7 +40,8 @@ fn crash(disk: &SimDisk, failure: Failure, rng: &mut Rng) {
     }
 }
 
-/// The process dies after `skip` more calls that change the disk; a write at that moment is done in part.
+/// The process dies after `skip` more calls that change the disk; a write at that moment is done in
+/// part.
 fn stop_after(disk: &SimDisk, skip: u64) {
     disk.arm(Trap { skip, only: None, effect: Effect::CutBefore });
 }
@@ -55,7 +59,8 @@ fn operations_of_a_life() -> u64 {
 }
 
 /// A power failure at any step, with any kind of loss: the folder opens again, and holds everything
-/// acknowledged and nothing that was never appended. The same holds if the power fails again while opening.
+/// acknowledged and nothing that was never appended. The same holds if the power fails again while
+/// opening.
 #[test]
 fn a_crash_at_every_operation_loses_nothing_acknowledged() {
     let operations = operations_of_a_life();
@@ -75,7 +80,8 @@ fn a_crash_at_every_operation_loses_nothing_acknowledged() {
                 let _ = open(&disk);
                 crash(&disk, failure, rng);
             }
-            let (_, found) = open(&disk).unwrap_or_else(|error| panic!("step {step}, {failure:?}: {error}"));
+            let (_, found) =
+                open(&disk).unwrap_or_else(|error| panic!("step {step}, {failure:?}: {error}"));
             let row = row(&found);
             assert!(
                 (acknowledged..=appended).contains(&row),
@@ -85,7 +91,8 @@ fn a_crash_at_every_operation_loses_nothing_acknowledged() {
     }
 }
 
-/// A process that is killed (without a power failure) finds everything that it had written, and continues.
+/// A process that is killed (without a power failure) finds everything that it had written, and
+/// continues.
 #[test]
 fn a_kill_at_every_operation_and_a_life_after_it() {
     for step in 0..=operations_of_a_life() {
@@ -95,7 +102,8 @@ fn a_kill_at_every_operation_and_a_life_after_it() {
         let _ = live(&disk, &mut acknowledged, &mut appended);
         disk.process_ended();
         let before = acknowledged;
-        live(&disk, &mut acknowledged, &mut appended).unwrap_or_else(|error| panic!("step {step}: {error}"));
+        live(&disk, &mut acknowledged, &mut appended)
+            .unwrap_or_else(|error| panic!("step {step}: {error}"));
         assert!(acknowledged > before);
         disk.power_cut(Loss::Everything);
         let (_, found) = open(&disk).expect("the second life left a whole folder");
@@ -103,8 +111,9 @@ fn a_kill_at_every_operation_and_a_life_after_it() {
     }
 }
 
-/// A process is killed at every step; a second one opens the folder, and the power fails at every step of that,
-/// or just after its first batch. What the second one found and reported is as durable as what it wrote itself.
+/// A process is killed at every step; a second one opens the folder, and the power fails at every
+/// step of that, or just after its first batch. What the second one found and reported is as
+/// durable as what it wrote itself.
 #[test]
 fn a_kill_and_then_a_power_cut() {
     for step in 0..=operations_of_a_life() {
@@ -126,13 +135,20 @@ fn a_kill_and_then_a_power_cut() {
             if let Ok((mut log, found)) = opened {
                 promised = row(&found);
                 if second_step % 2 == 0 {
-                    log.append(&Numbered(promised + 1)).and_then(|()| log.sync()).expect("nothing is wrong");
+                    log.append(&Numbered(promised + 1))
+                        .and_then(|()| log.sync())
+                        .expect("nothing is wrong");
                     promised += 1;
                 }
             }
             disk.power_cut(Loss::Everything);
-            let (_, found) = open(&disk).unwrap_or_else(|error| panic!("{step}, {second_step}: {error}"));
-            assert!(row(&found) >= promised, "{step}, {second_step}: {} of {promised}", row(&found));
+            let (_, found) =
+                open(&disk).unwrap_or_else(|error| panic!("{step}, {second_step}: {error}"));
+            assert!(
+                row(&found) >= promised,
+                "{step}, {second_step}: {} of {promised}",
+                row(&found)
+            );
             // Twice, once with a batch and once without.
             if done && second_step % 2 == 1 {
                 break;
@@ -141,9 +157,9 @@ fn a_kill_and_then_a_power_cut() {
     }
 }
 
-/// One failed operation, after which every operation would succeed: the log stays ended (a successful sync
-/// after a failed one proves nothing) and returns the same error each time. Everything acknowledged also
-/// survives a power failure.
+/// One failed operation, after which every operation would succeed: the log stays ended (a
+/// successful sync after a failed one proves nothing) and returns the same error each time.
+/// Everything acknowledged also survives a power failure.
 #[test]
 fn one_error_ends_the_log_for_good() {
     let mut ended = 0;
@@ -168,7 +184,8 @@ fn one_error_ends_the_log_for_good() {
         }
         let Some(first) = failed else { continue };
         ended += 1;
-        for again in [member.log.mark(), member.checkpoint(0), member.log.write(), member.log.sync_written()]
+        for again in
+            [member.log.mark(), member.checkpoint(0), member.log.write(), member.log.sync_written()]
         {
             assert_eq!(again.expect_err("a log that has ended").to_string(), first);
         }
@@ -179,8 +196,8 @@ fn one_error_ends_the_log_for_good() {
     assert!(ended > 50, "most steps are the log's own: {ended}");
 }
 
-/// A full disk prevents a new segment, a checkpoint and a snapshot, and harms no existing file. When there is
-/// room again the same calls succeed, and nothing in between is lost.
+/// A full disk prevents a new segment, a checkpoint and a snapshot, and harms no existing file.
+/// When there is room again the same calls succeed, and nothing in between is lost.
 #[test]
 fn a_full_disk_is_waited_out() {
     for kind in [Call::Create, Call::Preallocate, Call::Write] {

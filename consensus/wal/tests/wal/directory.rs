@@ -1,4 +1,5 @@
-//! The real disk: what operators and other programs can do to a data folder, each with its own clear error.
+//! The real disk: what operators and other programs can do to a data folder, each with its own
+//! clear error.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -34,7 +35,10 @@ fn folder() -> (tempfile::TempDir, PathBuf) {
     writer.append(&snapshot_state(30)).expect("there is room");
     writer.finish().expect("there is room");
     let kept: Vec<Numbered> = (31..=35).map(Numbered).collect();
-    log.checkpoint(Index(30), &kept).expect("there is room").remove().expect("nothing is in the way");
+    log.checkpoint(Index(30), &kept)
+        .expect("there is room")
+        .remove()
+        .expect("nothing is in the way");
     append(&mut log, 36..=50);
     drop(log);
     append(&mut open(&folder).expect("a whole folder").0, 51..=60);
@@ -54,8 +58,8 @@ fn names(folder: &Path) -> Vec<String> {
     names
 }
 
-/// Records written while a snapshot is taken are not written again for its checkpoint, and are recovered after
-/// it. A checkpoint that another one has overtaken changes nothing.
+/// Records written while a snapshot is taken are not written again for its checkpoint, and are
+/// recovered after it. A checkpoint that another one has overtaken changes nothing.
 #[test]
 fn a_checkpoint_goes_in_front_of_what_came_since() {
     let (_temporary, folder) = folder();
@@ -76,10 +80,15 @@ fn a_checkpoint_goes_in_front_of_what_came_since() {
     }
     save(&log, 58);
     let before = size(&folder);
-    let superseded =
-        log.finish_checkpoint(Index(58), &kept).expect("there is room").expect("nothing came between");
+    let superseded = log
+        .finish_checkpoint(Index(58), &kept)
+        .expect("there is room")
+        .expect("nothing came between");
     superseded.remove().expect("nothing is in the way");
-    assert!(size(&folder) < before, "only what went before is gone, and only two records were written");
+    assert!(
+        size(&folder) < before,
+        "only what went before is gone, and only two records were written"
+    );
     drop(log);
     let (mut log, found) = open(&folder).expect("a whole folder");
     assert_eq!((found.snapshot.as_ref().map(|it| it.at()), row(&found)), (Some(Index(58)), 300));
@@ -90,13 +99,15 @@ fn a_checkpoint_goes_in_front_of_what_came_since() {
         .expect("there is room")
         .remove()
         .expect("nothing is in the way");
-    assert!(log.finish_checkpoint::<Numbered>(Index(300), &[]).expect("nothing is wrong").is_none());
+    assert!(
+        log.finish_checkpoint::<Numbered>(Index(300), &[]).expect("nothing is wrong").is_none()
+    );
     drop(log);
     assert_eq!(row(&open(&folder).expect("a whole folder").1), 301);
 }
 
-/// Synced records are recovered from the real disk, after a checkpoint and a restart in the middle; the folder
-/// is for its owner alone and holds no superfluous files.
+/// Synced records are recovered from the real disk, after a checkpoint and a restart in the middle;
+/// the folder is for its owner alone and holds no superfluous files.
 #[test]
 fn a_member_comes_back() {
     let (_temporary, folder) = folder();
@@ -109,12 +120,14 @@ fn a_member_comes_back() {
     }
     assert_eq!(fs::metadata(&folder).expect("it is there").permissions().mode() & 0o777, 0o700);
     let names = names(&folder);
-    let first = names.iter().map(String::as_str).find(|name| name.starts_with("log-")).expect("a log");
+    let first =
+        names.iter().map(String::as_str).find(|name| name.starts_with("log-")).expect("a log");
     assert!(first > "log-0000000000000001", "the checkpoint let the first segment go: {first}");
     assert!(names.iter().all(|name| !name.ends_with(".tmp")));
 }
 
-/// A folder in use is refused, with the ID of the process that uses it, and is free when that one has ended.
+/// A folder in use is refused, with the ID of the process that uses it, and is free when that one
+/// has ended.
 #[test]
 fn a_folder_has_one_user() {
     let (_temporary, folder) = folder();
@@ -141,15 +154,19 @@ fn an_open_folder_is_warned_about() {
 fn a_folder_belongs_to_one_member() {
     let (_temporary, folder) = folder();
     let before = names(&folder);
-    let error = open_as(&folder, Identity { cluster: 7, ..IDENTITY }).map(|_| ()).expect_err("not ours");
+    let error =
+        open_as(&folder, Identity { cluster: 7, ..IDENTITY }).map(|_| ()).expect_err("not ours");
     assert!(error.to_string().contains("belongs to cluster 0000000000005ead"), "{error}");
-    let error = open_as(&folder, Identity { node: NodeId(9), ..IDENTITY }).map(|_| ()).expect_err("not ours");
+    let error = open_as(&folder, Identity { node: NodeId(9), ..IDENTITY })
+        .map(|_| ())
+        .expect_err("not ours");
     assert!(error.to_string().contains("belongs to member 3, this is member 9"), "{error}");
     assert_eq!(names(&folder), before);
 }
 
-/// Each file of the folder is replaced by something else: a folder, a pipe, a link, an empty file, another
-/// file's content. The error names the file and what was found; nothing hangs, and no file is changed.
+/// Each file of the folder is replaced by something else: a folder, a pipe, a link, an empty file,
+/// another file's content. The error names the file and what was found; nothing hangs, and no file
+/// is changed.
 #[test]
 fn something_else_stands_in_a_files_place() {
     let (_temporary, folder) = folder();
@@ -162,7 +179,11 @@ fn something_else_stands_in_a_files_place() {
         let (path, kept) = (folder.join(name), folder.join("kept"));
         fs::rename(&path, &kept).expect("it is there");
         fs::create_dir(&path).expect("the name is free");
-        assert!(message(&folder).contains("is a directory, not a regular file"), "{}", message(&folder));
+        assert!(
+            message(&folder).contains("is a directory, not a regular file"),
+            "{}",
+            message(&folder)
+        );
         fs::remove_dir(&path).expect("it is empty");
         symlink(&kept, &path).expect("the name is free");
         assert!(message(&folder).contains("is a symbolic link"), "{}", message(&folder));
@@ -173,7 +194,8 @@ fn something_else_stands_in_a_files_place() {
         fs::remove_file(&path).expect("it is a pipe");
         fs::write(&path, b"").expect("the name is free");
         assert!(
-            message(&folder).contains("it has 0 bytes") || message(&folder).contains("the file has 0 bytes")
+            message(&folder).contains("it has 0 bytes")
+                || message(&folder).contains("the file has 0 bytes")
         );
         fs::write(&path, [b'x'; 5000]).expect("it is ours");
         assert!(message(&folder).contains("does not begin like"), "{}", message(&folder));
@@ -209,7 +231,10 @@ fn a_file_without_permission() {
 fn a_newer_format_is_refused() {
     let (_temporary, folder) = folder();
     for (prefix, newest) in [("log-", 2), ("snapshot-", 1)] {
-        let name = names(&folder).into_iter().rfind(|name| name.starts_with(prefix)).expect("there is one");
+        let name = names(&folder)
+            .into_iter()
+            .rfind(|name| name.starts_with(prefix))
+            .expect("there is one");
         let original = fs::read(folder.join(&name)).expect("a file");
         let mut bytes = original.clone();
         bytes[8] = newest + 1;
@@ -220,20 +245,26 @@ fn a_newer_format_is_refused() {
         bytes[header - 4..header].copy_from_slice(&sum.to_le_bytes());
         fs::write(folder.join(&name), &bytes).expect("it is ours");
         let error = message(&folder);
-        let expected = format!("has format version {}, but this release supports up to {newest}", newest + 1);
+        let expected =
+            format!("has format version {}, but this release supports up to {newest}", newest + 1);
         assert!(error.contains(&expected), "{error}");
         fs::write(folder.join(&name), original).expect("it is ours");
     }
 }
 
-/// A log without the snapshot it rests on, and a snapshot without a log: files were lost, and the error says which.
+/// A log without the snapshot it rests on, and a snapshot without a log: files were lost, and the
+/// error says which.
 #[test]
 fn a_log_and_its_snapshot_belong_together() {
     let (_temporary, folder) = folder();
     let snapshot = folder.join("snapshot-000000000000001e");
     let kept = folder.join("kept");
     fs::rename(&snapshot, &kept).expect("it is there");
-    assert!(message(&folder).contains("snapshot-000000000000001e is missing"), "{}", message(&folder));
+    assert!(
+        message(&folder).contains("snapshot-000000000000001e is missing"),
+        "{}",
+        message(&folder)
+    );
     fs::rename(&kept, &snapshot).expect("it was there");
     for name in names(&folder).into_iter().filter(|name| name.starts_with("log-")) {
         fs::remove_file(folder.join(name)).expect("it is there");
@@ -255,8 +286,8 @@ fn a_folder_that_is_none() {
     );
 }
 
-/// A retired file is shortened only once it has no name and no reader: a snapshot may be on its way to a peer, or linked
-/// into a backup.
+/// A retired file is shortened only once it has no name and no reader: a snapshot may be on its way
+/// to a peer, or linked into a backup.
 #[test]
 fn only_unused_files_are_freed_in_steps() -> Result<(), Box<dyn std::error::Error>> {
     const BYTES: u64 = 5 << 20;
@@ -279,7 +310,8 @@ fn only_unused_files_are_freed_in_steps() -> Result<(), Box<dyn std::error::Erro
     Ok(())
 }
 
-/// The segment whose name a checkpoint takes is freed with the other old files, not while the log waits.
+/// The segment whose name a checkpoint takes is freed with the other old files, not while the log
+/// waits.
 #[test]
 fn a_replaced_segment_is_freed_later() -> Result<(), Box<dyn std::error::Error>> {
     let temporary = tempfile::tempdir()?;
@@ -287,8 +319,9 @@ fn a_replaced_segment_is_freed_later() -> Result<(), Box<dyn std::error::Error>>
     log.append_bytes(&vec![1; 3 << 20])?;
     log.begin_checkpoint()?;
     let files = fs::read_dir(temporary.path())?.flatten();
-    let largest =
-        files.max_by_key(|file| file.metadata().map_or(0, |found| found.len())).ok_or("no files")?;
+    let largest = files
+        .max_by_key(|file| file.metadata().map_or(0, |found| found.len()))
+        .ok_or("no files")?;
     let witness = fs::File::open(largest.path())?;
     let superseded = log.finish_checkpoint(Index::ZERO, &[7u64])?.ok_or("no checkpoint")?;
     assert!(witness.metadata()?.len() > 3 << 20);
@@ -299,14 +332,16 @@ fn a_replaced_segment_is_freed_later() -> Result<(), Box<dyn std::error::Error>>
     Ok(())
 }
 
-/// A streamed write leaves the same file as a usual one, wherever it begins and ends among pages and pieces; also in
-/// shared memory, whose file system refuses uncached writes.
+/// A streamed write leaves the same file as a usual one, wherever it begins and ends among pages
+/// and pieces; also in shared memory, whose file system refuses uncached writes.
 #[test]
 fn streamed_writes_are_whole() {
-    let places = [tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")), tempfile::tempdir_in("/dev/shm")];
+    let places =
+        [tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")), tempfile::tempdir_in("/dev/shm")];
     assert!(places[0].is_ok());
     for place in places.into_iter().flatten() {
-        let file = RealDisk::open(place.path()).expect("a folder").create("file").expect("a new name");
+        let file =
+            RealDisk::open(place.path()).expect("a folder").create("file").expect("a new name");
         let mut expected = Vec::new();
         for length in [0, 1, 65_535, 1 << 20, 7, 1_500_001, 4096, 600_000] {
             let bytes: Vec<u8> = (0..length).map(|at| (at % 251 + length % 5) as u8).collect();

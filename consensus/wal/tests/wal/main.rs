@@ -1,4 +1,5 @@
-//! The log and the snapshots under power failures, failing calls and corruption, and on the real file system.
+//! The log and the snapshots under power failures, failing calls and corruption, and on the real
+//! file system.
 
 mod applied;
 mod crash;

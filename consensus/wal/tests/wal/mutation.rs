@@ -1,5 +1,5 @@
-//! Several faults at once in one folder: opening it never panics, and the recovered records continue the
-//! snapshot without gaps.
+//! Several faults at once in one folder: opening it never panics, and the recovered records
+//! continue the snapshot without gaps.
 
 use std::sync::Arc;
 
@@ -115,7 +115,8 @@ fn happen(disk: &SimDisk, accident: &Accident) {
         Accident::Remove { file } => disk.delete(name(file)),
         Accident::Swap { a, b } => {
             let (a, b) = (name(a), name(b));
-            let (in_a, in_b) = (disk.contents(a).unwrap_or_default(), disk.contents(b).unwrap_or_default());
+            let (in_a, in_b) =
+                (disk.contents(a).unwrap_or_default(), disk.contents(b).unwrap_or_default());
             disk.edit(a, |bytes| *bytes = in_b);
             disk.edit(b, |bytes| *bytes = in_a);
         }

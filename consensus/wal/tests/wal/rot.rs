@@ -1,16 +1,21 @@
-//! Corruption of every bit, every length and every sector. The result is everything that was acknowledged, or
-//! an error that names the file; never a silent loss, and never a panic.
+//! Corruption of every bit, every length and every sector. The result is everything that was
+//! acknowledged, or an error that names the file; never a silent loss, and never a panic.
 
 use synod_wal::sim_disk::{Loss, SimDisk};
 use synod_wal::{LogError, OnDamage};
 
 use crate::support::{self, Member, open, row};
 
-/// A folder with a checkpoint, three segments and a restart; and the number of acknowledged records.
+/// A folder with a checkpoint, three segments and a restart; and the number of acknowledged
+/// records.
 fn folder(marked: Marked) -> (SimDisk, u64) {
     let disk = SimDisk::new(0);
     let mut member = Member::open(&disk).expect("an empty folder");
-    member.append(12).and_then(|()| member.save(9)).and_then(|()| member.checkpoint(9)).expect("works");
+    member
+        .append(12)
+        .and_then(|()| member.save(9))
+        .and_then(|()| member.checkpoint(9))
+        .expect("works");
     for count in [1, 3, 20, 6, 2] {
         member.append(count).and_then(|()| member.sync()).expect("works");
     }
@@ -36,7 +41,11 @@ enum Marked {
 fn judge(disk: &SimDisk, acknowledged: u64, what: &str) -> bool {
     match open(disk) {
         Ok((_, found)) => {
-            assert_eq!(row(&found), acknowledged, "{what}: something acknowledged was forgotten in silence");
+            assert_eq!(
+                row(&found),
+                acknowledged,
+                "{what}: something acknowledged was forgotten in silence"
+            );
             false
         }
         Err(error) => {
@@ -86,13 +95,15 @@ fn every_bit_of_a_64_kib_log() {
         member.append(7).and_then(|()| member.sync()).expect("works");
     }
     disk.power_cut(Loss::Everything);
-    let bytes: usize = log_files(&disk).iter().map(|name| disk.contents(name).expect("listed").len()).sum();
+    let bytes: usize =
+        log_files(&disk).iter().map(|name| disk.contents(name).expect("listed").len()).sum();
     assert!(bytes >= 64 << 10, "{bytes} bytes");
     let (flips, refused) = flip_bits(&disk, member.acknowledged, 1);
     println!("{flips} flips, {refused} refused by name, the others without effect");
 }
 
-/// Each file truncated to every length: the last segment knows its capacity, the others have successors.
+/// Each file truncated to every length: the last segment knows its capacity, the others have
+/// successors.
 #[test]
 fn a_file_cut_off_anywhere_is_noticed() {
     let (disk, acknowledged) = folder(Marked::No);
@@ -118,8 +129,8 @@ fn a_missing_file_is_named() {
     }
 }
 
-/// Whole sectors turn into zeros after the disk confirmed them. In the last batch that looks like a torn write,
-/// unless a mark follows; everywhere else it is detected.
+/// Whole sectors turn into zeros after the disk confirmed them. In the last batch that looks like a
+/// torn write, unless a mark follows; everywhere else it is detected.
 #[test]
 fn a_mark_tells_lost_sectors_from_torn_ones() {
     let (disk, acknowledged) = folder(Marked::Yes);
@@ -144,15 +155,18 @@ fn a_mark_tells_lost_sectors_from_torn_ones() {
             bytes[sector..end].fill(0);
         });
         if let Ok((_, found)) = open(&copy) {
-            assert!(row(&found) + 11 >= acknowledged, "only the very last batch may be taken for torn");
+            assert!(
+                row(&found) + 11 >= acknowledged,
+                "only the very last batch may be taken for torn"
+            );
             forgotten += usize::from(row(&found) < acknowledged);
         }
     }
     assert!(forgotten > 0, "this is the ambiguity that the mark is for");
 }
 
-/// A misdirected write: a sector is missing, and another, perhaps the mark, is overwritten. If both are in the
-/// last file, no acknowledged record is lost silently.
+/// A misdirected write: a sector is missing, and another, perhaps the mark, is overwritten. If both
+/// are in the last file, no acknowledged record is lost silently.
 #[test]
 fn a_misdirected_write_is_not_taken_for_a_torn_one() {
     let (disk, acknowledged) = folder(Marked::Yes);
@@ -171,8 +185,8 @@ fn a_misdirected_write_is_not_taken_for_a_torn_one() {
     }
 }
 
-/// A write that the disk confirmed and lost, with later ones after it, is damage, and the error names the
-/// place.
+/// A write that the disk confirmed and lost, with later ones after it, is damage, and the error
+/// names the place.
 #[test]
 fn a_lost_write_in_the_middle_is_damage() {
     let disk = SimDisk::new(0);
@@ -187,11 +201,14 @@ fn a_lost_write_in_the_middle_is_damage() {
     let end = (0..before.len()).rfind(|at| before[*at] != after[*at]).expect("the second write");
     disk.edit(&name, |bytes| bytes[lost..=end].fill(0));
     let Err(LogError::Damaged(damage)) = open(&disk) else { panic!("damage") };
-    assert_eq!((damage.offset, damage.from_sequence, damage.to_sequence), (lost as u64, 3, Some(5)));
+    assert_eq!(
+        (damage.offset, damage.from_sequence, damage.to_sequence),
+        (lost as u64, 3, Some(5))
+    );
 }
 
-/// A whole batch in the place of another (a misdirected write, a stale read, a copied file): another offset,
-/// another segment, another member, another cluster. It is not accepted there.
+/// A whole batch in the place of another (a misdirected write, a stale read, a copied file):
+/// another offset, another segment, another member, another cluster. It is not accepted there.
 #[test]
 fn a_batch_is_valid_in_its_own_place_alone() {
     let first_batch = |identity: synod_wal::Identity, first: u64| {
@@ -208,13 +225,16 @@ fn a_batch_is_valid_in_its_own_place_alone() {
     let name = log_files(&ours).pop().expect("there is a log");
     let original = ours.contents(&name).expect("listed");
     // The batches lie one behind the other, each with this at the end of its header.
-    let starts: Vec<usize> =
-        (0..original.len()).filter(|at| original[*at..].starts_with(b"BTCH")).map(|at| at - 36).collect();
+    let starts: Vec<usize> = (0..original.len())
+        .filter(|at| original[*at..].starts_with(b"BTCH"))
+        .map(|at| at - 36)
+        .collect();
     assert_eq!(starts.len(), 3);
     let other_cluster = synod_wal::Identity { cluster: 1, ..support::IDENTITY };
     let other_node = synod_wal::Identity { node: synod_core::NodeId(1), ..support::IDENTITY };
     for theirs in [first_batch(other_cluster, 1), first_batch(other_node, 1)] {
-        let theirs = theirs.contents(&log_files(&theirs).pop().expect("there is a log")).expect("listed");
+        let theirs =
+            theirs.contents(&log_files(&theirs).pop().expect("there is a log")).expect("listed");
         let copy = ours.copy(0);
         // Everything after the header: the same records at the same offsets, but another member's.
         copy.edit(&name, |bytes| bytes[128..].copy_from_slice(&theirs[128..]));
@@ -235,8 +255,8 @@ fn a_batch_is_valid_in_its_own_place_alone() {
     assert!(two.len() > one.len() && judge(&disk, 6, "the first segment's batch in the second"));
 }
 
-/// With `Salvage` a damaged log opens, returns the records before and after the damage, accepts no record, and
-/// is whole again after a checkpoint.
+/// With `Salvage` a damaged log opens, returns the records before and after the damage, accepts no
+/// record, and is whole again after a checkpoint.
 #[test]
 fn damage_is_reported_and_repaired_by_a_checkpoint() {
     let (disk, acknowledged) = folder(Marked::No);
@@ -246,12 +266,17 @@ fn damage_is_reported_and_repaired_by_a_checkpoint() {
     let (mut log, found) =
         synod_wal::Log::open(std::sync::Arc::new(disk.clone()), support::IDENTITY, options)
             .expect("it reports");
-    let synod_core::repair::Condition::Damaged(salvage) = &found.condition else { panic!("there is damage") };
+    let synod_core::repair::Condition::Damaged(salvage) = &found.condition else {
+        panic!("there is damage")
+    };
     assert!(salvage.cause.contains(&name) && !salvage.is_complete, "{salvage:?}");
     let before = row(&found);
     let behind: Vec<u64> = salvage.others.iter().map(support::number).collect();
     assert!(before < acknowledged && behind.last() == Some(&acknowledged), "{before} {behind:?}");
-    assert!(behind.iter().copied().eq(behind[0]..=acknowledged) && behind[0] > before + 1, "{behind:?}");
+    assert!(
+        behind.iter().copied().eq(behind[0]..=acknowledged) && behind[0] > before + 1,
+        "{behind:?}"
+    );
     assert!(matches!(log.append(&support::Numbered(1)), Err(LogError::Damaged(_))));
     let records: Vec<support::Numbered> = (10..=acknowledged).map(support::Numbered).collect();
     drop(log.checkpoint(synod_core::Index(9), &records).expect("what the peers gave back"));

@@ -25,7 +25,8 @@ fn write(snapshots: &Snapshots, at: u64, state: &[u8]) -> SnapshotFile {
     writer.finish().expect("there is room")
 }
 
-/// States of lengths around the chunk size are read back byte for byte, from any offset, after a power failure.
+/// States of lengths around the chunk size are read back byte for byte, from any offset, after a
+/// power failure.
 #[test]
 fn a_state_comes_back_from_any_offset() {
     for bytes in [0, 1, 100, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES + 77] {
@@ -33,7 +34,10 @@ fn a_state_comes_back_from_any_offset() {
         let written = write(&snapshots(&disk), 5, &state);
         disk.power_cut(Loss::Everything);
         let file = snapshots(&disk).open(Index(5)).expect("it was finished");
-        assert_eq!((file.at(), file.bytes(), file.sum()), (Index(5), bytes as u64, crc32c::crc32c(&state)));
+        assert_eq!(
+            (file.at(), file.bytes(), file.sum()),
+            (Index(5), bytes as u64, crc32c::crc32c(&state))
+        );
         assert_eq!(written.sum(), file.sum());
         file.verify().expect("nothing has rotted");
         let reference = file.to_ref();
@@ -51,8 +55,8 @@ fn a_state_comes_back_from_any_offset() {
     }
 }
 
-/// A peer's snapshot arrives in pieces, some twice, with an interruption; the checksum of the whole is checked
-/// before the file gets its name.
+/// A peer's snapshot arrives in pieces, some twice, with an interruption; the checksum of the whole
+/// is checked before the file gets its name.
 #[test]
 fn a_snapshot_is_received_in_pieces() {
     let (theirs, ours, state) = (SimDisk::new(0), SimDisk::new(0), state(700_000));
@@ -62,7 +66,9 @@ fn a_snapshot_is_received_in_pieces() {
         let at = i * 65_536;
         incoming.append(at as u64, piece).expect("there is room");
         incoming.append(at as u64, &piece[..100]).expect("a repetition is skipped");
-        incoming.append(at.saturating_sub(50) as u64, &state[at.saturating_sub(50)..at]).expect("skipped");
+        incoming
+            .append(at.saturating_sub(50) as u64, &state[at.saturating_sub(50)..at])
+            .expect("skipped");
         assert_eq!(incoming.received(), (at + piece.len()) as u64);
         let gap = incoming.append(incoming.received() + 1, b"x").expect_err("a gap");
         assert!(matches!(gap, LogError::NotAsSent { .. }) && !gap.is_fatal(), "{gap}");
@@ -75,8 +81,8 @@ fn a_snapshot_is_received_in_pieces() {
     assert_eq!(file.to_ref().read(0, usize::MAX).expect("whole"), state);
 }
 
-/// Missing bytes, a wrong checksum, an absurd length, a sender that disappears: no snapshot, and no file is
-/// left.
+/// Missing bytes, a wrong checksum, an absurd length, a sender that disappears: no snapshot, and no
+/// file is left.
 #[test]
 fn an_incomplete_snapshot_leaves_nothing() {
     let disk = SimDisk::new(0);
@@ -88,7 +94,10 @@ fn an_incomplete_snapshot_leaves_nothing() {
     let mut incoming = snapshots.receive(Index(4), 5).expect("there is room");
     incoming.append(0, b"12345").expect("there is room");
     assert!(incoming.finish(0).expect_err("wrong").to_string().contains("checksum"));
-    assert!(matches!(snapshots.receive(Index(4), SNAPSHOT_BYTES_MAX + 1), Err(LogError::TooLarge { .. })));
+    assert!(matches!(
+        snapshots.receive(Index(4), SNAPSHOT_BYTES_MAX + 1),
+        Err(LogError::TooLarge { .. })
+    ));
     drop(snapshots.receive(Index(4), 5).expect("there is room"));
     let mut writer = snapshots.create(Index(4)).expect("there is room");
     writer.append(b"half a state").expect("there is room");
@@ -112,8 +121,8 @@ fn leftovers_are_removed() {
     assert!(disk.names().iter().all(|name| !name.ends_with(".tmp")), "{:?}", disk.names());
 }
 
-/// A changed byte, a truncation or swapped chunks are detected when the snapshot is opened or when the changed
-/// part is read, and the data is never returned.
+/// A changed byte, a truncation or swapped chunks are detected when the snapshot is opened or when
+/// the changed part is read, and the data is never returned.
 #[test]
 fn a_rotten_snapshot_is_never_handed_out() {
     let (disk, state) = (SimDisk::new(0), state(2 * CHUNK_BYTES + 1000));
@@ -132,7 +141,9 @@ fn a_rotten_snapshot_is_never_handed_out() {
         assert!(error.contains(name) && error.contains("offset"), "{what}: {error}");
     };
     let step = original.len() / 300;
-    for at in (0..64).chain((64..original.len()).step_by(step)).chain(original.len() - 40..original.len()) {
+    for at in
+        (0..64).chain((64..original.len()).step_by(step)).chain(original.len() - 40..original.len())
+    {
         judge(&|bytes| bytes[at] ^= 0x10, &format!("byte {at}"));
     }
     for length in (0..200).chain((200..original.len()).step_by(step)) {
@@ -148,7 +159,8 @@ fn a_rotten_snapshot_is_never_handed_out() {
     judge(&|bytes| bytes.extend_from_slice(&[0; 9]), "something appended");
 }
 
-/// A checkpoint that names a missing or incomplete snapshot is refused, and the log continues unchanged.
+/// A checkpoint that names a missing or incomplete snapshot is refused, and the log continues
+/// unchanged.
 #[test]
 fn a_checkpoint_needs_its_snapshot() {
     let disk = SimDisk::new(0);
@@ -176,7 +188,8 @@ fn a_snapshot_belongs_to_one_cluster() {
     let (theirs, ours) = (SimDisk::new(0), SimDisk::new(0));
     let other = synod_wal::Identity { cluster: 1, ..IDENTITY };
     let (log, _) =
-        synod_wal::Log::open(std::sync::Arc::new(theirs.clone()), other, support::OPTIONS).expect("a folder");
+        synod_wal::Log::open(std::sync::Arc::new(theirs.clone()), other, support::OPTIONS)
+            .expect("a folder");
     write(&log.snapshots(), 3, b"theirs");
     let bytes = theirs.contents("snapshot-0000000000000003").expect("it is there");
     let snapshots = snapshots(&ours);

@@ -1,5 +1,5 @@
-//! A minimal member for tests: its state is the numbers 1, 2, 3 … n, each written as one record; a snapshot at
-//! n holds them all as bytes. So the expected recovery is simple: an unbroken sequence.
+//! A minimal member for tests: its state is the numbers 1, 2, 3 … n, each written as one record; a
+//! snapshot at n holds them all as bytes. So the expected recovery is simple: an unbroken sequence.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ pub(crate) const OPTIONS: LogOptions = LogOptions {
     synced_before: 0,
 };
 
-/// Record `n`: the number, then padding whose length and bytes depend on it. Every fifth is padded with zeros.
+/// Record `n`: the number, then padding whose length and bytes depend on it. Every fifth is padded
+/// with zeros.
 #[derive(Clone, Debug)]
 pub(crate) struct Numbered(pub u64);
 
@@ -112,8 +113,8 @@ impl Member {
         Ok(())
     }
 
-    /// Begins a checkpoint above a snapshot at `at`, which is written meanwhile; returns the checkpoint's
-    /// records.
+    /// Begins a checkpoint above a snapshot at `at`, which is written meanwhile; returns the
+    /// checkpoint's records.
     pub(crate) fn begin_checkpoint(&mut self, at: u64) -> Result<Vec<Numbered>, LogError> {
         self.log.begin_checkpoint()?;
         self.acknowledged = self.last;
@@ -121,7 +122,11 @@ impl Member {
     }
 
     /// Finishes it.
-    pub(crate) fn finish_checkpoint(&mut self, at: u64, records: &[Numbered]) -> Result<(), LogError> {
+    pub(crate) fn finish_checkpoint(
+        &mut self,
+        at: u64,
+        records: &[Numbered],
+    ) -> Result<(), LogError> {
         let superseded = self.log.finish_checkpoint(Index(at), records)?;
         superseded.expect("no other checkpoint has come since").remove()?;
         self.base = at;
@@ -134,9 +139,13 @@ pub(crate) fn prefix(bytes: usize) -> Vec<Range<usize>> {
     std::iter::once(0..bytes).collect()
 }
 
-/// A run with all operations: batches of all sizes, several segments, two snapshots in quick succession, a
-/// checkpoint, a mark, an unplanned stop and a restart. Stops at the first error.
-pub(crate) fn live(disk: &SimDisk, acknowledged: &mut u64, appended: &mut u64) -> Result<(), LogError> {
+/// A run with all operations: batches of all sizes, several segments, two snapshots in quick
+/// succession, a checkpoint, a mark, an unplanned stop and a restart. Stops at the first error.
+pub(crate) fn live(
+    disk: &SimDisk,
+    acknowledged: &mut u64,
+    appended: &mut u64,
+) -> Result<(), LogError> {
     let mut member = Member::open(disk)?;
     let result = live_on(&mut member);
     *acknowledged = (*acknowledged).max(member.acknowledged);

@@ -7,8 +7,8 @@ use synod_wal::sim_disk::{Loss, SimDisk};
 
 use crate::support::{Member, open, prefix, row};
 
-/// Appends `first` records, syncs, then writes `count` more without a sync; `parts` decides what survives of
-/// these.
+/// Appends `first` records, syncs, then writes `count` more without a sync; `parts` decides what
+/// survives of these.
 fn torn(first: u64, count: u64, parts: impl FnMut(usize, &[u8]) -> Vec<Range<usize>>) -> SimDisk {
     let disk = SimDisk::new(0);
     let mut member = Member::open(&disk).expect("an empty folder");
@@ -18,8 +18,8 @@ fn torn(first: u64, count: u64, parts: impl FnMut(usize, &[u8]) -> Vec<Range<usi
     disk
 }
 
-/// Opens a folder with a torn write: everything synced is there, the torn batch is there as a whole or not at
-/// all, and the log continues from there and opens once more.
+/// Opens a folder with a torn write: everything synced is there, the torn batch is there as a whole
+/// or not at all, and the log continues from there and opens once more.
 fn check(disk: &SimDisk, first: u64, count: u64, whole: bool) {
     let (_, found) = open(disk).expect("a torn write is no damage");
     assert_eq!(row(&found), if whole { first + count } else { first });
@@ -30,8 +30,8 @@ fn check(disk: &SimDisk, first: u64, count: u64, whole: bool) {
     assert_eq!(row(&found), member.last);
 }
 
-/// A write of one record, and one of several with a long run of zeros inside, cut off after every byte:
-/// dropped, or kept if nothing is missing.
+/// A write of one record, and one of several with a long run of zeros inside, cut off after every
+/// byte: dropped, or kept if nothing is missing.
 #[test]
 fn a_write_cut_off_at_every_byte() {
     for (first, count) in [(1, 1), (13, 4), (6, 1)] {
@@ -47,12 +47,13 @@ fn a_write_cut_off_at_every_byte() {
     }
 }
 
-/// Any number of zeros after the last segment's batches is the end of the log, after a torn write, too; it
-/// opens, continues, and opens again. Other data there is damage, and so are zeros after a segment that has a
-/// successor, and more zeros than its capacity.
+/// Any number of zeros after the last segment's batches is the end of the log, after a torn write,
+/// too; it opens, continues, and opens again. Other data there is damage, and so are zeros after a
+/// segment that has a successor, and more zeros than its capacity.
 #[test]
 fn zeros_behind_the_log_are_its_end() {
-    let last = |disk: &SimDisk| disk.names().into_iter().filter(|name| name.starts_with("log-")).max();
+    let last =
+        |disk: &SimDisk| disk.names().into_iter().filter(|name| name.starts_with("log-")).max();
     for (first, cut) in [(1, None), (13, None), (13, Some(60)), (6, Some(7)), (40, Some(500))] {
         for zeros in [1, 511, 512, 4095, 4096, 4097, 1 << 20] {
             let disk = torn(first, 9, |_, _| prefix(cut.unwrap_or(0)));
@@ -78,9 +79,12 @@ fn zeros_behind_the_log_are_its_end() {
 #[test]
 fn a_page_of_zeros_is_enough() {
     let disk = SimDisk::new(0);
-    Member::open(&disk).and_then(|mut member| member.append(3).and_then(|()| member.sync())).expect("works");
+    Member::open(&disk)
+        .and_then(|mut member| member.append(3).and_then(|()| member.sync()))
+        .expect("works");
     disk.power_cut(Loss::Everything);
-    let name = disk.names().into_iter().find(|name| name.starts_with("log-")).expect("there is a log");
+    let name =
+        disk.names().into_iter().find(|name| name.starts_with("log-")).expect("there is a log");
     disk.edit(&name, |bytes| {
         let end = bytes.iter().rposition(|byte| *byte != 0).expect("not all is zero") + 1;
         // As if the capacity were larger than the file.
@@ -116,8 +120,8 @@ fn a_write_with_any_sectors_missing() {
     }
 }
 
-/// A record that contains a copy of a batch, stored by accident or by an attacker: when the write of that
-/// record is torn, the copy is not taken for a batch of the log.
+/// A record that contains a copy of a batch, stored by accident or by an attacker: when the write
+/// of that record is torn, the copy is not taken for a batch of the log.
 #[test]
 fn a_batch_inside_a_record_is_not_one() {
     let twin = SimDisk::new(0);

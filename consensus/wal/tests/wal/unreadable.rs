@@ -50,18 +50,22 @@ fn any_file_and_error() {
         for (failing, errno) in [(Call::Open, Errno::IO), (Call::Read, Errno::BADMSG)] {
             let (disk, name) = (written(), name.clone());
             disk.on_call(
-                move |call, file| if call == failing && file == name { Err(errno.into()) } else { Ok(()) },
+                move |call, file| {
+                    if call == failing && file == name { Err(errno.into()) } else { Ok(()) }
+                },
             );
             assert_damaged(&disk);
         }
     }
 }
 
-/// A directory that is opened for reading gets no lock file and no write, but a running member's is refused.
+/// A directory that is opened for reading gets no lock file and no write, but a running member's is
+/// refused.
 #[test]
 fn read_only() {
     let directory = tempfile::tempdir().unwrap();
-    let running = Log::open(Arc::new(RealDisk::open(directory.path()).unwrap()), IDENTITY, OPTIONS).unwrap();
+    let running =
+        Log::open(Arc::new(RealDisk::open(directory.path()).unwrap()), IDENTITY, OPTIONS).unwrap();
     assert!(matches!(RealDisk::read_only(directory.path()), Err(LogError::InUse { .. })));
     drop(running);
     std::fs::remove_file(directory.path().join("lock")).unwrap();
@@ -69,6 +73,7 @@ fn read_only() {
     assert!(!Log::examine(disk.clone(), IDENTITY).unwrap().0.fresh);
     let [segment] = &disk.list().unwrap()[..] else { panic!("a file was added") };
     assert!(
-        disk.open(&segment.name).unwrap().write_at(0, b"x").is_err() && disk.remove(&segment.name).is_err()
+        disk.open(&segment.name).unwrap().write_at(0, b"x").is_err()
+            && disk.remove(&segment.name).is_err()
     );
 }

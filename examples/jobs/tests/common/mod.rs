@@ -3,7 +3,8 @@
 use jobs::{Command, Reply};
 use synod::sim::Rng;
 
-/// Commands with a clock that advances. Completions guess a job and its attempt, so that some succeed.
+/// Commands with a clock that advances. Completions guess a job and its attempt, so that some
+/// succeed.
 pub fn commands() -> impl FnMut(&mut Rng) -> Command + Clone {
     let (mut now, mut jobs) = (0, 0);
     move |rng| {

@@ -1,4 +1,5 @@
-//! What `--details` adds to a report: every level and guarantee with its algorithm and its time, and each key.
+//! What `--details` adds to a report: every level and guarantee with its algorithm and its time,
+//! and each key.
 
 use std::time::Duration;
 
@@ -26,7 +27,9 @@ pub(super) fn table(assessment: &Assessment<'_>) -> String {
     if !report.keys.is_empty() {
         lines.push(counted(history.keys.len(), "key", "keys"));
     }
-    for key in report.keys.iter().filter(|key| key.strongest() != report.strongest()).take(KEYS_SHOWN_MAX) {
+    for key in
+        report.keys.iter().filter(|key| key.strongest() != report.strongest()).take(KEYS_SHOWN_MAX)
+    {
         let strongest = key.strongest().map_or("none", Level::title);
         let operations = counted(key.operations, "operation", "operations");
         lines.push(format!("key {}: {strongest} ({operations})", history.key(key.key)));
@@ -71,7 +74,11 @@ fn levels(assessment: &Assessment<'_>) -> String {
     }
     for finding in &assessment.guarantees {
         let is_in_ladder = of_transactions && finding.guarantee == Guarantee::ReadUncommitted;
-        let title = format!("{}{}", if is_in_ladder { "        └ " } else { "" }, finding.guarantee.title());
+        let title = format!(
+            "{}{}",
+            if is_in_ladder { "        └ " } else { "" },
+            finding.guarantee.title()
+        );
         rows.add(
             &title,
             &finding.verdict,
@@ -87,7 +94,9 @@ fn note(verdict: &Verdict, sentence: impl Fn(&Evidence) -> String) -> String {
     match verdict {
         Verdict::Holds(_) => String::new(),
         Verdict::Violated(evidence) => sentence(evidence),
-        Verdict::Unknown(exhausted) => format!("{}: {}", exhausted.limit.name(), exhausted.progress),
+        Verdict::Unknown(exhausted) => {
+            format!("{}: {}", exhausted.limit.name(), exhausted.progress)
+        }
     }
 }
 
@@ -99,7 +108,14 @@ struct Rows {
 }
 
 impl Rows {
-    fn add(&mut self, title: &str, verdict: &Verdict, elapsed: Duration, algorithm: &str, note: String) {
+    fn add(
+        &mut self,
+        title: &str,
+        verdict: &Verdict,
+        elapsed: Duration,
+        algorithm: &str,
+        note: String,
+    ) {
         let width = self.width;
         let milliseconds = elapsed.as_secs_f64() * 1e3;
         let start = format!("  {title:<width$} {:<8} {milliseconds:>9.1} ms  ", answer(verdict));
@@ -126,8 +142,9 @@ fn strongest(assessment: &Assessment<'_>) -> String {
         titles.extend(isolation.map(|finding| finding.level.title()));
     }
     if titles.is_empty() {
-        let weakest =
-            assessment.guarantee(Guarantee::ReadUncommitted).filter(|finding| holds(&finding.verdict));
+        let weakest = assessment
+            .guarantee(Guarantee::ReadUncommitted)
+            .filter(|finding| holds(&finding.verdict));
         titles.extend(weakest.map(|finding| finding.guarantee.title()));
     }
     let is_undecided = report.findings.iter().any(|finding| finding.verdict.decided().is_none());

@@ -9,8 +9,11 @@ use super::{MAIN_LEVELS, Required, has_transactions, lacks, title, verdict};
 
 /// The strongest level that holds, and the next one that does not.
 pub(super) fn of(assessment: &Assessment<'_>) -> String {
-    let levels =
-        if has_transactions(assessment) { of_transactions(assessment) } else { of_operations(assessment) };
+    let levels = if has_transactions(assessment) {
+        of_transactions(assessment)
+    } else {
+        of_operations(assessment)
+    };
     let has_violation =
         assessment.report.findings.iter().any(|finding| finding.verdict.decided() == Some(false));
     if has_violation {
@@ -45,9 +48,11 @@ pub(super) fn of_requirement(assessment: &Assessment<'_>, required: &Required<'_
     }
 }
 
-/// The weakest violated level of the chain linearizable, sequential, causal. Its violation implies the others.
+/// The weakest violated level of the chain linearizable, sequential, causal. Its violation implies
+/// the others.
 ///
-/// Eventual consistency is not part of the chain: a history can be sequentially consistent and not converge.
+/// Eventual consistency is not part of the chain: a history can be sequentially consistent and not
+/// converge.
 pub(super) fn weakest_violated(assessment: &Assessment<'_>) -> Option<Level> {
     let chain: &[Level] =
         if assessment.recording.has_model() { &MAIN_LEVELS[..3] } else { &MAIN_LEVELS[..1] };
@@ -59,21 +64,26 @@ fn decided(assessment: &Assessment<'_>, level: Level) -> Option<bool> {
 }
 
 fn of_operations(assessment: &Assessment<'_>) -> String {
-    let levels: &[Level] = if assessment.recording.has_model() { &MAIN_LEVELS } else { &MAIN_LEVELS[..1] };
+    let levels: &[Level] =
+        if assessment.recording.has_model() { &MAIN_LEVELS } else { &MAIN_LEVELS[..1] };
     let strongest = levels.iter().copied().find(|level| decided(assessment, *level) == Some(true));
     let holds = strongest.map(|level| title(assessment, level));
     let fails = weakest_violated(assessment).map(|level| title(assessment, level));
-    let diverges = assessment.recording.has_model() && decided(assessment, Level::Eventual) == Some(false);
+    let diverges =
+        assessment.recording.has_model() && decided(assessment, Level::Eventual) == Some(false);
     let causal = verdict(assessment, Level::Causal);
-    let is_causal_open =
-        causal.is_some_and(|causal| causal.decided().is_none() && !lacks(causal, Limit::Unsupported));
+    let is_causal_open = causal
+        .is_some_and(|causal| causal.decided().is_none() && !lacks(causal, Limit::Unsupported));
     match (holds, fails) {
-        // Without the addition, the answer would read as if the history were not causally consistent either.
+        // Without the addition, the answer would read as if the history were not causally
+        // consistent either.
         (Some(holds), Some(fails)) if is_causal_open => {
             format!("{holds}, but not {fails}; unknown whether it is causally consistent")
         }
         (Some(holds), Some(fails)) => format!("{holds}, but not {fails}"),
-        (None, Some(fails)) if diverges => format!("not {fails}, and not even eventually consistent"),
+        (None, Some(fails)) if diverges => {
+            format!("not {fails}, and not even eventually consistent")
+        }
         (None, Some(fails)) => format!("not {fails}"),
         (Some(holds), None) if diverges => format!("{holds}, but not eventually consistent"),
         (Some(holds), None) => match open_question(assessment, levels) {
@@ -88,8 +98,8 @@ fn of_operations(assessment: &Assessment<'_>) -> String {
     }
 }
 
-/// The strongest level that is undecided and stronger than all that hold. Without times, nobody asks about
-/// linearizability.
+/// The strongest level that is undecided and stronger than all that hold. Without times, nobody
+/// asks about linearizability.
 fn open_question(assessment: &Assessment<'_>, levels: &[Level]) -> Option<Level> {
     for &level in levels {
         let verdict = verdict(assessment, level)?;
@@ -107,10 +117,12 @@ fn of_transactions(assessment: &Assessment<'_>) -> String {
     let strongest: Vec<&str> =
         assessment.report.maximal().into_iter().map(|level| title(assessment, level)).collect();
     let holds = strongest.join(" and ");
-    let uncommitted =
-        assessment.guarantee(Guarantee::ReadUncommitted).and_then(|finding| finding.verdict.decided());
+    let uncommitted = assessment
+        .guarantee(Guarantee::ReadUncommitted)
+        .and_then(|finding| finding.verdict.decided());
     let Some(violated) = transactions::next(&assessment.report) else {
-        let open = open_question(assessment, &Level::TRANSACTIONS).map(|level| title(assessment, level));
+        let open =
+            open_question(assessment, &Level::TRANSACTIONS).map(|level| title(assessment, level));
         return match open {
             Some(open) if holds.is_empty() => format!("unknown whether it is {open}"),
             Some(open) => format!("{holds}; unknown whether it is {open}"),
@@ -121,8 +133,12 @@ fn of_transactions(assessment: &Assessment<'_>) -> String {
     let fails = title(assessment, violated.level);
     match (holds.is_empty(), violated.level, uncommitted) {
         (false, ..) => format!("{holds}, but not {fails}"),
-        (true, Level::ReadCommitted, Some(true)) => "read uncommitted, but not read committed".to_owned(),
-        (true, Level::ReadCommitted, _) => "not serializable, and not even read committed".to_owned(),
+        (true, Level::ReadCommitted, Some(true)) => {
+            "read uncommitted, but not read committed".to_owned()
+        }
+        (true, Level::ReadCommitted, _) => {
+            "not serializable, and not even read committed".to_owned()
+        }
         (true, ..) => format!("not {fails}"),
     }
 }
@@ -134,6 +150,7 @@ fn violated_guarantee(assessment: &Assessment<'_>) -> Option<String> {
     {
         return Some(finding.guarantee.title().to_owned());
     }
-    let finding = assessment.report.watch.iter().find(|finding| finding.verdict.decided() == Some(false))?;
+    let finding =
+        assessment.report.watch.iter().find(|finding| finding.verdict.decided() == Some(false))?;
     Some(format!("the watch guarantee \"{}\"", finding.guarantee))
 }

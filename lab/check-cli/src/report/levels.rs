@@ -39,16 +39,20 @@ pub(super) fn rows(
     }
     for finding in &assessment.guarantees {
         let title = finding.guarantee.title();
-        let is_required =
-            required.is_some_and(|required| required.decided_by == Requirement::Guarantee(finding.guarantee));
-        if finding.guarantee != Guarantee::ReadUncommitted || is_required && !has_transactions(assessment) {
+        let is_required = required.is_some_and(|required| {
+            required.decided_by == Requirement::Guarantee(finding.guarantee)
+        });
+        if finding.guarantee != Guarantee::ReadUncommitted
+            || is_required && !has_transactions(assessment)
+        {
             rows.push(guarantee_row(title.to_owned(), &finding.verdict));
         } else if has_transactions(assessment) {
             rows.push(guarantee_row(format!("        └ {title}"), &finding.verdict));
         }
     }
     let watches = &assessment.report.watch;
-    if !watches.is_empty() && watches.iter().all(|finding| finding.verdict.decided() == Some(true)) {
+    if !watches.is_empty() && watches.iter().all(|finding| finding.verdict.decided() == Some(true))
+    {
         rows.push(guarantee_row("watch guarantees".to_owned(), &Verdict::holds()));
     }
     for finding in watches.iter().filter(|finding| finding.verdict.decided() != Some(true)) {
@@ -72,7 +76,8 @@ fn shown_levels(assessment: &Assessment<'_>, required: Option<&Required<'_>>) ->
     levels
 }
 
-/// Books define causal consistency in several ways. The row means the weakest, so it says when a common one fails.
+/// Books define causal consistency in several ways. The row means the weakest, so it says when a
+/// common one fails.
 fn weak_sense(assessment: &Assessment<'_>, level: Level) -> &'static str {
     let is_weak = level == Level::Causal
         && !has_transactions(assessment)
@@ -80,8 +85,13 @@ fn weak_sense(assessment: &Assessment<'_>, level: Level) -> &'static str {
     if is_weak { "in the weak sense; it is not causal memory, which some books mean" } else { "" }
 }
 
-/// The sentence for a violated level that does not simply follow from the violation that the report explains.
-fn own_violation(assessment: &Assessment<'_>, level: Level, explained: Option<&Violation>) -> Option<String> {
+/// The sentence for a violated level that does not simply follow from the violation that the report
+/// explains.
+fn own_violation(
+    assessment: &Assessment<'_>,
+    level: Level,
+    explained: Option<&Violation>,
+) -> Option<String> {
     let explained_level = explained.and_then(|violation| violation.level);
     if explained_level == Some(level) {
         return None;
@@ -120,7 +130,9 @@ pub(super) fn why_unknown(history: &History, level: Level, exhausted: &Exhausted
             "the last reads differ, but the writes may still be on their way".to_owned()
         }
         // Only JSON lines can have times from a clock for each process.
-        Limit::NoSharedClock if history.format == "synod" => "the processes have no common clock".to_owned(),
+        Limit::NoSharedClock if history.format == "synod" => {
+            "the processes have no common clock".to_owned()
+        }
         Limit::NoSharedClock => "the history has no times".to_owned(),
         Limit::AmbiguousReads => {
             "a value was written twice, so a read does not show which write it saw".to_owned()
@@ -135,10 +147,12 @@ pub(super) fn why_unknown(history: &History, level: Level, exhausted: &Exhausted
     }
 }
 
-/// A note stands beside its answer if it fits there, and otherwise below. A sentence is said only once.
+/// A note stands beside its answer if it fits there, and otherwise below. A sentence is said only
+/// once.
 fn render(rows: &[Row], explained: Option<&Violation>) -> String {
     let title_width = rows.iter().map(|row| width(&row.title)).max().unwrap_or_default();
-    let mut said: Vec<&str> = explained.iter().map(|violation| violation.sentence.as_str()).collect();
+    let mut said: Vec<&str> =
+        explained.iter().map(|violation| violation.sentence.as_str()).collect();
     let mut text = String::new();
     for Row { title, answer, note } in rows {
         let start = format!("  {title:<title_width$}  {answer:<7}  ");

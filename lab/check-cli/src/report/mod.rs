@@ -1,6 +1,8 @@
-//! The report of `synod check` for people: the answer in one line, then the levels, then the reason.
+//! The report of `synod check` for people: the answer in one line, then the levels, then the
+//! reason.
 //!
-//! `headline` words the answer, `levels` the rows, and `reason` the violation. `details` adds every other level.
+//! `headline` words the answer, `levels` the rows, and `reason` the violation. `details` adds every
+//! other level.
 
 mod details;
 mod headline;
@@ -19,7 +21,8 @@ use synod_check::verdict::{Level, Limit, Verdict};
 use reason::Violation;
 
 /// The four levels that a report of single operations shows, from strong to weak.
-const MAIN_LEVELS: [Level; 4] = [Level::Linearizable, Level::Sequential, Level::Causal, Level::Eventual];
+const MAIN_LEVELS: [Level; 4] =
+    [Level::Linearizable, Level::Sequential, Level::Causal, Level::Eventual];
 
 /// How much a report says.
 #[derive(Default)]
@@ -28,13 +31,15 @@ pub(crate) struct Style {
     pub(crate) is_named: bool,
     /// Whether the reason lists all its operations and steps.
     pub(crate) explains: bool,
-    /// The caller's notes by line. They replace the line numbers, which the user of another command never sees.
+    /// The caller's notes by line. They replace the line numbers, which the user of another command
+    /// never sees.
     pub(crate) notes: Option<BTreeMap<u32, String>>,
 }
 
 /// What `--require` asked for, and the answer.
 pub(crate) struct Required<'a> {
-    /// The name that was given, if it is one of Elle's names that the checker derives from its own levels.
+    /// The name that was given, if it is one of Elle's names that the checker derives from its own
+    /// levels.
     pub(crate) derived_name: Option<&'a str>,
     /// The requirement whose verdict gave the answer.
     pub(crate) decided_by: Requirement,
@@ -56,7 +61,8 @@ impl<'a> Report<'a> {
         required: Option<&'a Required<'a>>,
         style: &'a Style,
     ) -> Self {
-        let violation = Violation::most_telling(assessment, required.map(|required| required.decided_by));
+        let violation =
+            Violation::most_telling(assessment, required.map(|required| required.decided_by));
         Report { assessment, required, style, violation }
     }
 
@@ -86,14 +92,18 @@ impl<'a> Report<'a> {
         for warning in &self.assessment.report.warnings {
             let has_line = warning.line > 0 && self.style.notes.is_none();
             let line = if has_line { format!("line {}: ", warning.line) } else { String::new() };
-            let more =
-                if warning.count > 1 { format!(" (and {} more)", warning.count - 1) } else { String::new() };
+            let more = if warning.count > 1 {
+                format!(" (and {} more)", warning.count - 1)
+            } else {
+                String::new()
+            };
             text += &hanging("warning: ", &format!("{line}{}{more}", warning.message), COLUMNS);
         }
         text
     }
 
-    /// How the input was read, because another reading may have another answer, and the flags that would help.
+    /// How the input was read, because another reading may have another answer, and the flags that
+    /// would help.
     pub(crate) fn footer(&self, with_details: bool) -> String {
         let recording = self.assessment.recording;
         let history = &recording.history;
@@ -119,13 +129,17 @@ impl<'a> Report<'a> {
             && linearizable.is_some_and(|verdict| lacks(verdict, Limit::NoSharedClock))
         {
             lines.push(
-                "to decide linearizability, give each operation a start and an end: w(x,1)[0,10]".to_owned(),
+                "to decide linearizability, give each operation a start and an end: w(x,1)[0,10]"
+                    .to_owned(),
             );
         }
-        for (limit, flag) in
-            [(Limit::Steps, "--steps-max"), (Limit::Memory, "--memory-max"), (Limit::Time, "--time-max")]
-        {
-            if self.assessment.report.findings.iter().any(|finding| lacks(&finding.verdict, limit)) {
+        for (limit, flag) in [
+            (Limit::Steps, "--steps-max"),
+            (Limit::Memory, "--memory-max"),
+            (Limit::Time, "--time-max"),
+        ] {
+            if self.assessment.report.findings.iter().any(|finding| lacks(&finding.verdict, limit))
+            {
                 lines.push(format!("to search further, raise {flag}"));
             }
         }
@@ -150,12 +164,14 @@ fn verdict<'a>(assessment: &'a Assessment<'_>, level: Level) -> Option<&'a Verdi
     assessment.finding(level).map(|finding| &finding.verdict)
 }
 
-/// Whether the history is judged by the isolation levels of transactions, in place of the four main levels.
+/// Whether the history is judged by the isolation levels of transactions, in place of the four main
+/// levels.
 fn has_transactions(assessment: &Assessment<'_>) -> bool {
     assessment.recording.has_model() && is_transactional(assessment.recording.history.model)
 }
 
-/// Whether the times of the history's operations can be compared. If not, a report says nothing about time.
+/// Whether the times of the history's operations can be compared. If not, a report says nothing
+/// about time.
 fn has_times(history: &History) -> bool {
     history.clock == Clock::Shared
 }

@@ -1,4 +1,5 @@
-//! The reason for the answer: what the violated level demands, what happened instead, and the operations that show it.
+//! The reason for the answer: what the violated level demands, what happened instead, and the
+//! operations that show it.
 
 use std::collections::BTreeMap;
 
@@ -37,12 +38,14 @@ pub(super) struct Violation {
     pub(super) evidence: Evidence,
     /// Whether the sentence is hard to follow without the steps of the evidence.
     needs_steps: bool,
-    /// Whether one operation can be wrong by itself. Where operations only contradict each other, none is.
+    /// Whether one operation can be wrong by itself. Where operations only contradict each other,
+    /// none is.
     can_blame: bool,
 }
 
 impl Violation {
-    /// The violation of the requirement if there is one, and otherwise the violation that the first line names.
+    /// The violation of the requirement if there is one, and otherwise the violation that the first
+    /// line names.
     pub(super) fn most_telling(
         assessment: &Assessment<'_>,
         required: Option<Requirement>,
@@ -68,7 +71,9 @@ impl Violation {
             return Some(violation);
         }
         for finding in &assessment.guarantees {
-            if let Some(violation) = Violation::of_guarantee(finding.guarantee.title(), &finding.verdict) {
+            if let Some(violation) =
+                Violation::of_guarantee(finding.guarantee.title(), &finding.verdict)
+            {
                 return Some(violation);
             }
         }
@@ -100,7 +105,8 @@ impl Violation {
         }
         violation.sentence = explain::headline(history, level, &violation.evidence);
         if violation.sentence.ends_with(NEVER_WRITTEN) {
-            "Every level needs each read to return a value that was written.".clone_into(&mut violation.rule);
+            "Every level needs each read to return a value that was written."
+                .clone_into(&mut violation.rule);
         }
         // A chain of causes is easier to see step by step. A stale read needs no steps.
         let steps = &violation.evidence.cycle;
@@ -109,7 +115,8 @@ impl Violation {
             && steps.len() > 2
             && is_one_cycle(steps);
         if !has_times(history) {
-            violation.sentence = violation.sentence.replace("when all writes had completed", "in the end");
+            violation.sentence =
+                violation.sentence.replace("when all writes had completed", "in the end");
         }
         if violation.sentence.starts_with(NO_ORDER) {
             let opposite = opposite_orders(history, &violation.evidence.operations);
@@ -154,11 +161,13 @@ impl Violation {
         let listed = &operations[..operations.len().min(limit)];
         text += &numbered(history, listed, self.culprit(history), style);
         if operations.len() > limit {
-            let hint = if style.explains || style.notes.is_some() { "" } else { "; --explain lists more" };
+            let hint =
+                if style.explains || style.notes.is_some() { "" } else { "; --explain lists more" };
             text += &format!("  and {} more{hint}\n", operations.len() - limit);
         }
         if style.explains && !self.evidence.sufficient && !operations.is_empty() {
-            text += "These operations show the violation only together with the rest of the history.\n";
+            text +=
+                "These operations show the violation only together with the rest of the history.\n";
         }
         let shows_steps =
             style.explains || self.needs_steps && cycle.len() <= limit && operations.len() <= limit;
@@ -193,7 +202,9 @@ pub(super) fn valid_order(assessment: &Assessment<'_>, style: &Style) -> String 
             && witness.order.len() > 1
         {
             let order = numbered(history, &witness.order, None, style);
-            return format!("In this order of the operations, every read returns the latest write:\n{order}");
+            return format!(
+                "In this order of the operations, every read returns the latest write:\n{order}"
+            );
         }
     }
     String::new()
@@ -241,9 +252,15 @@ fn rule(level: Level, of_transactions: bool) -> &'static str {
         Level::CausalMemory => {
             "Causal memory needs one causal order for each process that explains all its reads."
         }
-        Level::Pram => "PRAM needs the writes of each process to be seen in the order in which it made them.",
-        Level::ReadYourWrites => "Read your writes needs each process to see its own earlier writes.",
-        Level::MonotonicReads => "Monotonic reads need each process to see no older value after a newer one.",
+        Level::Pram => {
+            "PRAM needs the writes of each process to be seen in the order in which it made them."
+        }
+        Level::ReadYourWrites => {
+            "Read your writes needs each process to see its own earlier writes."
+        }
+        Level::MonotonicReads => {
+            "Monotonic reads need each process to see no older value after a newer one."
+        }
         Level::MonotonicWrites => {
             "Monotonic writes need the writes of each process to take effect in its order."
         }
@@ -253,7 +270,8 @@ fn rule(level: Level, of_transactions: bool) -> &'static str {
     }
 }
 
-/// The classic violation: two writes to one key, and two processes that see them in opposite orders.
+/// The classic violation: two writes to one key, and two processes that see them in opposite
+/// orders.
 fn opposite_orders(history: &History, cited: &[u32]) -> Option<String> {
     let key = history.operations[*cited.first()? as usize].key;
     let mut by_process: BTreeMap<u32, Vec<&Operation>> = BTreeMap::new();
@@ -288,7 +306,8 @@ fn clause(history: &History, operation: &Operation) -> String {
     format!("{} {}", words::who(history, operation), words::did(history, operation))
 }
 
-/// A numbered line for each operation, with its times if the history has any, and with its place or its note.
+/// A numbered line for each operation, with its times if the history has any, and with its place or
+/// its note.
 fn numbered(history: &History, operations: &[u32], culprit: Option<u32>, style: &Style) -> String {
     let mut text = String::new();
     for (number, &i) in (1..).zip(operations) {
@@ -304,7 +323,9 @@ fn numbered(history: &History, operations: &[u32], culprit: Option<u32>, style: 
             // An exercise is short enough to find an operation in it.
             None if history.format == "textbook" && !style.explains => {}
             None if operation.line == 0 => facts.push(format!("id {}", operation.id)),
-            None if style.explains => facts.push(format!("id {}, line {}", operation.id, operation.line)),
+            None if style.explains => {
+                facts.push(format!("id {}, line {}", operation.id, operation.line))
+            }
             None => facts.push(format!("line {}", operation.line)),
         }
         let mut line = clause(history, operation);
@@ -326,7 +347,9 @@ fn is_one_cycle(steps: &[Edge]) -> bool {
 
 /// Why one of the listed operations must come before another.
 fn step(history: &History, edge: &Edge, listed: &[u32]) -> String {
-    let number = |i: u32| listed.iter().position(|&other| other == i).map(|place| format!("({})", place + 1));
+    let number = |i: u32| {
+        listed.iter().position(|&other| other == i).map(|place| format!("({})", place + 1))
+    };
     let (Some(before), Some(after), ModelKind::Register) =
         (number(edge.before), number(edge.after), history.model)
     else {

@@ -25,7 +25,10 @@ pub(crate) struct Analysis<'a> {
 }
 
 impl<'a> Analysis<'a> {
-    pub(crate) fn of(reads_from: &'a ReadsFrom, budget: &Budget) -> Result<Analysis<'a>, Exhausted> {
+    pub(crate) fn of(
+        reads_from: &'a ReadsFrom,
+        budget: &Budget,
+    ) -> Result<Analysis<'a>, Exhausted> {
         let readers = Readers::of(reads_from);
         let key_writes = KeyWrites::of(reads_from);
         let causal = order::causal_clocks(reads_from, &readers, budget)?;

@@ -1,8 +1,9 @@
 //! Vector clocks for the operations of a history.
 //!
-//! Each operation has a vector with, for every session, the length of the prefix in the operation's causal past
-//! (Mattern and Fidge, 1988). "Is a before b" is then one lookup. [`order`](super::order) and
-//! [`saturate`](super::saturate) decide the order in which clocks are joined.
+//! Each operation has a vector with, for every session, the length of the prefix in the operation's
+//! causal past (Mattern and Fidge, 1988). "Is a before b" is then one lookup.
+//! [`order`](super::order) and [`saturate`](super::saturate) decide the order in which clocks are
+//! joined.
 
 use crate::budget::Budget;
 use crate::reads_from::{Op, ReadsFrom};
@@ -10,9 +11,9 @@ use crate::verdict::{Exhausted, Limit};
 
 /// For each operation, the length of each session's prefix in its past (itself included).
 ///
-/// Most operations learn nothing beyond their predecessor in the session. So operations share rows: only one
-/// with new information from another session has a row of its own. The entry of an operation's own session is
-/// known, and never looked up in a row.
+/// Most operations learn nothing beyond their predecessor in the session. So operations share rows:
+/// only one with new information from another session has a row of its own. The entry of an
+/// operation's own session is known, and never looked up in a row.
 #[derive(Clone, Debug, Default)]
 pub struct Clocks {
     width: usize,
@@ -21,8 +22,8 @@ pub struct Clocks {
     /// Rows, in chunks so that adding one never moves the others.
     chunks: Vec<Box<[u32]>>,
     rows: usize,
-    /// For each row, the operation that may write into it: the one that it was created for, until another
-    /// shares it.
+    /// For each row, the operation that may write into it: the one that it was created for, until
+    /// another shares it.
     owner: Vec<u32>,
     scratch: Vec<u32>,
 }
@@ -198,5 +199,7 @@ impl Clocks {
 
 /// Whether an operation reads what another session wrote.
 fn crosses(reads_from: &ReadsFrom, op: Op) -> bool {
-    reads_from.source_write(op).is_some_and(|write| reads_from.session_of(write) != reads_from.session_of(op))
+    reads_from
+        .source_write(op)
+        .is_some_and(|write| reads_from.session_of(write) != reads_from.session_of(op))
 }

@@ -1,14 +1,16 @@
-//! Pipelined memory (PRAM) and causal memory (CM): each process may see its own order of operations.
+//! Pipelined memory (PRAM) and causal memory (CM): each process may see its own order of
+//! operations.
 //!
-//! "A history is causal memory if for each operation `o` there is an order of the writes in its causal past,
-//! and of the operations before it in its session, that explains what those returned" (POPL'17, definition
-//! 3.3). The bad patterns, in addition to those of weak causality, are *CyclicHB* and *WriteHBInitRead* on the
-//! happened-before order, which [`saturate`](super::saturate) computes. That order only grows along a session,
-//! so only the last operation of each session has to be checked.
+//! "A history is causal memory if for each operation `o` there is an order of the writes in its
+//! causal past, and of the operations before it in its session, that explains what those returned"
+//! (POPL'17, definition 3.3). The bad patterns, in addition to those of weak causality, are
+//! *CyclicHB* and *WriteHBInitRead* on the happened-before order, which
+//! [`saturate`](super::saturate) computes. That order only grows along a session, so only the last
+//! operation of each session has to be checked.
 //!
-//! In pipelined memory (Lipton and Sandberg, 1988) other processes' reads have no effect: "each process sees
-//! every other process's writes in that one's order". The same saturation decides it, with only the process's
-//! own reads as reads-from edges.
+//! In pipelined memory (Lipton and Sandberg, 1988) other processes' reads have no effect: "each
+//! process sees every other process's writes in that one's order". The same saturation decides it,
+//! with only the process's own reads as reads-from edges.
 //!
 //! Cost: one saturation for each session, `O(n k² log n)` in all for n operations of k sessions.
 
@@ -23,7 +25,10 @@ use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::Exhausted;
 
 /// Looks for the patterns of causal memory beyond those of weak causality, which must be absent.
-pub(crate) fn causal_memory(analysis: &Analysis, budget: &Budget) -> Result<Option<BadPattern>, Exhausted> {
+pub(crate) fn causal_memory(
+    analysis: &Analysis,
+    budget: &Budget,
+) -> Result<Option<BadPattern>, Exhausted> {
     let reads_from = analysis.reads_from;
     let Ok((clocks, _)) = &analysis.causal else { return Ok(None) };
     let names = [
@@ -50,8 +55,9 @@ pub(crate) fn causal_memory(analysis: &Analysis, budget: &Budget) -> Result<Opti
     Ok(None)
 }
 
-/// Whether some read of the session has an earlier write of its key in its past that is concurrent to what it saw.
-/// If none has, the causal order explains the session as it stands, given that weak causality holds.
+/// Whether some read of the session has an earlier write of its key in its past that is concurrent
+/// to what it saw. If none has, the causal order explains the session as it stands, given that weak
+/// causality holds.
 fn needs_order(analysis: &Analysis, clocks: &Clocks, session: usize) -> bool {
     let reads_from = analysis.reads_from;
     reads_from.session(session).any(|read| {
@@ -63,16 +69,19 @@ fn needs_order(analysis: &Analysis, clocks: &Clocks, session: usize) -> bool {
                     prefix = prefix.min(reads_from.position(read));
                 }
                 prefix > clocks.seen(reads_from, source, writer)
-                    && analysis.key_writes.last_within(reads_from, group, prefix).is_some_and(|write| {
-                        write != source && !clocks.at_or_before(reads_from, write, source)
-                    })
+                    && analysis.key_writes.last_within(reads_from, group, prefix).is_some_and(
+                        |write| write != source && !clocks.at_or_before(reads_from, write, source),
+                    )
             })
         })
     })
 }
 
 /// Looks for the patterns of pipelined memory.
-pub(crate) fn pipelined(analysis: &Analysis, budget: &Budget) -> Result<Option<BadPattern>, Exhausted> {
+pub(crate) fn pipelined(
+    analysis: &Analysis,
+    budget: &Budget,
+) -> Result<Option<BadPattern>, Exhausted> {
     let reads_from = analysis.reads_from;
     let names = [
         "CyclicHB: this process saw the writes of another out of their order",
@@ -97,8 +106,8 @@ pub(crate) fn pipelined(analysis: &Analysis, budget: &Budget) -> Result<Option<B
     Ok(None)
 }
 
-/// Whether program order and the session's own reads explain it as they stand: no read has an earlier write of its key in
-/// its past but the one that it saw and those before it.
+/// Whether program order and the session's own reads explain it as they stand: no read has an
+/// earlier write of its key in its past but the one that it saw and those before it.
 fn looks_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -> bool {
     let reads_from = analysis.reads_from;
     seen.fill(0);
@@ -126,7 +135,8 @@ fn explained(
     seen: &[u32],
 ) -> bool {
     analysis.key_writes.groups(reads_from.key(read)).iter().all(|group| {
-        let newest = analysis.key_writes.last_within(reads_from, group, seen[group.session as usize]);
+        let newest =
+            analysis.key_writes.last_within(reads_from, group, seen[group.session as usize]);
         newest.is_none_or(|newest| source.is_some_and(|source| newest == source))
     })
 }

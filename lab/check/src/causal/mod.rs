@@ -1,14 +1,16 @@
-//! Causal consistency in its three meanings, pipelined memory and the session guarantees, by bad patterns.
+//! Causal consistency in its three meanings, pipelined memory and the session guarantees, by bad
+//! patterns.
 //!
-//! "On verifying causal consistency" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17) shows that checking one
-//! history is NP-complete in general and polynomial when every value is written once, because then a history
-//! violates a level exactly when it contains one of a few patterns. The complexities here are those of "AWDIT:
-//! an optimal weak database isolation tester" (Møldrup and Pavlogiannis, 2025): vector clocks instead of
-//! relations.
+//! "On verifying causal consistency" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17) shows that
+//! checking one history is NP-complete in general and polynomial when every value is written once,
+//! because then a history violates a level exactly when it contains one of a few patterns. The
+//! complexities here are those of "AWDIT: an optimal weak database isolation tester" (Møldrup and
+//! Pavlogiannis, 2025): vector clocks instead of relations.
 //!
 //! - [`clocks`] vector clocks; [`order`] the causal order, extra edges, cycles
 //! - `patterns` weak causal consistency (CC) and causal convergence (CCv)
-//! - [`saturate`] happened-before orders; `memory` causal memory (CM) and pipelined memory (PRAM) by them
+//! - [`saturate`] happened-before orders; `memory` causal memory (CM) and pipelined memory (PRAM)
+//!   by them
 //! - `session` the four session guarantees
 //! - `unfold` from derived edges back to operations
 //!
@@ -39,7 +41,9 @@ use violation::BadPattern;
 
 /// The levels that this module checks, strong to weak.
 pub const LEVELS: [Level; 8] = {
-    let [Level::Linearizable, Level::Sequential, levels @ .., Level::Eventual] = Level::ALL else { panic!() };
+    let [Level::Linearizable, Level::Sequential, levels @ .., Level::Eventual] = Level::ALL else {
+        panic!()
+    };
     levels
 };
 
@@ -49,7 +53,11 @@ impl Analysis<'_> {
     }
 
     /// The pattern that violates a level, if there is one.
-    pub(crate) fn find(&self, level: Level, budget: &Budget) -> Result<Option<BadPattern>, Exhausted> {
+    pub(crate) fn find(
+        &self,
+        level: Level,
+        budget: &Budget,
+    ) -> Result<Option<BadPattern>, Exhausted> {
         if let Some(read) = self.reads_from.thin_air() {
             return Ok(Some(BadPattern::single(
                 "ThinAirRead: a read returned a value that nobody wrote",
@@ -70,7 +78,8 @@ impl Analysis<'_> {
     }
 }
 
-/// Whether a history violates one of [`LEVELS`]. For tests and for shrinking: no evidence is prepared.
+/// Whether a history violates one of [`LEVELS`]. For tests and for shrinking: no evidence is
+/// prepared.
 ///
 /// ```
 /// use synod_check::{budget::Budget, causal, generate::Script, reads_from::ReadsFrom, verdict::Level};
@@ -89,7 +98,8 @@ pub fn violates(reads_from: &ReadsFrom, level: Level, budget: &Budget) -> Result
     Ok(Analysis::of(reads_from, budget)?.find(level, budget)?.is_some())
 }
 
-/// Checks CCv, CM, CC, PRAM and the four session guarantees, in this order; each with the algorithm's name.
+/// Checks CCv, CM, CC, PRAM and the four session guarantees, in this order; each with the
+/// algorithm's name.
 ///
 /// ```
 /// use synod_check::{budget::Budget, causal, generate::Script, verdict::Level};
@@ -109,14 +119,20 @@ pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)
                 _ => Limit::Unsupported,
             };
             let unknown = || Verdict::Unknown(Exhausted { limit, progress: reason.words(history) });
-            return LEVELS.iter().map(|&level| (level, unknown(), algorithm(level).to_string())).collect();
+            return LEVELS
+                .iter()
+                .map(|&level| (level, unknown(), algorithm(level).to_string()))
+                .collect();
         }
     };
     let analysis = match Analysis::of(&reads_from, budget) {
         Ok(analysis) => analysis,
         Err(exhausted) => {
             let unknown = || Verdict::Unknown(exhausted.clone());
-            return LEVELS.iter().map(|&level| (level, unknown(), algorithm(level).to_string())).collect();
+            return LEVELS
+                .iter()
+                .map(|&level| (level, unknown(), algorithm(level).to_string()))
+                .collect();
         }
     };
     let mut out: Vec<(Level, Verdict, String)> = Vec::new();
@@ -124,7 +140,9 @@ pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)
         budget.watcher.progress(level.name(), out.len() as u64, LEVELS.len() as u64);
         let verdict = match analysis.find(level, budget) {
             Err(exhausted) => Verdict::Unknown(exhausted),
-            Ok(Some(found)) => Verdict::Violated(evidence(&reads_from, history, level, found, budget)),
+            Ok(Some(found)) => {
+                Verdict::Violated(evidence(&reads_from, history, level, found, budget))
+            }
             Ok(None) => holds(&reads_from),
         };
         out.push((level, verdict, algorithm(level).to_string()));
@@ -148,7 +166,9 @@ pub(crate) fn holds(reads_from: &ReadsFrom) -> Verdict {
 fn algorithm(level: Level) -> &'static str {
     match level {
         Level::CausalConvergence => "bad patterns: acyclic causality and conflict",
-        Level::CausalMemory | Level::Pram => "bad patterns: happened-before saturation for each process",
+        Level::CausalMemory | Level::Pram => {
+            "bad patterns: happened-before saturation for each process"
+        }
         Level::Causal => "bad patterns: causality by vector clocks",
         _ => "session patterns by vector clocks",
     }
@@ -163,7 +183,9 @@ fn evidence(
     budget: &Budget,
 ) -> Evidence {
     let mut find = |part: &ReadsFrom| {
-        Analysis::of(part, budget).ok().and_then(|analysis| analysis.find(level, budget).ok().flatten())
+        Analysis::of(part, budget)
+            .ok()
+            .and_then(|analysis| analysis.find(level, budget).ok().flatten())
     };
     shrink::evidence(reads_from, history, found, &mut find)
 }

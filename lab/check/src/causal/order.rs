@@ -1,15 +1,18 @@
-//! Orders over a [`ReadsFrom`]: the causal order, extra edges on top of it, topological orders and cycles.
+//! Orders over a [`ReadsFrom`]: the causal order, extra edges on top of it, topological orders and
+//! cycles.
 //!
-//! "The causal order is the transitive closure of program order and reads-from, `co = (po ∪ rf)+`" (POPL'17, section 5).
-//! It is never stored as a relation, but as vector [`clocks`](super::clocks). The same serve the happened-before orders of causal
-//! memory and the saturated order of sequential consistency, which are the causal order plus [`Extra`] edges.
+//! "The causal order is the transitive closure of program order and reads-from, `co = (po ∪ rf)+`"
+//! (POPL'17, section 5). It is never stored as a relation, but as vector [`clocks`](super::clocks).
+//! The same serve the happened-before orders of causal memory and the saturated order of sequential
+//! consistency, which are the causal order plus [`Extra`] edges.
 
 use crate::budget::Budget;
 use crate::causal::clocks::Clocks;
 use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::Exhausted;
 
-/// An edge that some rule derived: `before` must come before `after`, because of the read `because`.
+/// An edge that some rule derived: `before` must come before `after`, because of the read
+/// `because`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Derived {
     /// The earlier operation.
@@ -35,7 +38,11 @@ pub struct Extra {
 impl Extra {
     /// No edges, for so many operations.
     pub fn new(operations: usize) -> Extra {
-        Extra { out_head: vec![END; operations], in_head: vec![END; operations], ..Extra::default() }
+        Extra {
+            out_head: vec![END; operations],
+            in_head: vec![END; operations],
+            ..Extra::default()
+        }
     }
 
     /// Adds an edge.
@@ -84,7 +91,11 @@ impl Extra {
     }
 }
 
-fn chain<'a>(edges: &'a [Derived], next: &'a [u32], head: u32) -> impl Iterator<Item = &'a Derived> {
+fn chain<'a>(
+    edges: &'a [Derived],
+    next: &'a [u32],
+    head: u32,
+) -> impl Iterator<Item = &'a Derived> {
     let mut at = head;
     std::iter::from_fn(move || {
         let edge = edges.get(at as usize)?;
@@ -117,7 +128,9 @@ impl View<'_> {
     pub fn contains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
         match self {
             View::Everything | View::Pipelined { .. } => true,
-            View::Past { prefix, .. } => prefix[reads_from.session_of(op)] > reads_from.position(op),
+            View::Past { prefix, .. } => {
+                prefix[reads_from.session_of(op)] > reads_from.position(op)
+            }
         }
     }
 
@@ -133,7 +146,9 @@ impl View<'_> {
     pub fn explains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
         match self {
             View::Everything => true,
-            View::Pipelined { session } | View::Past { session, .. } => reads_from.session_of(op) == *session,
+            View::Pipelined { session } | View::Past { session, .. } => {
+                reads_from.session_of(op) == *session
+            }
         }
     }
 }
@@ -168,12 +183,14 @@ impl Readers {
 
     /// The reads of a write, ascending.
     pub fn of_write(&self, write: Op) -> &[Op] {
-        &self.readers[self.starts[write as usize] as usize..self.starts[write as usize + 1] as usize]
+        &self.readers
+            [self.starts[write as usize] as usize..self.starts[write as usize + 1] as usize]
     }
 }
 
-/// Every operation of the view after its predecessors, or `None` where they go round in a cycle (then `order` holds
-/// those that could be placed). Kahn's algorithm; operations whose turn comes at once are taken session by session in turn.
+/// Every operation of the view after its predecessors, or `None` where they go round in a cycle
+/// (then `order` holds those that could be placed). Kahn's algorithm; operations whose turn comes
+/// at once are taken session by session in turn.
 pub fn topological(
     reads_from: &ReadsFrom,
     readers: &Readers,
@@ -221,8 +238,8 @@ pub fn topological(
     (order.len() == taking_part).then_some(())
 }
 
-/// The causal order's clocks with an order of all operations that agrees with them; or, where causality is cyclic, the
-/// operations that could be placed.
+/// The causal order's clocks with an order of all operations that agrees with them; or, where
+/// causality is cyclic, the operations that could be placed.
 pub type CausalOrder = Result<(Clocks, Vec<Op>), Vec<Op>>;
 
 /// Computes the causal order.
@@ -244,7 +261,13 @@ pub fn causal_clocks(
 }
 
 /// Brings an operation's clock up to its predecessors'; whether that changed it.
-pub fn advance(reads_from: &ReadsFrom, extra: &Extra, view: View, clocks: &mut Clocks, op: Op) -> bool {
+pub fn advance(
+    reads_from: &ReadsFrom,
+    extra: &Extra,
+    view: View,
+    clocks: &mut Clocks,
+    op: Op,
+) -> bool {
     let mut news = clocks.follow(reads_from, op);
     if let Some(write) = view.source(reads_from, op) {
         news |= clocks.join(reads_from, write, op);
@@ -255,8 +278,8 @@ pub fn advance(reads_from: &ReadsFrom, extra: &Extra, view: View, clocks: &mut C
     news
 }
 
-/// A cycle among the operations that [`topological`] could not place, each before the next and the last before the first;
-/// runs within one session are cut down to their two ends.
+/// A cycle among the operations that [`topological`] could not place, each before the next and the
+/// last before the first; runs within one session are cut down to their two ends.
 pub fn cycle(reads_from: &ReadsFrom, extra: &Extra, view: View, placed: &[Op]) -> Vec<Op> {
     let mut is_placed = vec![false; reads_from.len()];
     for &op in placed {
@@ -264,7 +287,8 @@ pub fn cycle(reads_from: &ReadsFrom, extra: &Extra, view: View, placed: &[Op]) -
     }
     let stuck = |op: &Op| view.contains(reads_from, *op) && !is_placed[*op as usize];
     let Some(start) = reads_from.ops().find(stuck) else { return Vec::new() };
-    // Walking backwards through stuck operations must come round, because each has a stuck predecessor.
+    // Walking backwards through stuck operations must come round, because each has a stuck
+    // predecessor.
     let mut seen_at = vec![END; reads_from.len()];
     let mut path = vec![start];
     seen_at[start as usize] = 0;
@@ -314,7 +338,8 @@ impl KeyWrites {
     /// Who writes what.
     pub fn of(reads_from: &ReadsFrom) -> KeyWrites {
         let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
-        // Operations are numbered session by session, so this groups by session too, in program order.
+        // Operations are numbered session by session, so this groups by session too, in program
+        // order.
         writes.sort_by_key(|&op| (reads_from.key(op), op));
         let mut out = KeyWrites { starts: vec![0; reads_from.keys() + 1], ..KeyWrites::default() };
         let mut last = None;

@@ -6,13 +6,13 @@
 //! - *ThinAirRead*: a read of a value that was never written.
 //! - *WriteCOInitRead*: a write of `x` is `co`-before a read of `x`'s initial value.
 //! - *WriteCORead*: `w1 co w2 co r` for two writes of `x` and a read `r` that saw `w1`.
-//! - *CyclicCF* (CCv alone): `co ∪ cf` has a cycle, where `v cf w` when a read saw `w` although `v` is
-//!   `co`-before it.
+//! - *CyclicCF* (CCv alone): `co ∪ cf` has a cycle, where `v cf w` when a read saw `w` although `v`
+//!   is `co`-before it.
 //!
-//! A history is CC exactly when it has none of the first four and CCv when it has none of the five. As in AWDIT
-//! (Møldrup and Pavlogiannis, 2025), only the last write of each session before a read matters, because program
-//! order covers the earlier ones: `O(n k)` clock lookups for n operations of k sessions, and at most as many
-//! `cf` edges.
+//! A history is CC exactly when it has none of the first four and CCv when it has none of the five.
+//! As in AWDIT (Møldrup and Pavlogiannis, 2025), only the last write of each session before a read
+//! matters, because program order covers the earlier ones: `O(n k)` clock lookups for n operations
+//! of k sessions, and at most as many `cf` edges.
 
 use crate::causal::analysis::Analysis;
 use crate::causal::clocks::Clocks;
@@ -33,7 +33,8 @@ pub(crate) struct Overwritten {
     pub(crate) newer: Op,
 }
 
-/// The newest write of each session in the causal past of a read, if it is causally after what the read saw.
+/// The newest write of each session in the causal past of a read, if it is causally after what the
+/// read saw.
 pub(crate) fn overwritten<'a>(
     reads_from: &'a ReadsFrom,
     key_writes: &'a KeyWrites,
@@ -44,7 +45,9 @@ pub(crate) fn overwritten<'a>(
         let newer = newest_before(reads_from, key_writes, clocks, read, group)?;
         let overwrites = match reads_from.source(read) {
             Source::Initial => true,
-            Source::Write(source) => newer != source && clocks.at_or_before(reads_from, source, newer),
+            Source::Write(source) => {
+                newer != source && clocks.at_or_before(reads_from, source, newer)
+            }
             Source::Nothing | Source::ThinAir => false,
         };
         overwrites.then_some(Overwritten { read, newer })
@@ -96,10 +99,17 @@ pub(crate) fn cyclic_causality(reads_from: &ReadsFrom, placed: &[Op]) -> BadPatt
     let around = cycle(reads_from, &Extra::new(reads_from.len()), View::Everything, placed);
     let steps = (0..around.len()).map(|i| {
         let (before, after) = (around[i], around[(i + 1) % around.len()]);
-        let why = if reads_from.source_write(after) == Some(before) { Why::ReadsFrom } else { Why::Session };
+        let why = if reads_from.source_write(after) == Some(before) {
+            Why::ReadsFrom
+        } else {
+            Why::Session
+        };
         Step { before, after, why }
     });
-    BadPattern::of("CyclicCO: the reads and the writes that follow them form a cycle", steps.collect())
+    BadPattern::of(
+        "CyclicCO: the reads and the writes that follow them form a cycle",
+        steps.collect(),
+    )
 }
 
 fn write_co_read(analysis: &Analysis, clocks: &Clocks, found: Overwritten) -> BadPattern {
@@ -113,8 +123,10 @@ fn write_co_read(analysis: &Analysis, clocks: &Clocks, found: Overwritten) -> Ba
             steps.extend(shortest(reads_from, clocks, newer, read));
             // Closing the cycle: the read comes before the newer write, because it did not see it.
             steps.push(Step { before: read, after: newer, why: Why::Overwrites });
-            let mut out =
-                BadPattern::of("WriteCORead: a newer write causally precedes a read of an older one", steps);
+            let mut out = BadPattern::of(
+                "WriteCORead: a newer write causally precedes a read of an older one",
+                steps,
+            );
             out.add(&[source, newer, read]);
             out
         }
@@ -122,12 +134,16 @@ fn write_co_read(analysis: &Analysis, clocks: &Clocks, found: Overwritten) -> Ba
             let first = first_write(analysis, clocks, read, newer);
             steps.extend(shortest(reads_from, clocks, first, read));
             steps.push(Step { before: read, after: first, why: Why::Overwrites });
-            BadPattern::of("WriteCOInitRead: a write causally precedes a read of the initial value", steps)
+            BadPattern::of(
+                "WriteCOInitRead: a write causally precedes a read of the initial value",
+                steps,
+            )
         }
     }
 }
 
-/// Of the writes of one session that a read of the initial value should have seen, the one with the shortest way to the read.
+/// Of the writes of one session that a read of the initial value should have seen, the one with the
+/// shortest way to the read.
 fn first_write(analysis: &Analysis, clocks: &Clocks, read: Op, newest: Op) -> Op {
     let reads_from = analysis.reads_from;
     let session = reads_from.session_of(newest);
@@ -145,8 +161,9 @@ fn first_write(analysis: &Analysis, clocks: &Clocks, read: Op, newest: Op) -> Op
         .unwrap_or(newest)
 }
 
-/// A way from `a` to `b` in the causal order. Backwards from `b`: the earliest operation of its session that has `a` in
-/// its past got it from the write that it read, and so on; each round crosses to another session once.
+/// A way from `a` to `b` in the causal order. Backwards from `b`: the earliest operation of its
+/// session that has `a` in its past got it from the write that it read, and so on; each round
+/// crosses to another session once.
 pub(crate) fn shortest(reads_from: &ReadsFrom, clocks: &Clocks, a: Op, b: Op) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut at = b;
@@ -184,7 +201,8 @@ pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
     for read in reads_from.ops() {
         let Some(source) = reads_from.source_write(read) else { continue };
         for group in analysis.key_writes.groups(reads_from.key(read)) {
-            if let Some(newest) = newest_before(reads_from, &analysis.key_writes, clocks, read, group)
+            if let Some(newest) =
+                newest_before(reads_from, &analysis.key_writes, clocks, read, group)
                 && newest != source
                 && !clocks.at_or_before(reads_from, newest, source)
             {
@@ -193,7 +211,8 @@ pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
         }
     }
     let mut order = Vec::with_capacity(reads_from.len());
-    if topological(reads_from, &analysis.readers, &conflict, View::Everything, &mut order).is_some() {
+    if topological(reads_from, &analysis.readers, &conflict, View::Everything, &mut order).is_some()
+    {
         return None;
     }
     let around = short_cycle(analysis, clocks, &conflict, &order)
@@ -216,7 +235,12 @@ pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
 }
 
 /// Two or three conflict edges joined by causality into a cycle, if a short search finds them.
-fn short_cycle(analysis: &Analysis, clocks: &Clocks, conflict: &Extra, placed: &[Op]) -> Option<Vec<Op>> {
+fn short_cycle(
+    analysis: &Analysis,
+    clocks: &Clocks,
+    conflict: &Extra,
+    placed: &[Op],
+) -> Option<Vec<Op>> {
     const EDGES_COMPARED_MAX: usize = 4096;
     let reads_from = analysis.reads_from;
     let mut is_placed = vec![false; reads_from.len()];

@@ -2,23 +2,26 @@
 //!
 //! Two rules, for a read `r` of key `x` that saw the write `w`:
 //!
-//! - *earlier writes*: a write `v` of `x` that comes before `r` comes before `w` (or `r` would have seen `v`);
+//! - *earlier writes*: a write `v` of `x` that comes before `r` comes before `w` (or `r` would have
+//!   seen `v`);
 //! - *later writes*: a write `v` of `x` that comes after `w` comes after `r`.
 //!
-//! The first, over the causal past of one process's last operation and for that process's reads, is the
-//! happened-before order `HB_o` of causal memory (POPL'17, section 5.3): the history is causal memory exactly
-//! when no such order has a cycle, and no process sees a write to `x` before its own read of `x`'s initial
-//! value. Over all writes and one process's reads it decides pipelined memory. Both, over everything, are the
-//! saturation that gradual consistency checking (Zennou, Bouajjani, Enea, Erradi, CAV'19) does before any
-//! search for a sequential order: there a cycle refutes, and the absence of one proves nothing yet. An initial
-//! value is a write before all others, so "a write before a read of the initial value" is the same cycle with
-//! one node that need not be drawn.
+//! The first, over the causal past of one process's last operation and for that process's reads, is
+//! the happened-before order `HB_o` of causal memory (POPL'17, section 5.3): the history is causal
+//! memory exactly when no such order has a cycle, and no process sees a write to `x` before its own
+//! read of `x`'s initial value. Over all writes and one process's reads it decides pipelined
+//! memory. Both, over everything, are the saturation that gradual consistency checking (Zennou,
+//! Bouajjani, Enea, Erradi, CAV'19) does before any search for a sequential order: there a cycle
+//! refutes, and the absence of one proves nothing yet. An initial value is a write before all
+//! others, so "a write before a read of the initial value" is the same cycle with one node that
+//! need not be drawn.
 //!
-//! One pass visits the operations in a topological order, brings their clocks up to date and applies the first
-//! rule to reads and the second to writes, each for a session's *last* earlier write of the key only, since
-//! program order covers the rest. That is `O(n k log n)` for n operations of k sessions; passes repeat until
-//! one derives nothing. New edges take effect on clocks at once, so that nearly all of them are found in the
-//! first pass, and an operation whose clock has not changed since it was last looked at is passed over.
+//! One pass visits the operations in a topological order, brings their clocks up to date and
+//! applies the first rule to reads and the second to writes, each for a session's *last* earlier
+//! write of the key only, since program order covers the rest. That is `O(n k log n)` for n
+//! operations of k sessions; passes repeat until one derives nothing. New edges take effect on
+//! clocks at once, so that nearly all of them are found in the first pass, and an operation whose
+//! clock has not changed since it was last looked at is passed over.
 
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::causal::clocks::Clocks;
@@ -83,7 +86,9 @@ impl<'a> Saturation<'a> {
         for read in reads_from.ops().filter(|&op| reads_from.source(op) == Source::Initial) {
             let known = &mut initial_reads[reads_from.key(read) as usize];
             match known.last_mut() {
-                Some(last) if reads_from.session_of(*last) == reads_from.session_of(read) => *last = read,
+                Some(last) if reads_from.session_of(*last) == reads_from.session_of(read) => {
+                    *last = read
+                }
                 _ => known.push(read),
             }
         }
@@ -125,7 +130,12 @@ impl<'a> Saturation<'a> {
         }
     }
 
-    fn pass(&mut self, view: View, rules: Rules, budget: &Budget) -> Result<Option<Ending>, Exhausted> {
+    fn pass(
+        &mut self,
+        view: View,
+        rules: Rules,
+        budget: &Budget,
+    ) -> Result<Option<Ending>, Exhausted> {
         for i in 0..self.order.len() {
             let op = self.order[i];
             self.steps += 1;
@@ -174,7 +184,8 @@ impl<'a> Saturation<'a> {
             }
             match (self.reads_from.source(read), source) {
                 (Source::Initial, _) => {
-                    if let Some(write) = self.key_writes.last_within(self.reads_from, group, prefix) {
+                    if let Some(write) = self.key_writes.last_within(self.reads_from, group, prefix)
+                    {
                         let write = self.first_before(view, group, prefix).unwrap_or(write);
                         return Some(Ending::LateInitialRead { read, write });
                     }
@@ -190,7 +201,8 @@ impl<'a> Saturation<'a> {
                         && !self.clocks.at_or_before(self.reads_from, last, source)
                     {
                         self.extra.push(Derived { before: last, after: source, because: read });
-                        self.changed[source as usize] |= self.clocks.join(self.reads_from, last, source);
+                        self.changed[source as usize] |=
+                            self.clocks.join(self.reads_from, last, source);
                     }
                 }
                 (_, None) => {}
@@ -202,11 +214,13 @@ impl<'a> Saturation<'a> {
     /// The first write of a group in the prefix: the shortest way to show that there is one.
     fn first_before(&self, view: View, group: &Group, prefix: u32) -> Option<Op> {
         let first = *self.key_writes.of_group(group).first()?;
-        (view.contains(self.reads_from, first) && self.reads_from.position(first) < prefix).then_some(first)
+        (view.contains(self.reads_from, first) && self.reads_from.position(first) < prefix)
+            .then_some(first)
     }
 
-    /// The second rule, from the later write's side: who read the last write of a session before it comes before it, too.
-    /// Reads of earlier writes of that session come before its last one by the same rule.
+    /// The second rule, from the later write's side: who read the last write of a session before it
+    /// comes before it, too. Reads of earlier writes of that session come before its last one by
+    /// the same rule.
     fn later_write(&mut self, write: Op) {
         let key = self.reads_from.key(write);
         for group in self.key_writes.groups(key) {
@@ -217,7 +231,9 @@ impl<'a> Saturation<'a> {
             } else {
                 self.clocks.seen(self.reads_from, write, session)
             };
-            let Some(last) = self.key_writes.last_within(self.reads_from, group, prefix) else { continue };
+            let Some(last) = self.key_writes.last_within(self.reads_from, group, prefix) else {
+                continue;
+            };
             for i in 0..self.readers.of_write(last).len() {
                 let read = self.readers.of_write(last)[i];
                 self.put_before(read, write);

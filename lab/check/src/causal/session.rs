@@ -1,21 +1,26 @@
 //! The four session guarantees (Terry et al., PDIS 1994), checked separately.
 //!
-//! Terry et al. define them for servers' databases; a history only contains reads, so each is checked by the
-//! reads that no server state could have returned. Let `r` be a read of `x` by process p that saw `w` (perhaps
-//! the initial value), and let a *newer* write be one that p must know to come after `w`. What p itself knows
-//! (`P`) is program order of all writes plus p's own reads; what causality adds is `co = (po ∪ rf)+`.
+//! Terry et al. define them for servers' databases; a history only contains reads, so each is
+//! checked by the reads that no server state could have returned. Let `r` be a read of `x` by
+//! process p that saw `w` (perhaps the initial value), and let a *newer* write be one that p must
+//! know to come after `w`. What p itself knows (`P`) is program order of all writes plus p's own
+//! reads; what causality adds is `co = (po ∪ rf)+`.
 //!
 //! - *read your writes* fails when p's own last write of `x` before `r` is newer than `w` in `P`.
-//! - *monotonic reads* fails when p had read a write of `x` before that is newer than `w` in `P`; or when p
-//!   reads a value of `x` again after it had read another in between (no single order explains that).
-//! - *monotonic writes* fails when another process's last write of `x` that p must have seen, because p saw a
-//!   later write of that process, is newer than `w` in `P`, and p had not read it itself.
-//! - *writes follow reads* fails when a newer write of `x` is in the causal past of `r`, but is in `P`'s past
-//!   or newer in `P` only through reads of others before their writes; or when causality is cyclic.
+//! - *monotonic reads* fails when p had read a write of `x` before that is newer than `w` in `P`;
+//!   or when p reads a value of `x` again after it had read another in between (no single order
+//!   explains that).
+//! - *monotonic writes* fails when another process's last write of `x` that p must have seen,
+//!   because p saw a later write of that process, is newer than `w` in `P`, and p had not read it
+//!   itself.
+//! - *writes follow reads* fails when a newer write of `x` is in the causal past of `r`, but is in
+//!   `P`'s past or newer in `P` only through reads of others before their writes; or when causality
+//!   is cyclic.
 //!
-//! So weak causality (CC) holds exactly when read-your-writes, monotonic writes, writes-follow-reads and the
-//! first half of monotonic reads hold; pipelined memory (PRAM) implies the first three, and CM and CCv all
-//! four. As elsewhere only each session's newest write in the past of a read is checked: `O(n k log n)`.
+//! So weak causality (CC) holds exactly when read-your-writes, monotonic writes,
+//! writes-follow-reads and the first half of monotonic reads hold; pipelined memory (PRAM) implies
+//! the first three, and CM and CCv all four. As elsewhere only each session's newest write in the
+//! past of a read is checked: `O(n k log n)`.
 
 use crate::causal::analysis::{Analysis, Guarantees};
 use crate::causal::patterns::{cyclic_causality, overwritten, shortest};
@@ -27,7 +32,8 @@ use crate::verdict::{Level, Why};
 struct ProcessView<'a> {
     reads_from: &'a ReadsFrom,
     session: usize,
-    /// For each session: (own position, how long a prefix of it was seen from there on), ascending in both.
+    /// For each session: (own position, how long a prefix of it was seen from there on), ascending
+    /// in both.
     seen: Vec<Vec<(u32, u32)>>,
 }
 
@@ -37,7 +43,8 @@ impl ProcessView<'_> {
         self.seen.iter_mut().for_each(Vec::clear);
     }
 
-    /// How long a prefix of another session was seen; of the own one, what lies before the operation.
+    /// How long a prefix of another session was seen; of the own one, what lies before the
+    /// operation.
     fn prefix(&self, session: usize, read: Op) -> u32 {
         if session == self.session {
             self.reads_from.position(read)
@@ -49,7 +56,9 @@ impl ProcessView<'_> {
     fn see(&mut self, at: Op, write: Op) {
         let session = self.reads_from.session_of(write);
         let prefix = self.reads_from.position(write) + 1;
-        if session != self.session && self.seen[session].last().is_none_or(|&(_, known)| known < prefix) {
+        if session != self.session
+            && self.seen[session].last().is_none_or(|&(_, known)| known < prefix)
+        {
             self.seen[session].push((self.reads_from.position(at), prefix));
         }
     }
@@ -69,9 +78,11 @@ impl ProcessView<'_> {
             Source::Write(source) => source,
             Source::Nothing | Source::ThinAir => return None,
         };
-        let (of_source, of_newer) = (self.reads_from.session_of(source), self.reads_from.session_of(newer));
+        let (of_source, of_newer) =
+            (self.reads_from.session_of(source), self.reads_from.session_of(newer));
         if of_source == of_newer {
-            return (source < newer).then(|| vec![Step { before: source, after: newer, why: Why::Session }]);
+            return (source < newer)
+                .then(|| vec![Step { before: source, after: newer, why: Why::Session }]);
         }
         let sight = (of_newer == self.session).then(|| self.first_sight(source)).flatten()?;
         if sight > newer {
@@ -97,7 +108,8 @@ pub(super) fn guarantees(analysis: &Analysis) -> Guarantees {
     if let Err(placed) = &analysis.causal {
         out.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
     }
-    let mut eyes = ProcessView { reads_from, session: 0, seen: vec![Vec::new(); reads_from.sessions()] };
+    let mut eyes =
+        ProcessView { reads_from, session: 0, seen: vec![Vec::new(); reads_from.sessions()] };
     let mut memory = Memory {
         read_at: vec![NEVER; reads_from.len()],
         last_read: vec![NEVER; reads_from.keys()],
@@ -120,8 +132,8 @@ pub(super) fn guarantees(analysis: &Analysis) -> Guarantees {
 
 const NEVER: Op = Op::MAX;
 
-/// The reads of the process being checked. Entries of other sessions are recognised by their operations'
-/// session, so that nothing has to be cleared.
+/// The reads of the process being checked. Entries of other sessions are recognised by their
+/// operations' session, so that nothing has to be cleared.
 struct Memory {
     /// For each write, the operation that last read it.
     read_at: Vec<Op>,
@@ -144,7 +156,9 @@ fn own_writes(analysis: &Analysis, eyes: &ProcessView, read: Op, out: &mut Guara
         return;
     }
     let groups = analysis.key_writes.groups(reads_from.key(read));
-    let Ok(own) = groups.binary_search_by_key(&(eyes.session as u32), |group| group.session) else { return };
+    let Ok(own) = groups.binary_search_by_key(&(eyes.session as u32), |group| group.session) else {
+        return;
+    };
     let Some(newest) =
         analysis.key_writes.last_within(reads_from, &groups[own], eyes.prefix(eyes.session, read))
     else {
@@ -159,7 +173,13 @@ fn own_writes(analysis: &Analysis, eyes: &ProcessView, read: Op, out: &mut Guara
     }
 }
 
-fn others_writes(analysis: &Analysis, eyes: &ProcessView, memory: &Memory, read: Op, out: &mut Guarantees) {
+fn others_writes(
+    analysis: &Analysis,
+    eyes: &ProcessView,
+    memory: &Memory,
+    read: Op,
+    out: &mut Guarantees,
+) {
     let reads_from = analysis.reads_from;
     if out.contains_key(&Level::MonotonicWrites) {
         return;
@@ -170,7 +190,9 @@ fn others_writes(analysis: &Analysis, eyes: &ProcessView, memory: &Memory, read:
             continue;
         }
         let prefix = eyes.prefix(session, read);
-        let Some(newest) = analysis.key_writes.last_within(reads_from, group, prefix) else { continue };
+        let Some(newest) = analysis.key_writes.last_within(reads_from, group, prefix) else {
+            continue;
+        };
         if Memory::own(reads_from, memory.read_at[newest as usize], eyes.session).is_some() {
             continue;
         }
@@ -182,14 +204,21 @@ fn others_writes(analysis: &Analysis, eyes: &ProcessView, memory: &Memory, read:
             steps.push(Step { before: newest, after: shown, why: Why::Session });
             steps.push(Step { before: shown, after: sight, why: Why::ReadsFrom });
             steps.push(Step { before: sight, after: read, why: Why::Session });
-            let words = "the process sees a later write of another process, but not the earlier one";
+            let words =
+                "the process sees a later write of another process, but not the earlier one";
             out.insert(Level::MonotonicWrites, close(reads_from, steps, read, newest, words));
             return;
         }
     }
 }
 
-fn own_reads(analysis: &Analysis, eyes: &ProcessView, memory: &mut Memory, read: Op, out: &mut Guarantees) {
+fn own_reads(
+    analysis: &Analysis,
+    eyes: &ProcessView,
+    memory: &mut Memory,
+    read: Op,
+    out: &mut Guarantees,
+) {
     let reads_from = analysis.reads_from;
     let key = reads_from.key(read) as usize;
     let source = reads_from.source_write(read);
@@ -219,8 +248,10 @@ fn own_reads(analysis: &Analysis, eyes: &ProcessView, memory: &mut Memory, read:
                 Step { before: first, after: between, why: Why::Session },
                 Step { before: between, after: read, why: Why::Session },
             ];
-            let mut found =
-                BadPattern::of("the process reads a value again after it had read another in between", steps);
+            let mut found = BadPattern::of(
+                "the process reads a value again after it had read another in between",
+                steps,
+            );
             found.add(&[source]);
             out.insert(Level::MonotonicReads, found);
         }
@@ -228,7 +259,8 @@ fn own_reads(analysis: &Analysis, eyes: &ProcessView, memory: &mut Memory, read:
     if let Some(source) = source {
         memory.read_at[source as usize] = read;
         let group = analysis.key_writes.group_of(reads_from, source);
-        let newest = own(memory.newest_read[group]).and_then(|earlier| reads_from.source_write(earlier));
+        let newest =
+            own(memory.newest_read[group]).and_then(|earlier| reads_from.source_write(earlier));
         if newest.is_none_or(|newest| newest < source) {
             memory.newest_read[group] = read;
         }

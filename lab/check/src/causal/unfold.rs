@@ -1,8 +1,9 @@
 //! Unfolds a cycle of derived edges into the operations that force it.
 //!
-//! A derived edge `v -> w` holds because of a read of `w` that has `v` in its past. That past may depend on
-//! older derived edges, and so on down to program order and reads-from. For each edge, unfolding finds a short
-//! path that uses older edges only, those that existed when the edge was derived, so it terminates.
+//! A derived edge `v -> w` holds because of a read of `w` that has `v` in its past. That past may
+//! depend on older derived edges, and so on down to program order and reads-from. For each edge,
+//! unfolding finds a short path that uses older edges only, those that existed when the edge was
+//! derived, so it terminates.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,8 +16,8 @@ use crate::causal::violation::{BadPattern, Step};
 use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::Why;
 
-/// The number of operations that all searches together may visit; beyond that the pattern is reported without
-/// its justification, and shrinking starts from the whole history.
+/// The number of operations that all searches together may visit; beyond that the pattern is
+/// reported without its justification, and shrinking starts from the whole history.
 const VISITS_MAX: usize = 8_000_000;
 
 struct Unfold<'a> {
@@ -75,7 +76,11 @@ pub(crate) fn unfold(
             }
         } else {
             found.justify(unfold.way(edge.before, edge.because, number).unwrap_or_default());
-            found.justify(vec![Step { before: edge.after, after: edge.because, why: Why::ReadsFrom }]);
+            found.justify(vec![Step {
+                before: edge.after,
+                after: edge.because,
+                why: Why::ReadsFrom,
+            }]);
         }
     }
     Some(found)
@@ -96,8 +101,11 @@ impl Unfold<'_> {
         } else if same_session && before < after {
             Why::Session
         } else {
-            let edge =
-                self.extra.after_until(before, usize::MAX).filter(|(_, edge)| edge.after == after).last();
+            let edge = self
+                .extra
+                .after_until(before, usize::MAX)
+                .filter(|(_, edge)| edge.after == after)
+                .last();
             let Some((number, edge)) = edge else { return Vec::new() };
             let overwrites = edge.before == edge.because;
             self.use_edge(number);
@@ -106,11 +114,13 @@ impl Unfold<'_> {
         vec![Step { before, after, why }]
     }
 
-    /// A way from one operation to another over edges older than `number`, with few changes of session and few derived edges.
+    /// A way from one operation to another over edges older than `number`, with few changes of
+    /// session and few derived edges.
     fn way(&mut self, from: Op, to: Op, number: usize) -> Option<Vec<Step>> {
         const CROSSING: u32 = 2;
         const DERIVED: u32 = 5;
-        let mut best: HashMap<Op, (u32, Op, usize), foldhash::fast::FixedState> = HashMap::default();
+        let mut best: HashMap<Op, (u32, Op, usize), foldhash::fast::FixedState> =
+            HashMap::default();
         let mut queue = BinaryHeap::new();
         let none = usize::MAX;
         best.insert(from, (0, from, none));
@@ -161,7 +171,9 @@ impl Unfold<'_> {
             };
             match steps.last_mut() {
                 // Runs within a session are one step.
-                Some(last) if why == Why::Session && last.why == Why::Session => last.before = before,
+                Some(last) if why == Why::Session && last.why == Why::Session => {
+                    last.before = before
+                }
                 _ => steps.push(Step { before, after: at, why }),
             }
             at = before;

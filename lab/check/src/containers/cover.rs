@@ -3,7 +3,8 @@
 use super::element::Element;
 use crate::history::Time;
 
-/// Open intervals, joined where they overlap. Two that only touch leave the moment between them free.
+/// Open intervals, joined where they overlap. Two that only touch leave the moment between them
+/// free.
 pub(crate) struct Cover {
     /// Disjoint, ascending.
     joined: Vec<(Time, Time)>,
@@ -33,7 +34,8 @@ impl Cover {
     }
 }
 
-/// As few of the intervals as cover every moment from `from` to `to`, both included, by their places in the list; `None` if they do not.
+/// As few of the intervals as cover every moment from `from` to `to`, both included, by their
+/// places in the list; `None` if they do not.
 fn chain(intervals: &[(Time, Time)], from: Time, to: Time) -> Option<Vec<usize>> {
     let mut order: Vec<usize> = (0..intervals.len()).collect();
     order.sort_unstable_by_key(|&i| intervals[i].0);
@@ -58,7 +60,10 @@ fn chain(intervals: &[(Time, Time)], from: Time, to: Time) -> Option<Vec<usize>>
 }
 
 /// As few elements as were there, one or another, during all of a time.
-pub(super) fn chain_of<'a>(elements: &[&'a Element], window: (Time, Time)) -> Option<Vec<&'a Element>> {
+pub(super) fn chain_of<'a>(
+    elements: &[&'a Element],
+    window: (Time, Time),
+) -> Option<Vec<&'a Element>> {
     let staying: Vec<&Element> =
         elements.iter().copied().filter(|element| element.stay().is_some()).collect();
     let stays: Vec<(Time, Time)> = staying.iter().filter_map(|element| element.stay()).collect();

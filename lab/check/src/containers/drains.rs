@@ -26,7 +26,8 @@ impl Drains {
     pub(super) fn of(history: &History, all: &Elements) -> Drains {
         let mut drains = Drains { next: HashMap::default(), over: HashMap::default() };
         let of = |i: u32| &history.operations[i as usize];
-        let takes = all.elements.iter().filter_map(|element| Some((element.taken?, element.comes.0)));
+        let takes =
+            all.elements.iter().filter_map(|element| Some((element.taken?, element.comes.0)));
         let mut takes: Vec<(u32, Time)> =
             takes.chain(all.empties.iter().map(|&empty| (empty, of(empty).invoked))).collect();
         takes.sort_unstable();
@@ -57,8 +58,11 @@ impl Drains {
         if self.next.is_empty() {
             return Vec::new();
         }
-        let places: HashMap<u32, u32, foldhash::fast::FixedState> =
-            items.iter().enumerate().filter_map(|(place, item)| Some((item.taken?, place as u32))).collect();
+        let places: HashMap<u32, u32, foldhash::fast::FixedState> = items
+            .iter()
+            .enumerate()
+            .filter_map(|(place, item)| Some((item.taken?, place as u32)))
+            .collect();
         let after = |item: &Item| places.get(self.next.get(&item.taken?)?).copied();
         items.iter().map(|item| after(item).unwrap_or(NOTHING)).collect()
     }
@@ -77,14 +81,21 @@ impl Drains {
         match swapped {
             Some((first, second)) => {
                 let operations = [first.put, first.taken, second.put, second.taken];
-                let reason =
-                    format!("{} was drained before {}, which went in first", name(first), name(second));
+                let reason = format!(
+                    "{} was drained before {}, which went in first",
+                    name(first),
+                    name(second)
+                );
                 impossible(operations.into_iter().flatten().collect(), reason)
             }
             None => {
                 let drained = items.iter().zip(&chains).filter(|(_, after)| **after != NOTHING);
-                let operations = drained.flat_map(|(item, _)| [item.put, item.taken]).flatten().collect();
-                impossible(operations, "elements were drained in another order than they went in".to_string())
+                let operations =
+                    drained.flat_map(|(item, _)| [item.put, item.taken]).flatten().collect();
+                impossible(
+                    operations,
+                    "elements were drained in another order than they went in".to_string(),
+                )
             }
         }
     }

@@ -51,7 +51,12 @@ pub(super) struct Item {
 
 impl Item {
     pub(super) fn of(element: &Element) -> Item {
-        Item { goes: element.goes, comes: element.comes, put: Some(element.put), taken: element.taken }
+        Item {
+            goes: element.goes,
+            comes: element.comes,
+            put: Some(element.put),
+            taken: element.taken,
+        }
     }
 
     pub(super) fn empty(moment: Time, empty: u32) -> Item {
@@ -67,14 +72,29 @@ pub(super) fn not_empty(history: &History, empty: u32, chain: &[&Element]) -> St
             format!("{} after {} and before {}", did(empty), did(*put), did(*taken))
         }
         [element] => {
-            format!("{} after {}, and {}", did(empty), did(element.put), not_taken(history, element))
+            format!(
+                "{} after {}, and {}",
+                did(empty),
+                did(element.put),
+                not_taken(history, element)
+            )
         }
-        _ => format!("{} although an element was always there: {}", did(empty), in_turn(history, chain)),
+        _ => format!(
+            "{} although an element was always there: {}",
+            did(empty),
+            in_turn(history, chain)
+        ),
     }
 }
 
-/// Why `taken` cannot have come out: `skipped` had to come out first. `puts` are the two in the order they went in.
-pub(super) fn out_of_turn(history: &History, taken: u32, skipped: &Element, puts: [&Element; 2]) -> String {
+/// Why `taken` cannot have come out: `skipped` had to come out first. `puts` are the two in the
+/// order they went in.
+pub(super) fn out_of_turn(
+    history: &History,
+    taken: u32,
+    skipped: &Element,
+    puts: [&Element; 2],
+) -> String {
     let did = |i: u32| words::clause(history, i);
     let went_in = format!("{} before {}", did(puts[0].put), did(puts[1].put));
     match skipped.taken.filter(|&later| history.operations[later as usize].is_ok()) {
@@ -84,11 +104,16 @@ pub(super) fn out_of_turn(history: &History, taken: u32, skipped: &Element, puts
 }
 
 fn not_taken(history: &History, element: &Element) -> String {
-    format!("nothing had {} {}", words::container_verbs(history).1, words::value(history, element.value))
+    format!(
+        "nothing had {} {}",
+        words::container_verbs(history).1,
+        words::value(history, element.value)
+    )
 }
 
 /// The values of some elements: "3, then 4".
 pub(super) fn in_turn(history: &History, elements: &[&Element]) -> String {
-    let values: Vec<String> = elements.iter().map(|element| words::value(history, element.value)).collect();
+    let values: Vec<String> =
+        elements.iter().map(|element| words::value(history, element.value)).collect();
     words::in_turn(&values)
 }

@@ -14,8 +14,8 @@ struct Known {
     taken: Option<u32>,
 }
 
-/// Returns the elements, a contradiction within a single element, or the reason why the algorithm does not
-/// apply.
+/// Returns the elements, a contradiction within a single element, or the reason why the algorithm
+/// does not apply.
 pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Checked> {
     let of = |i: u32| &history.operations[i as usize];
     let mut known: HashMap<Value, Known, foldhash::fast::FixedState> =
@@ -33,13 +33,16 @@ pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Chec
             (Call::Dequeue, Outcome::Unknown) => found.loose.push(i),
             (Call::Dequeue, Outcome::Ok(Reply::Value(Value::NIL))) => found.empties.push(i),
             (Call::Dequeue, Outcome::Ok(Reply::Value(_))) => {}
-            (Call::Dequeue, _) => return Err(Checked::Declined("several elements were taken at once")),
+            (Call::Dequeue, _) => {
+                return Err(Checked::Declined("several elements were taken at once"));
+            }
             _ => return Err(Checked::Declined("not only elements that are put in and taken")),
         }
     }
     // Takes come second, so that an element that was put in twice is no contradiction.
     for &i in part {
-        let (Call::Dequeue, Outcome::Ok(Reply::Value(value))) = (&of(i).call, &of(i).outcome) else {
+        let (Call::Dequeue, Outcome::Ok(Reply::Value(value))) = (&of(i).call, &of(i).outcome)
+        else {
             continue;
         };
         if *value == Value::NIL {
@@ -50,12 +53,14 @@ pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Chec
             (_, Some(first)) => {
                 let mut operations = vec![first, i];
                 operations.extend(slot.put);
-                let (both, (put, _)) = (words::listed(history, &[first, i]), words::container_verbs(history));
+                let (both, (put, _)) =
+                    (words::listed(history, &[first, i]), words::container_verbs(history));
                 return Err(impossible(operations, format!("{both}, but it was {put} only once")));
             }
             (None, _) => return Err(from_nowhere(history, part, *value, i)),
             (Some(put), None) if of(i).completed < of(put).invoked => {
-                let reason = format!("{} before {}", words::clause(history, i), words::clause(history, put));
+                let reason =
+                    format!("{} before {}", words::clause(history, i), words::clause(history, put));
                 return Err(impossible(vec![put, i], reason));
             }
             (Some(_), None) => slot.taken = Some(i),
@@ -64,7 +69,8 @@ pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Chec
     for &i in part {
         let Call::Enqueue(value) = of(i).call else { continue };
         let Some(Known { put: Some(put), taken }) = known.get(&value) else { continue };
-        if *put != i || of(i).outcome == Outcome::Failed || (of(i).is_unknown() && taken.is_none()) {
+        if *put != i || of(i).outcome == Outcome::Failed || (of(i).is_unknown() && taken.is_none())
+        {
             continue;
         }
         let (mut goes, mut comes) = ((of(i).invoked, of(i).completed), NEVER_OUT);
@@ -87,7 +93,10 @@ fn from_nowhere(history: &History, part: &[u32], value: Value, taken: u32) -> Ch
     match failed {
         Some(failed) => {
             let who = words::who(history, of(failed));
-            impossible(vec![failed, taken], format!("{did}, which only a failed operation of {who} {put}"))
+            impossible(
+                vec![failed, taken],
+                format!("{did}, which only a failed operation of {who} {put}"),
+            )
         }
         None => impossible(vec![taken], format!("{did}, which was never {put}")),
     }

@@ -1,10 +1,10 @@
 //! Assigns takes of unknown outcome to elements of a stack or priority queue that never came out.
 //!
-//! An element that never came out blocks others: in a stack those below it that came out later, in a priority
-//! queue those of lower priority; and in both every take that found nothing. So some take must have removed it
-//! before the first of those was over. With these deadlines the takes are assigned in order of time. If the
-//! history is then possible, it is linearizable; if not, another assignment may still work, and the search
-//! decides.
+//! An element that never came out blocks others: in a stack those below it that came out later, in
+//! a priority queue those of lower priority; and in both every take that found nothing. So some
+//! take must have removed it before the first of those was over. With these deadlines the takes are
+//! assigned in order of time. If the history is then possible, it is linearizable; if not, another
+//! assignment may still work, and the search decides.
 
 use std::cmp::Reverse;
 
@@ -12,11 +12,13 @@ use super::element::{Element, Elements};
 use super::tops::{MaxTree, NONE};
 use crate::history::{History, ModelKind, Time};
 
-/// An element that came out, or a take that found nothing, which elements still inside would contradict.
+/// An element that came out, or a take that found nothing, which elements still inside would
+/// contradict.
 struct Passing {
     /// From when to when it can have been.
     comes: (Time, Time),
-    /// Elements that this stands above are in its way: of a stack by when it went in, of a priority queue by its value.
+    /// Elements that this stands above are in its way: of a stack by when it went in, of a priority
+    /// queue by its value.
     below: i64,
 }
 
@@ -36,7 +38,9 @@ pub(super) fn deal(history: &History, all: &Elements) -> Option<Elements> {
     let mut passing: Vec<Passing> =
         out.map(|at| Passing { comes: all.elements[at].comes, below: below(at) }).collect();
     passing.extend(
-        all.empties.iter().map(|&i| Passing { comes: (of(i).invoked, of(i).completed), below: i64::MIN }),
+        all.empties
+            .iter()
+            .map(|&i| Passing { comes: (of(i).invoked, of(i).completed), below: i64::MIN }),
     );
     passing.sort_by_key(|passing| passing.comes.1);
     let mut order: Vec<usize> = (0..passing.len()).collect();

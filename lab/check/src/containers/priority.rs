@@ -1,9 +1,10 @@
 //! Priority queues: the greatest element blocks no other, so it is checked first and removed.
 //!
-//! An element may be taken at a moment when nothing less is inside. For the greatest that is a moment that no
-//! other stay covers; there the rest splits in two, so that it can be taken without an effect on the others.
-//! After its removal, the next greatest is checked the same way, which a sweep from the least on does in
-//! reverse: each is checked for a free moment before its own stay is added.
+//! An element may be taken at a moment when nothing less is inside. For the greatest that is a
+//! moment that no other stay covers; there the rest splits in two, so that it can be taken without
+//! an effect on the others. After its removal, the next greatest is checked the same way, which a
+//! sweep from the least on does in reverse: each is checked for a free moment before its own stay
+//! is added.
 
 use super::checked::{Checked, impossible};
 use super::cover::{Growing, chain_of};
@@ -50,12 +51,18 @@ fn in_the_way(
     taken: u32,
     element: Option<&Element>,
 ) -> Checked {
-    // Those that surely came out later refute alone, without regard to the takes of unknown outcome.
-    let out: Vec<&Element> = less.iter().copied().filter(|element| element.taken.is_some()).collect();
+    // Those that surely came out later refute alone, without regard to the takes of unknown
+    // outcome.
+    let out: Vec<&Element> =
+        less.iter().copied().filter(|element| element.taken.is_some()).collect();
     let chain = match chain_of(&out, window) {
         Some(chain) => chain,
         None if all.loose.is_empty() => chain_of(less, window).unwrap_or_default(),
-        None => return Checked::Declined("a take of unknown outcome may have taken what never came out"),
+        None => {
+            return Checked::Declined(
+                "a take of unknown outcome may have taken what never came out",
+            );
+        }
     };
     let (did, values) = (words::clause(history, taken), in_turn(history, &chain));
     let reason = match (element, &chain[..]) {

@@ -1,14 +1,15 @@
 //! First-in-first-out queues; for unordered ones only the rules about empty queues apply.
 //!
-//! Elements go in and come out in the same order. One must come before another if it had certainly gone in, or
-//! come out, before the other's call began. These two orders in time have a cycle only if they have one of two
-//! elements (each is an interval order), so an order of all is found by repeatedly taking an element that no
-//! remaining one must precede. A take that found nothing needs a moment that no element's stay covers; in the
-//! order it is an element that goes in and comes out at that moment.
+//! Elements go in and come out in the same order. One must come before another if it had certainly
+//! gone in, or come out, before the other's call began. These two orders in time have a cycle only
+//! if they have one of two elements (each is an interval order), so an order of all is found by
+//! repeatedly taking an element that no remaining one must precede. A take that found nothing needs
+//! a moment that no element's stay covers; in the order it is an element that goes in and comes out
+//! at that moment.
 //!
-//! Elements that never came out go last. If one cannot, a take of unknown outcome must have taken it before the
-//! first later element was out. These deadlines increase in the order of the elements, so the takes are
-//! assigned in order of time.
+//! Elements that never came out go last. If one cannot, a take of unknown outcome must have taken
+//! it before the first later element was out. These deadlines increase in the order of the
+//! elements, so the takes are assigned in order of time.
 
 use std::collections::VecDeque;
 
@@ -26,7 +27,8 @@ const LOOSE_END: Time = Time::MAX - 1;
 pub(super) fn judge(history: &History, mut all: Elements) -> Checked {
     let of = |i: u32| &history.operations[i as usize];
     all.elements.sort_by_key(|element| element.goes.1);
-    let mut kept: Vec<usize> = (0..all.elements.len()).filter(|&i| all.elements[i].taken.is_none()).collect();
+    let mut kept: Vec<usize> =
+        (0..all.elements.len()).filter(|&i| all.elements[i].taken.is_none()).collect();
     let mut gone = 0;
     let ordered = history.model == ModelKind::Queue;
     if ordered && !all.loose.is_empty() {
@@ -49,7 +51,10 @@ pub(super) fn judge(history: &History, mut all: Elements) -> Checked {
                 gone = gone.max(inside);
                 break;
             }
-            moment = all.loose.get(inside - 1).map_or(Time::MAX, |&take| cover.free_from(of(take).invoked));
+            moment = all
+                .loose
+                .get(inside - 1)
+                .map_or(Time::MAX, |&take| cover.free_from(of(take).invoked));
         }
         if moment > of(empty).completed {
             return never_empty(history, &all, &kept, empty);
@@ -73,10 +78,12 @@ pub(super) fn judge(history: &History, mut all: Elements) -> Checked {
     }
 }
 
-/// How many of the elements that never came out must have been taken by someone; if there were enough who may have.
+/// How many of the elements that never came out must have been taken by someone; if there were
+/// enough who may have.
 fn deadlines(history: &History, all: &Elements, kept: &[usize]) -> Result<usize, Checked> {
     let of = |i: u32| &history.operations[i as usize];
-    let mut out: Vec<&Element> = all.elements.iter().filter(|element| element.taken.is_some()).collect();
+    let mut out: Vec<&Element> =
+        all.elements.iter().filter(|element| element.taken.is_some()).collect();
     out.sort_by_key(|element| element.goes.0);
     // For each the one that was out first of it and all that went in later.
     let mut first: Vec<usize> = (0..out.len()).collect();
@@ -92,8 +99,11 @@ fn deadlines(history: &History, all: &Elements, kept: &[usize]) -> Result<usize,
         if all.loose.get(place).is_some_and(|&take| of(take).invoked <= behind.comes.1) {
             continue;
         }
-        let mut operations: Vec<u32> =
-            kept[..=place].iter().map(|&i| all.elements[i].put).chain(behind.operations()).collect();
+        let mut operations: Vec<u32> = kept[..=place]
+            .iter()
+            .map(|&i| all.elements[i].put)
+            .chain(behind.operations())
+            .collect();
         operations.extend(&all.loose[..place.min(all.loose.len())]);
         let skipped: Vec<&Element> = kept[..=place].iter().map(|&i| &all.elements[i]).collect();
         let taken = behind.taken.unwrap_or(behind.put);
@@ -112,23 +122,30 @@ fn deadlines(history: &History, all: &Elements, kept: &[usize]) -> Result<usize,
 
 /// A take that found nothing though something was there at every moment of it.
 fn never_empty(history: &History, all: &Elements, kept: &[usize], empty: u32) -> Checked {
-    let window = (history.operations[empty as usize].invoked, history.operations[empty as usize].completed);
-    let out: Vec<&Element> = all.elements.iter().filter(|element| element.taken.is_some()).collect();
+    let window =
+        (history.operations[empty as usize].invoked, history.operations[empty as usize].completed);
+    let out: Vec<&Element> =
+        all.elements.iter().filter(|element| element.taken.is_some()).collect();
     let every: Vec<&Element> = all.elements.iter().collect();
-    let takes = all.loose.partition_point(|&take| history.operations[take as usize].invoked <= window.1);
-    let chain = chain_of(&out, window).or_else(|| if takes == 0 { chain_of(&every, window) } else { None });
+    let takes =
+        all.loose.partition_point(|&take| history.operations[take as usize].invoked <= window.1);
+    let chain =
+        chain_of(&out, window).or_else(|| if takes == 0 { chain_of(&every, window) } else { None });
     if let Some(chain) = chain {
-        let mut operations: Vec<u32> = chain.iter().flat_map(|element| element.operations()).collect();
+        let mut operations: Vec<u32> =
+            chain.iter().flat_map(|element| element.operations()).collect();
         operations.push(empty);
         return impossible(operations, not_empty(history, empty, &chain));
     }
     // More elements than takes that may have taken them.
-    let inside = kept.iter().map(|&i| &all.elements[i]).take_while(|element| element.goes.1 < window.1);
+    let inside =
+        kept.iter().map(|&i| &all.elements[i]).take_while(|element| element.goes.1 < window.1);
     let inside: Vec<&Element> = inside.collect();
     let mut operations: Vec<u32> = inside.iter().map(|element| element.put).collect();
     operations.extend(&all.loose[..takes]);
-    let near =
-        |element: &&&Element| element.stay().is_some_and(|(from, to)| from < window.1 && window.0 < to);
+    let near = |element: &&&Element| {
+        element.stay().is_some_and(|(from, to)| from < window.1 && window.0 < to)
+    };
     operations.extend(out.iter().filter(near).flat_map(|element| element.operations()));
     operations.push(empty);
     let reason = format!(
@@ -143,7 +160,8 @@ fn never_empty(history: &History, all: &Elements, kept: &[usize], empty: u32) ->
 fn overtaken(history: &History, all: &Elements) -> Option<Checked> {
     let mut by_call: Vec<&Element> = all.elements.iter().collect();
     by_call.sort_by_key(|element| element.goes.0);
-    // The elements are sorted by when they were in: of those in before another was called to go in, who came out last?
+    // The elements are sorted by when they were in: of those in before another was called to go in,
+    // who came out last?
     let (mut next, mut last): (usize, Option<&Element>) = (0, None);
     for late in by_call {
         while let Some(early) = all.elements.get(next).filter(|early| early.goes.1 < late.goes.0) {
@@ -159,7 +177,8 @@ fn overtaken(history: &History, all: &Elements) -> Option<Checked> {
     None
 }
 
-/// An order in which no item must come before an earlier one. `next` has for each the one that its drain took after it.
+/// An order in which no item must come before an earlier one. `next` has for each the one that its
+/// drain took after it.
 fn order(items: &[Item], next: &[u32]) -> Option<Vec<u32>> {
     let sorted = |key: fn(&Item) -> Time| {
         let mut order: Vec<u32> = (0..items.len() as u32).collect();
@@ -208,7 +227,8 @@ fn order(items: &[Item], next: &[u32]) -> Option<Vec<u32>> {
     Some(order)
 }
 
-/// The operations in an order that explains the history: each as early as its call and those before it allow.
+/// The operations in an order that explains the history: each as early as its call and those before
+/// it allow.
 fn spelt(items: &[Item], order: &[u32]) -> Vec<u32> {
     let mut out = Vec::with_capacity(2 * items.len());
     let (mut moment_in, mut moment_out) = (Time::MIN, Time::MIN);

@@ -1,12 +1,12 @@
 //! Last-in-first-out stacks.
 //!
-//! An element whose push and pop overlap can go in and out at one moment, and blocks no other. The stays of the
-//! others join into periods during which the stack is never empty. In each period there is a lowest element:
-//! pushed before all others of the period, popped after them. If some element can be the lowest, the period is
-//! possible exactly if it is possible without that element, which can enclose any order of the rest. So such
-//! elements are removed, one after another, and where the remaining stays leave a moment free, the period
-//! splits in two. Trees over the elements and over time find the next element and the next free moment in log
-//! n.
+//! An element whose push and pop overlap can go in and out at one moment, and blocks no other. The
+//! stays of the others join into periods during which the stack is never empty. In each period
+//! there is a lowest element: pushed before all others of the period, popped after them. If some
+//! element can be the lowest, the period is possible exactly if it is possible without that
+//! element, which can enclose any order of the rest. So such elements are removed, one after
+//! another, and where the remaining stays leave a moment free, the period splits in two. Trees over
+//! the elements and over time find the next element and the next free moment in log n.
 
 use super::checked::{Checked, impossible};
 use super::cover::{Cover, chain_of};
@@ -18,7 +18,8 @@ use crate::history::{History, Time};
 /// Checks a stack.
 pub(super) fn judge(history: &History, all: &Elements) -> Checked {
     let of = |i: u32| &history.operations[i as usize];
-    let mut staying: Vec<&Element> = all.elements.iter().filter(|element| element.stay().is_some()).collect();
+    let mut staying: Vec<&Element> =
+        all.elements.iter().filter(|element| element.stay().is_some()).collect();
     staying.sort_by_key(|element| element.goes.1);
     let maybe = !all.loose.is_empty() && staying.iter().any(|element| element.taken.is_none());
     let cover = Cover::of(staying.iter().filter_map(|element| element.stay()).collect());
@@ -61,7 +62,8 @@ enum Step {
 /// The remaining elements, in the order in which they went in.
 struct Stretches<'a> {
     elements: &'a [&'a Element],
-    /// When the next push had begun (negative), of those that were not yet early enough to be the first.
+    /// When the next push had begun (negative), of those that were not yet early enough to be the
+    /// first.
     pushes: MaxTree,
     /// When the pop was over, of those that were not yet late enough to be the last.
     pops: MaxTree,
@@ -161,7 +163,8 @@ impl Covered {
         moments.sort_unstable();
         moments.dedup();
         let size = moments.len().next_power_of_two();
-        let mut covered = Covered { moments, size, least: vec![0; 2 * size], added: vec![0; 2 * size] };
+        let mut covered =
+            Covered { moments, size, least: vec![0; 2 * size], added: vec![0; 2 * size] };
         elements.iter().for_each(|element| covered.add(element, 1));
         covered
     }
@@ -192,7 +195,8 @@ impl Covered {
         for mut node in [first, last] {
             while node > 1 {
                 node /= 2;
-                self.least[node] = self.least[2 * node].min(self.least[2 * node + 1]) + self.added[node];
+                self.least[node] =
+                    self.least[2 * node].min(self.least[2 * node + 1]) + self.added[node];
             }
         }
     }
@@ -242,7 +246,8 @@ fn spelt(
                 let element = staying[*at as usize];
                 // The stack is empty between two stretches.
                 while height == 0
-                    && let Some((moment, empty)) = empties.next_if(|(moment, _)| *moment <= element.goes.1)
+                    && let Some((moment, empty)) =
+                        empties.next_if(|(moment, _)| *moment <= element.goes.1)
                 {
                     now = now.max(moment);
                     timed.push((now, [Some(empty), None]));
@@ -268,7 +273,8 @@ fn spelt(
         timed.push((element.goes.0.max(element.comes.0), [Some(element.put), element.taken]));
     }
     timed.sort_by_key(|(moment, _)| *moment);
-    let order = timed.into_iter().flat_map(|(_, operations)| operations.into_iter().flatten()).collect();
+    let order =
+        timed.into_iter().flat_map(|(_, operations)| operations.into_iter().flatten()).collect();
     debug_assert!(history.operations.len() >= all.elements.len());
     order
 }
@@ -294,7 +300,8 @@ fn out_of_turn<'a>(within: &[&'a Element]) -> Option<(&'a Element, &'a Element)>
     })
 }
 
-/// A stretch that stands on no element: two that came out of turn, or who was in first, who came out last, and what was there between.
+/// A stretch that stands on no element: two that came out of turn, or who was in first, who came
+/// out last, and what was there between.
 fn wrong_order(history: &History, within: &[&Element]) -> Checked {
     let name = |element: &Element| words::short(history.value(element.value));
     if let Some((below, above)) = out_of_turn(within)
@@ -311,7 +318,9 @@ fn wrong_order(history: &History, within: &[&Element]) -> Checked {
     let mut shown: Vec<&Element> = vec![first, last];
     // From the one's end to the other's beginning something else was there.
     if first.comes.0 <= last.goes.1 {
-        shown.extend(chain_of(within, (first.comes.0, last.goes.1)).unwrap_or_else(|| within.to_vec()));
+        shown.extend(
+            chain_of(within, (first.comes.0, last.goes.1)).unwrap_or_else(|| within.to_vec()),
+        );
     }
     let reason = format!(
         "the stack was never empty from {} to {}, yet nothing can have lain at the bottom all that time",

@@ -1,8 +1,9 @@
-//! Checks linearizability against your own [`Model`], with what the built-in models get: partitions that are
-//! checked one by one, a small counter-example, a sentence and the page.
+//! Checks linearizability against your own [`Model`], with what the built-in models get: partitions
+//! that are checked one by one, a small counter-example, a sentence and the page.
 //!
 //! - [`Checker`] checks [`Operation`]s, which a [`Recorder`] can collect, and returns a [`Report`]
-//! - [`PowerSet`] turns a [`NondeterministicModel`], whose steps have several outcomes, into a model
+//! - [`PowerSet`] turns a [`NondeterministicModel`], whose steps have several outcomes, into a
+//!   model
 //!
 //! ```
 //! use synod_check::budget::Budget;
@@ -93,16 +94,20 @@ impl<'a, M: Model> Checker<'a, M> {
         Checker { model, partition: None, operation: Box::new(operation), state: Box::new(state) }
     }
 
-    /// Names the object that a call is about. Each object starts in the model's initial state and is checked
-    /// alone, so operations on different objects must not affect each other.
+    /// Names the object that a call is about. Each object starts in the model's initial state and
+    /// is checked alone, so operations on different objects must not affect each other.
     #[must_use]
     pub fn partition_by(self, object: impl Fn(&M::Call) -> String + 'a) -> Self {
         Checker { partition: Some(Box::new(object)), ..self }
     }
 
-    /// Describes an operation, as the words after "process 3". The reply is `None` if the outcome is unknown.
+    /// Describes an operation, as the words after "process 3". The reply is `None` if the outcome
+    /// is unknown.
     #[must_use]
-    pub fn describe_operation(self, describe: impl Fn(&M::Call, Option<&M::Reply>) -> String + 'a) -> Self {
+    pub fn describe_operation(
+        self,
+        describe: impl Fn(&M::Call, Option<&M::Reply>) -> String + 'a,
+    ) -> Self {
         Checker { operation: Box::new(describe), ..self }
     }
 
@@ -112,7 +117,8 @@ impl<'a, M: Model> Checker<'a, M> {
         Checker { state: Box::new(describe), ..self }
     }
 
-    /// Checks operations, given in any order. The budget's steps and memory apply to each partition.
+    /// Checks operations, given in any order. The budget's steps and memory apply to each
+    /// partition.
     ///
     /// # Errors
     /// If an operation completes before it is invoked.
@@ -125,7 +131,8 @@ impl<'a, M: Model> Checker<'a, M> {
         let mut counter_example = None;
         let mut partitions = Vec::new();
         for (name, members) in self.partitions(operations) {
-            let entries: Vec<Entry<'_, M>> = members.iter().map(|&i| entry(&operations[i])).collect();
+            let entries: Vec<Entry<'_, M>> =
+                members.iter().map(|&i| entry(&operations[i])).collect();
             let back = |order: Vec<u32>| order.into_iter().map(|i| members[i as usize]).collect();
             let (linearizable, order) = match search(self.model, &entries, budget) {
                 Search::Linearization(order) => (Ok(true), back(order)),
@@ -169,5 +176,10 @@ impl<'a, M: Model> Checker<'a, M> {
 
 fn entry<M: Model>(operation: &Operation<M::Call, M::Reply>) -> Entry<'_, M> {
     let (call, invoked) = (&operation.call, operation.invoked);
-    Entry { call, reply: operation.reply(), invoked, completed: operation.completed().unwrap_or(NEVER) }
+    Entry {
+        call,
+        reply: operation.reply(),
+        invoked,
+        completed: operation.completed().unwrap_or(NEVER),
+    }
 }

@@ -1,13 +1,13 @@
-//! Models whose steps have several possible outcomes, checked by the power set construction: the state of the
-//! search is the set of all states that the object can be in.
+//! Models whose steps have several possible outcomes, checked by the power set construction: the
+//! state of the search is the set of all states that the object can be in.
 
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
 
 use crate::model::Model;
 
-/// A sequential specification in which a call can lead to several states: a cache that may evict, a queue that
-/// may drop.
+/// A sequential specification in which a call can lead to several states: a cache that may evict, a
+/// queue that may drop.
 ///
 /// ```
 /// use synod_check::budget::Budget;
@@ -48,9 +48,14 @@ pub trait NondeterministicModel: Sync {
     /// The states that the object can start in.
     fn initial(&self) -> Vec<Self::State>;
 
-    /// The states after `call` took effect in `state` and was answered `reply`; none if it cannot be answered so.
-    /// A `reply` of `None` is unknown, and agrees with everything.
-    fn step(&self, state: &Self::State, call: &Self::Call, reply: Option<&Self::Reply>) -> Vec<Self::State>;
+    /// The states after `call` took effect in `state` and was answered `reply`; none if it cannot
+    /// be answered so. A `reply` of `None` is unknown, and agrees with everything.
+    fn step(
+        &self,
+        state: &Self::State,
+        call: &Self::Call,
+        reply: Option<&Self::Reply>,
+    ) -> Vec<Self::State>;
 }
 
 /// The [`Model`] of a [`NondeterministicModel`].
@@ -61,7 +66,8 @@ pub struct PowerSet<M>(pub M);
 /// A set of states.
 #[derive(Clone)]
 pub struct StateSet<S> {
-    /// Distinct states with their hashes, by which they are sorted: states have no order of their own.
+    /// Distinct states with their hashes, by which they are sorted: states have no order of their
+    /// own.
     states: Box<[(u64, S)]>,
 }
 
@@ -90,7 +96,10 @@ impl<S: Eq + Hash> FromIterator<S> for StateSet<S> {
 
 fn contains<S: Eq>(sorted: &[(u64, S)], wanted: &(u64, S)) -> bool {
     let from = sorted.partition_point(|(hash, _)| *hash < wanted.0);
-    sorted[from..].iter().take_while(|(hash, _)| *hash == wanted.0).any(|(_, state)| *state == wanted.1)
+    sorted[from..]
+        .iter()
+        .take_while(|(hash, _)| *hash == wanted.0)
+        .any(|(_, state)| *state == wanted.1)
 }
 
 impl<S: Eq> PartialEq for StateSet<S> {
@@ -125,8 +134,14 @@ impl<M: NondeterministicModel> Model for PowerSet<M> {
         self.0.initial().into_iter().collect()
     }
 
-    fn step(&self, state: &Self::State, call: &M::Call, reply: Option<&M::Reply>) -> Option<Self::State> {
-        let next: Self::State = state.iter().flat_map(|state| self.0.step(state, call, reply)).collect();
+    fn step(
+        &self,
+        state: &Self::State,
+        call: &M::Call,
+        reply: Option<&M::Reply>,
+    ) -> Option<Self::State> {
+        let next: Self::State =
+            state.iter().flat_map(|state| self.0.step(state, call, reply)).collect();
         (!next.states.is_empty()).then_some(next)
     }
 

@@ -1,4 +1,5 @@
-//! Operations with a user's own calls and replies, and a recorder that collects them from several threads.
+//! Operations with a user's own calls and replies, and a recorder that collects them from several
+//! threads.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -65,8 +66,8 @@ pub(super) fn validate<C, R>(operations: &[Operation<C, R>]) -> Result<(), Inval
     })
 }
 
-/// Collects calls and replies in the order in which they happen, so that no clock is needed. Threads share it by
-/// reference.
+/// Collects calls and replies in the order in which they happen, so that no clock is needed.
+/// Threads share it by reference.
 ///
 /// ```
 /// use synod_check::custom::Recorder;

@@ -36,15 +36,19 @@ pub struct Report<'a, M: Model> {
 }
 
 impl<M: Model> Report<'_, M> {
-    /// Whether the history is linearizable; `None` if the budget ran out before any violation was found.
+    /// Whether the history is linearizable; `None` if the budget ran out before any violation was
+    /// found.
     pub fn linearizable(&self) -> Option<bool> {
         self.worst().map_or(Some(true), |partition| partition.linearizable.as_ref().ok().copied())
     }
 
-    /// The name and the verdict of each partition. Without [`Checker::partition_by`] there is one, with an empty name.
+    /// The name and the verdict of each partition. Without [`Checker::partition_by`] there is one,
+    /// with an empty name.
     pub fn partitions(&self) -> impl Iterator<Item = (&str, Result<bool, &Exhausted>)> {
         let partitions = self.partitions.iter();
-        partitions.map(|one| (one.name.as_deref().unwrap_or_default(), one.linearizable.as_ref().copied()))
+        partitions.map(|one| {
+            (one.name.as_deref().unwrap_or_default(), one.linearizable.as_ref().copied())
+        })
     }
 
     /// The counter-example of the first partition that is not linearizable.
@@ -52,7 +56,8 @@ impl<M: Model> Report<'_, M> {
         self.counter_example.as_ref()
     }
 
-    /// A linearization of the whole history. If there is none, the longest order of the partition that fails.
+    /// A linearization of the whole history. If there is none, the longest order of the partition
+    /// that fails.
     pub fn order(&self) -> Vec<usize> {
         if let Some(partition) = self.worst() {
             return partition.order.clone();
@@ -100,12 +105,14 @@ impl<M: Model> Report<'_, M> {
         out
     }
 
-    /// One self-contained HTML page with the history, the counter-example, and the order with its states.
+    /// One self-contained HTML page with the history, the counter-example, and the order with its
+    /// states.
     pub fn page(&self, name: &str) -> String {
         let cited = self.counter_example.iter().flat_map(|example| &example.operations);
         let cited: Vec<u32> = cited.map(|&i| i as u32).collect();
         let shown = ShownOperations::new(self.operations.len(), &cited);
-        let mut processes: Vec<u64> = self.operations.iter().map(|operation| operation.process).collect();
+        let mut processes: Vec<u64> =
+            self.operations.iter().map(|operation| operation.process).collect();
         processes.sort_unstable();
         processes.dedup();
         let mut keys = vec![0; self.operations.len()];
@@ -147,7 +154,8 @@ impl<M: Model> Report<'_, M> {
     }
 
     fn finding(&self, shown: &ShownOperations, cited: &[u32]) -> Json {
-        let verdict = self.linearizable().map_or("unknown", |holds| if holds { "holds" } else { "violated" });
+        let verdict =
+            self.linearizable().map_or("unknown", |holds| if holds { "holds" } else { "violated" });
         let order: Vec<u32> = self.order().into_iter().map(|i| i as u32).collect();
         json!({
             "level": "linearizable",
@@ -176,15 +184,23 @@ impl<M: Model> Report<'_, M> {
 
     /// "3 of 500 operations, from the state 7".
     fn scope(&self, example: &CounterExample<M::State>) -> String {
-        let state =
-            |state| format!("the state {}, which earlier operations lead to", (self.checker.state)(state));
+        let state = |state| {
+            format!("the state {}, which earlier operations lead to", (self.checker.state)(state))
+        };
         let start = example.start.as_ref().map_or("the initial state".to_string(), state);
-        format!("{} of {} operations, from {start}", example.operations.len(), self.operations.len())
+        format!(
+            "{} of {} operations, from {start}",
+            example.operations.len(),
+            self.operations.len()
+        )
     }
 
     fn reason(&self) -> String {
         let Some(partition) = self.worst() else { return String::new() };
-        let place = partition.name.as_ref().map_or(String::new(), |name| format!("in partition {name:?}, "));
+        let place = partition
+            .name
+            .as_ref()
+            .map_or(String::new(), |name| format!("in partition {name:?}, "));
         match (&partition.linearizable, &self.counter_example) {
             (Err(exhausted), _) => {
                 format!("{place}{} (limit: {})", exhausted.progress, exhausted.limit.name())
@@ -196,14 +212,19 @@ impl<M: Model> Report<'_, M> {
                 )
             }
             (_, Some(example)) => {
-                let mut states: Vec<String> = example.states.iter().map(&self.checker.state).collect();
+                let mut states: Vec<String> =
+                    example.states.iter().map(&self.checker.state).collect();
                 states.sort_unstable();
                 states.dedup();
                 if states.len() > STATES_MAX {
                     let more = states.drain(STATES_MAX..).count();
                     states.push(format!("one of {more} more"));
                 }
-                format!("{place}{}, but the state was {}", self.clause(example.accused), states.join(" or "))
+                format!(
+                    "{place}{}, but the state was {}",
+                    self.clause(example.accused),
+                    states.join(" or ")
+                )
             }
             (_, None) => place,
         }

@@ -1,8 +1,8 @@
 //! Reduces a history that is not linearizable to a small counter-example, for any model.
 //!
-//! Removing operations at will is misleading: without its write, every read is impossible. So the accused
-//! operation is fixed first: the earliest reply that no order explains. A smaller history is accepted only if it
-//! fails in the same way:
+//! Removing operations at will is misleading: without its write, every read is impossible. So the
+//! accused operation is fixed first: the earliest reply that no order explains. A smaller history
+//! is accepted only if it fails in the same way:
 //! - the same reply is the first impossible one;
 //! - it meets only states that it also meets in the whole history;
 //! - if the reply fitted an earlier state, as a stale read does, it still does.
@@ -26,18 +26,22 @@ const TRIAL_STEPS_MAX: u64 = 200_000;
 /// How many operations all trials together may look at.
 const WORK_MAX: usize = 4_000_000;
 
-/// The few operations that show why a history is not linearizable. Numbers are indexes of the operations given.
+/// The few operations that show why a history is not linearizable. Numbers are indexes of the
+/// operations given.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CounterExample<S> {
-    /// The operations, by invocation. From [`start`](Self::start) they are not linearizable by themselves.
+    /// The operations, by invocation. From [`start`](Self::start) they are not linearizable by
+    /// themselves.
     pub operations: Vec<usize>,
-    /// The state that earlier operations lead to; `None` if the operations start from the initial state.
+    /// The state that earlier operations lead to; `None` if the operations start from the initial
+    /// state.
     pub start: Option<S>,
     /// The operation whose reply is the first that no order explains.
     pub accused: usize,
-    /// The states that it can meet in the whole history; none of them allows its reply. Empty if the budget did
-    /// not suffice to find them: then nothing was shrunk, and `accused` is only where the search stopped.
+    /// The states that it can meet in the whole history; none of them allows its reply. Empty if
+    /// the budget did not suffice to find them: then nothing was shrunk, and `accused` is only
+    /// where the search stopped.
     pub states: Vec<S>,
 }
 
@@ -49,8 +53,8 @@ pub(super) struct Failure {
 
 type States<S> = HashSet<S, foldhash::fast::FixedState>;
 
-/// A model that starts in a given state and records the states in which the accused operation is tried. It does not
-/// look ahead, so the search stops exactly at the first impossible reply.
+/// A model that starts in a given state and records the states in which the accused operation is
+/// tried. It does not look ahead, so the search stops exactly at the first impossible reply.
 struct Probe<'a, M: Model> {
     model: &'a M,
     /// States need not be `Sync`.
@@ -106,22 +110,29 @@ pub(super) fn shrink<M: Model>(
     let mut shrinker = Shrinker { model, all, accused: first.accused };
     let mut found = shrinker.fail(&model.initial(), members, budget);
     // The model's look-ahead can stop a search before the impossible reply.
-    if let Some((failure, _)) = found.as_ref().filter(|(failure, _)| failure.accused != first.accused) {
+    if let Some((failure, _)) =
+        found.as_ref().filter(|(failure, _)| failure.accused != first.accused)
+    {
         shrinker.accused = failure.accused;
         found = shrinker.fail(&model.initial(), members, budget);
     }
     let Some((Failure { accused, longest }, states)) = found else {
         let (operations, accused) = (members.to_vec(), first.accused);
-        return (CounterExample { operations, start: None, accused, states: Vec::new() }, first.longest);
+        return (
+            CounterExample { operations, start: None, accused, states: Vec::new() },
+            first.longest,
+        );
     };
     let end = all[accused].completed().unwrap_or(Time::MAX);
     let (fitted, skipped) = match shrinker.last_fit(&model.initial(), &longest) {
         Some(placed) => (true, &longest[..placed]),
         None => (false, &longest[..]),
     };
-    let start = replay(model, all, model.initial(), skipped).last().unwrap_or_else(|| model.initial());
+    let start =
+        replay(model, all, model.initial(), skipped).last().unwrap_or_else(|| model.initial());
     let gone: HashSet<usize, foldhash::fast::FixedState> = skipped.iter().copied().collect();
-    let kept = members.iter().copied().filter(|i| !gone.contains(i) && all[*i].invoked <= end).collect();
+    let kept =
+        members.iter().copied().filter(|i| !gone.contains(i) && all[*i].invoked <= end).collect();
 
     let budget = Budget { steps_max: TRIAL_STEPS_MAX.min(budget.steps_max), threads: 1, ..*budget };
     let mut work = 0;
@@ -136,12 +147,14 @@ pub(super) fn shrink<M: Model>(
     };
     let mut operations = smallest(kept, &mut |kept| fails_alike(&start, kept));
     let mut start = Some(start).filter(|start| *start != model.initial());
-    // An operation is easier to follow than a state, and often the last change alone leads to that state.
+    // An operation is easier to follow than a state, and often the last change alone leads to that
+    // state.
     if let Some(state) = &start {
         let states: Vec<bool> =
             replay(model, all, model.initial(), skipped).map(|other| other == *state).collect();
         let change = states.iter().rposition(|same| !same).map(|at| skipped[at]);
-        let mut with_change: Vec<usize> = change.into_iter().chain(operations.iter().copied()).collect();
+        let mut with_change: Vec<usize> =
+            change.into_iter().chain(operations.iter().copied()).collect();
         with_change.sort_by_key(|&i| all[i].invoked);
         if fails_alike(&model.initial(), &with_change) {
             (start, operations) =
@@ -170,21 +183,25 @@ fn smallest(mut kept: Vec<usize>, fails: &mut dyn FnMut(&[usize]) -> bool) -> Ve
 }
 
 impl<M: Model> Shrinker<'_, M> {
-    /// How some operations fail from a state, and the states that the accused one meets; `None` if they do not.
+    /// How some operations fail from a state, and the states that the accused one meets; `None` if
+    /// they do not.
     fn fail(
         &self,
         start: &M::State,
         kept: &[usize],
         budget: &Budget<'_>,
     ) -> Option<(Failure, States<M::State>)> {
-        let probe = Probe { model: self.model, start: Mutex::new(start.clone()), met: Mutex::default() };
+        let probe =
+            Probe { model: self.model, start: Mutex::new(start.clone()), met: Mutex::default() };
         let calls: Vec<(&M::Call, bool)> =
             kept.iter().map(|&i| (&self.all[i].call, i == self.accused)).collect();
         let entries = kept.iter().zip(&calls).map(|(&i, call)| {
             let Entry { reply, invoked, completed, .. } = entry::<M>(&self.all[i]);
             Entry { call, reply, invoked, completed }
         });
-        let Search::None { stuck, longest, .. } = search(&probe, &entries.collect::<Vec<_>>(), budget) else {
+        let Search::None { stuck, longest, .. } =
+            search(&probe, &entries.collect::<Vec<_>>(), budget)
+        else {
             return None;
         };
         let longest = longest.into_iter().map(|i| kept[i as usize]).collect();
@@ -195,7 +212,8 @@ impl<M: Model> Shrinker<'_, M> {
     /// After how many operations of an order the accused reply was last possible.
     fn last_fit(&self, start: &M::State, order: &[usize]) -> Option<usize> {
         let accused = &self.all[self.accused];
-        let fits = |state: &M::State| self.model.step(state, &accused.call, accused.reply()).is_some();
+        let fits =
+            |state: &M::State| self.model.step(state, &accused.call, accused.reply()).is_some();
         let states = replay(self.model, self.all, start.clone(), order);
         states.enumerate().filter(|(_, state)| fits(state)).map(|(placed, _)| placed).last()
     }

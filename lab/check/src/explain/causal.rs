@@ -1,7 +1,9 @@
-//! Describes a violation of a level below linearizability, for registers whose reads identify their writes.
+//! Describes a violation of a level below linearizability, for registers whose reads identify their
+//! writes.
 //!
-//! These levels ignore real time, so a sentence may claim only what sessions and reads show. An order that an
-//! algorithm inferred is no fact: in a contradiction the opposite order follows as well.
+//! These levels ignore real time, so a sentence may claim only what sessions and reads show. An
+//! order that an algorithm inferred is no fact: in a contradiction the opposite order follows as
+//! well.
 
 use super::{register, words};
 use crate::history::{History, Operation, Value};
@@ -42,9 +44,11 @@ impl<'a> Past<'a> {
     fn new(history: &'a History, cited: &'a [u32]) -> Past<'a> {
         let mut past = Past { history, cited, causes: vec![0; cited.len()] };
         for later in 0..cited.len() {
-            let direct =
-                |&earlier: &usize| past.in_session(earlier, later) || past.source(later) == Some(earlier);
-            past.causes[later] = (0..cited.len()).filter(direct).fold(0, |bits, earlier| bits | 1 << earlier);
+            let direct = |&earlier: &usize| {
+                past.in_session(earlier, later) || past.source(later) == Some(earlier)
+            };
+            past.causes[later] =
+                (0..cited.len()).filter(direct).fold(0, |bits, earlier| bits | 1 << earlier);
         }
         for through in 0..cited.len() {
             let indirect = past.causes[through];
@@ -78,7 +82,8 @@ impl<'a> Past<'a> {
     }
 
     fn in_session(&self, earlier: usize, later: usize) -> bool {
-        self.cited[earlier] < self.cited[later] && self.of(earlier).process == self.of(later).process
+        self.cited[earlier] < self.cited[later]
+            && self.of(earlier).process == self.of(later).process
     }
 
     fn precedes(&self, earlier: usize, later: usize) -> bool {
@@ -87,19 +92,23 @@ impl<'a> Past<'a> {
 
     fn writers(&self, read: usize) -> impl Iterator<Item = usize> + '_ {
         let (key, value) = (self.of(read).key, self.seen(read));
-        (0..self.cited.len())
-            .filter(move |&i| value.is_some() && (self.of(i).key, self.of(i).value_written()) == (key, value))
+        (0..self.cited.len()).filter(move |&i| {
+            value.is_some() && (self.of(i).key, self.of(i).value_written()) == (key, value)
+        })
     }
 
     /// The write that an operation saw, if only one can be.
     fn source(&self, read: usize) -> Option<usize> {
         let mut writers = self.writers(read);
-        writers.next().filter(|_| writers.next().is_none() && self.seen(read) != Some(self.history.initial))
+        writers
+            .next()
+            .filter(|_| writers.next().is_none() && self.seen(read) != Some(self.history.initial))
     }
 
     /// Whether a write replaced the value that an operation saw.
     fn replaces(&self, write: usize, read: usize) -> bool {
-        let initial = || self.seen(read) == Some(self.history.initial) && self.writers(read).next().is_none();
+        let initial =
+            || self.seen(read) == Some(self.history.initial) && self.writers(read).next().is_none();
         write != read
             && self.of(write).value_written().is_some_and(|value| Some(value) != self.seen(read))
             && self.source(read).map_or_else(initial, |source| self.precedes(source, write))
@@ -107,8 +116,10 @@ impl<'a> Past<'a> {
 
     fn after_own_write(&self, read: usize, write: usize) -> Option<String> {
         (self.in_session(write, read) && self.replaces(write, read)).then(|| {
-            let (the, who) =
-                (words::the(self.history, self.of(write)), words::who(self.history, self.of(write)));
+            let (the, who) = (
+                words::the(self.history, self.of(write)),
+                words::who(self.history, self.of(write)),
+            );
             format!("{} after its own {}", self.did(read), &the[who.len() + "'s ".len()..])
         })
     }
@@ -153,8 +164,9 @@ impl<'a> Past<'a> {
         let value = self.seen(one).filter(|value| Some(*value) == self.seen(other))?;
         let once = self.writers(one).count() + usize::from(value == self.history.initial) == 1;
         let replaces = |i: usize| self.of(i).value_written().is_some_and(|new| new != value);
-        (once && replaces(one) && replaces(other))
-            .then(|| register::both_replaced(self.history, [self.cited[one], self.cited[other]], value))
+        (once && replaces(one) && replaces(other)).then(|| {
+            register::both_replaced(self.history, [self.cited[one], self.cited[other]], value)
+        })
     }
 
     fn own_effect(&self, read: usize, write: usize) -> Option<String> {

@@ -10,7 +10,11 @@ pub(super) struct Description {
 }
 
 impl Description {
-    pub(super) fn new(sentence: String, operations: impl IntoIterator<Item = u32>, cycle: Vec<Edge>) -> Self {
+    pub(super) fn new(
+        sentence: String,
+        operations: impl IntoIterator<Item = u32>,
+        cycle: Vec<Edge>,
+    ) -> Self {
         let mut operations: Vec<u32> = operations.into_iter().collect();
         operations.sort_unstable();
         operations.dedup();

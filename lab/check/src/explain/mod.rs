@@ -1,10 +1,11 @@
 //! Explains why a level fails: the smallest violating part of the history, and a description of it.
 //!
-//! - [`shrink`] reduces a history to the few operations that still violate a level; [`piece`] does so for
-//!   linearizability where only a search could decide it
-//! - `sentence`, with `register` and `set`, finds the operation that is not linearizable; `causal` does so for
-//!   weaker levels
-//! - [`words`] names operations; `summary` turns evidence into one sentence, and this file into a whole explanation
+//! - [`shrink`] reduces a history to the few operations that still violate a level; [`piece`] does
+//!   so for linearizability where only a search could decide it
+//! - `sentence`, with `register` and `set`, finds the operation that is not linearizable; `causal`
+//!   does so for weaker levels
+//! - [`words`] names operations; `summary` turns evidence into one sentence, and this file into a
+//!   whole explanation
 
 mod causal;
 mod description;
@@ -27,7 +28,8 @@ use crate::verdict::{Edge, Evidence, Finding, Level, Report, Verdict, Why};
 /// How many operations and steps are spelt out.
 const LINES_MAX: usize = 24;
 
-/// A finding in words: one line if the level holds or is unknown; the contradiction, the operations and the steps if it is violated.
+/// A finding in words: one line if the level holds or is unknown; the contradiction, the operations
+/// and the steps if it is violated.
 ///
 /// ```
 /// use std::time::Duration;
@@ -44,7 +46,12 @@ pub fn explain(history: &History, finding: &Finding) -> String {
     match &finding.verdict {
         Verdict::Holds(_) => format!("{}: holds ({}).\n", capital(title), finding.algorithm),
         Verdict::Unknown(exhausted) => {
-            format!("{}: unknown ({}): {}.\n", capital(title), exhausted.limit.name(), exhausted.progress)
+            format!(
+                "{}: unknown ({}): {}.\n",
+                capital(title),
+                exhausted.limit.name(),
+                exhausted.progress
+            )
         }
         Verdict::Violated(evidence) => {
             let narrowed = piece::narrowed(history, finding.level, evidence);
@@ -71,7 +78,8 @@ pub fn in_brief(history: &History, report: &Report) -> String {
     if is_transactional(history.model) {
         return transactions::brief(history, report);
     }
-    let strongest = report.findings.iter().find(|finding| matches!(finding.verdict, Verdict::Holds(_)));
+    let strongest =
+        report.findings.iter().find(|finding| matches!(finding.verdict, Verdict::Holds(_)));
     match report.findings.iter().find(|finding| matches!(finding.verdict, Verdict::Violated(_))) {
         Some(Finding { level, verdict: Verdict::Violated(evidence), .. }) => {
             let narrowed = piece::narrowed(history, *level, evidence);
@@ -106,7 +114,8 @@ fn violated(history: &History, level: Level, evidence: &Evidence) -> String {
         _ = writeln!(out, "  ({})", evidence.reason);
     }
     let count = evidence.operations.len();
-    let enough = if evidence.sufficient { "these alone show it" } else { "seen in the whole history" };
+    let enough =
+        if evidence.sufficient { "these alone show it" } else { "seen in the whole history" };
     _ = writeln!(out, "  Operations ({count} of {}; {enough}):", history.operations.len());
     for &i in evidence.operations.iter().take(LINES_MAX) {
         if let Some(operation) = history.operations.get(i as usize) {
@@ -129,7 +138,11 @@ fn violated(history: &History, level: Level, evidence: &Evidence) -> String {
 }
 
 fn line(history: &History, operation: &Operation) -> String {
-    let done = if operation.completed == NEVER { "?".to_string() } else { operation.completed.to_string() };
+    let done = if operation.completed == NEVER {
+        "?".to_string()
+    } else {
+        operation.completed.to_string()
+    };
     let place = match operation.line {
         0 => format!("id {}", operation.id),
         line => format!("id {}, line {line}", operation.id),
@@ -156,13 +169,18 @@ pub fn step(history: &History, edge: &Edge) -> String {
         return transactions::step(history, edge);
     }
     let op = |i: u32| history.operations.get(i as usize);
-    let (Some(before), Some(after)) = (op(edge.before), op(edge.after)) else { return String::new() };
-    let sentence =
-        |operation| format!("{} {}", words::who(history, operation), words::did(history, operation));
+    let (Some(before), Some(after)) = (op(edge.before), op(edge.after)) else {
+        return String::new();
+    };
+    let sentence = |operation| {
+        format!("{} {}", words::who(history, operation), words::did(history, operation))
+    };
     let (first, second) = (words::the(history, before), words::the(history, after));
     match edge.why {
         Why::RealTime => format!("{first} had completed before {second} was called"),
-        Why::Session => format!("{}, and after that {}", sentence(before), words::did(history, after)),
+        Why::Session => {
+            format!("{}, and after that {}", sentence(before), words::did(history, after))
+        }
         Why::ReadsFrom => match after.call {
             Call::Read | Call::Cas { .. } => format!("{} from {first}", sentence(after)),
             _ => format!("{second} saw {first}"),

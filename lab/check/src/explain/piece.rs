@@ -1,12 +1,12 @@
 //! Reduces a history to the smallest part that is still not linearizable.
 //!
-//! [`shrink`](super::shrink) needs reads with a known source. Linearizability can also be decided without (if a
-//! value was written twice), by a search, which by itself only reports how far it got. A violating part proves
-//! that the whole history violates, too, if it keeps the writes that its reads need: a read can always be
-//! removed; a write can be removed if no remaining operation can have read it, because a linearization of the
-//! whole, without it, is one of the rest; and a failed comparison depends on all writes of its key. A read
-//! cannot have seen a write that was certainly overwritten before the read was called. For other models see
-//! `units`.
+//! [`shrink`](super::shrink) needs reads with a known source. Linearizability can also be decided
+//! without (if a value was written twice), by a search, which by itself only reports how far it
+//! got. A violating part proves that the whole history violates, too, if it keeps the writes that
+//! its reads need: a read can always be removed; a write can be removed if no remaining operation
+//! can have read it, because a linearization of the whole, without it, is one of the rest; and a
+//! failed comparison depends on all writes of its key. A read cannot have seen a write that was
+//! certainly overwritten before the read was called. For other models see `units`.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -30,8 +30,8 @@ pub const OPERATIONS_MAX: usize = 20_000;
 /// How many operations all the trial checks together may look at.
 const WORK_MAX: usize = 4_000_000;
 
-/// The evidence against linearizability cut down to a piece that shows it by itself; `None` where it already
-/// is, or cannot be.
+/// The evidence against linearizability cut down to a piece that shows it by itself; `None` where
+/// it already is, or cannot be.
 ///
 /// This costs some hundred checks of ever shorter histories, so it is done only for explanations.
 pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<Evidence> {
@@ -53,10 +53,16 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
         return Some(described);
     }
     let budget = Budget { steps_max: STEPS_MAX, ..Budget::default() };
-    let mut violates = |history: &History| linearizable::check(history, &budget).0.decided() == Some(false);
-    // The search stopped at some operation: what was called after it had completed is most likely not needed.
-    let completions = evidence.operations.iter().filter_map(|&i| history.operations.get(i as usize));
-    let end = completions.filter(|operation| operation.is_ok()).map(|operation| operation.completed).max();
+    let mut violates =
+        |history: &History| linearizable::check(history, &budget).0.decided() == Some(false);
+    // The search stopped at some operation: what was called after it had completed is most likely
+    // not needed.
+    let completions =
+        evidence.operations.iter().filter_map(|&i| history.operations.get(i as usize));
+    let end = completions
+        .filter(|operation| operation.is_ok())
+        .map(|operation| operation.completed)
+        .max();
     let whole = history.restricted(&part);
     let piece = smallest(&whole, end.unwrap_or(Time::MAX), &mut violates)
         .or_else(|| smallest_of_units(&whole, &mut violates))?;
@@ -64,8 +70,8 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
     if let Some(described) = sentence::describe(history, &operations, &part) {
         return Some(described);
     }
-    // What is left may be simple enough for an algorithm that can say more. But what that says of the writes of
-    // a register's piece need not be true of all its writes.
+    // What is left may be simple enough for an algorithm that can say more. But what that says of
+    // the writes of a register's piece need not be true of all its writes.
     let alone = history.restricted(&operations);
     let (operations, reason) = match linearizable::check(&alone, &budget).0 {
         Verdict::Violated(found) if found.sufficient && history.model != ModelKind::Register => {
@@ -82,7 +88,8 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
 /// The operation whose reply is the first that makes a violating history impossible.
 fn first_impossible(history: &History, violates: &mut dyn FnMut(&History) -> bool) -> Option<u32> {
     let of = |i: u32| &history.operations[i as usize];
-    let mut replies: Vec<u32> = (0..history.operations.len() as u32).filter(|&i| of(i).is_ok()).collect();
+    let mut replies: Vec<u32> =
+        (0..history.operations.len() as u32).filter(|&i| of(i).is_ok()).collect();
     replies.sort_by_key(|&i| of(i).completed);
     let counts: Vec<usize> = (1..replies.len()).collect();
     let possible = counts.partition_point(|&count| {
@@ -98,7 +105,10 @@ fn first_impossible(history: &History, violates: &mut dyn FnMut(&History) -> boo
 }
 
 /// The same as [`smallest`] for containers, sets, counters and banks.
-fn smallest_of_units(history: &History, violates: &mut dyn FnMut(&History) -> bool) -> Option<Vec<u32>> {
+fn smallest_of_units(
+    history: &History,
+    violates: &mut dyn FnMut(&History) -> bool,
+) -> Option<Vec<u32>> {
     let mut kept: Vec<u32> = (0..history.operations.len() as u32)
         .filter(|&i| history.operations[i as usize].outcome != Outcome::Failed)
         .collect();
@@ -115,9 +125,9 @@ fn smallest_of_units(history: &History, violates: &mut dyn FnMut(&History) -> bo
     Some(kept)
 }
 
-/// The positions of a smallest violating piece, ascending; `None` where the model is another, the history too long, or the
-/// whole does not violate. `end` is a moment by which the violation has most likely happened: the search begins with what was
-/// called until then, if that violates.
+/// The positions of a smallest violating piece, ascending; `None` where the model is another, the
+/// history too long, or the whole does not violate. `end` is a moment by which the violation has
+/// most likely happened: the search begins with what was called until then, if that violates.
 ///
 /// ```
 /// use synod_check::{brute, explain::piece, generate::Script, history::History, verdict::Level};
@@ -154,14 +164,16 @@ pub fn smallest(
         let operation = &history.operations[**i as usize];
         operation.is_ok() && operation.invoked <= end
     };
-    let mut keep = with_needed_writes(history, &all, all.iter().filter(until_end).copied().collect());
+    let mut keep =
+        with_needed_writes(history, &all, all.iter().filter(until_end).copied().collect());
     if !trial(&keep) {
         keep = all;
     }
     loop {
         let before = keep.len();
         keep = thin(keep, |keep, some| {
-            let rest: Vec<u32> = keep[..some.start].iter().chain(&keep[some.end..]).copied().collect();
+            let rest: Vec<u32> =
+                keep[..some.start].iter().chain(&keep[some.end..]).copied().collect();
             let rest = with_needed_writes(history, keep, rest);
             let is_enough = rest.len() < keep.len() && trial(&rest);
             if is_enough {
@@ -179,16 +191,26 @@ pub fn smallest(
     }
 }
 
-/// The operations called before some moment, if they violate: no answer that is kept may have come after it, for it could depend on the rest.
-fn first_end(history: &History, keep: &[u32], trial: &mut dyn FnMut(&[u32]) -> bool) -> Option<Vec<u32>> {
+/// The operations called before some moment, if they violate: no answer that is kept may have come
+/// after it, for it could depend on the rest.
+fn first_end(
+    history: &History,
+    keep: &[u32],
+    trial: &mut dyn FnMut(&[u32]) -> bool,
+) -> Option<Vec<u32>> {
     let of = |i: u32| &history.operations[i as usize];
-    let mut ends: Vec<Time> =
-        keep.iter().filter(|&&i| of(i).is_ok() && needs(of(i)).is_some()).map(|&i| of(i).completed).collect();
+    let mut ends: Vec<Time> = keep
+        .iter()
+        .filter(|&&i| of(i).is_ok() && needs(of(i)).is_some())
+        .map(|&i| of(i).completed)
+        .collect();
     ends.sort_unstable();
     ends.dedup();
     ends.into_iter().find_map(|end| {
         let before: Vec<u32> = keep.iter().copied().filter(|&i| of(i).invoked <= end).collect();
-        let open = before.iter().any(|&i| of(i).is_ok() && of(i).completed > end && needs(of(i)).is_some());
+        let open = before
+            .iter()
+            .any(|&i| of(i).is_ok() && of(i).completed > end && needs(of(i)).is_some());
         (before.len() < keep.len() && !open && trial(&before)).then_some(before)
     })
 }
@@ -197,7 +219,8 @@ fn first_end(history: &History, keep: &[u32], trial: &mut dyn FnMut(&[u32]) -> b
 fn with_needed_writes(history: &History, present: &[u32], wanted: Vec<u32>) -> Vec<u32> {
     let of = |i: u32| &history.operations[i as usize];
     let barriers = Barriers::of(present.iter().map(|&i| of(i)));
-    let mut writers: HashMap<(u32, Value), Vec<u32>, foldhash::fast::FixedState> = HashMap::default();
+    let mut writers: HashMap<(u32, Value), Vec<u32>, foldhash::fast::FixedState> =
+        HashMap::default();
     let mut of_key: HashMap<u32, Vec<u32>, foldhash::fast::FixedState> = HashMap::default();
     for &i in present {
         if let Some(written) = of(i).value_written() {
@@ -222,7 +245,8 @@ fn with_needed_writes(history: &History, present: &[u32], wanted: Vec<u32>) -> V
                 let readable: Vec<u32> = known.iter().filter(readable).copied().collect();
                 // Where all were overwritten the last of them stays, to show that.
                 let earlier = |write: &u32| of(*write).invoked <= operation.completed;
-                let last = known.iter().copied().filter(earlier).max_by_key(|&write| of(write).completed);
+                let last =
+                    known.iter().copied().filter(earlier).max_by_key(|&write| of(write).completed);
                 if readable.is_empty() { last.into_iter().collect() } else { readable }
             }
         };
@@ -235,14 +259,18 @@ fn with_needed_writes(history: &History, present: &[u32], wanted: Vec<u32>) -> V
 
 /// The moments before which a write must not have completed to be read.
 struct Barriers {
-    /// For each key: the completions of writes that surely happened, ascending, with the latest call among them so far.
+    /// For each key: the completions of writes that surely happened, ascending, with the latest
+    /// call among them so far.
     by_key: HashMap<u32, Vec<(Time, Time)>, foldhash::fast::FixedState>,
 }
 
 impl Barriers {
     fn of<'a>(operations: impl Iterator<Item = &'a Operation>) -> Barriers {
-        let mut by_key: HashMap<u32, Vec<(Time, Time)>, foldhash::fast::FixedState> = HashMap::default();
-        for write in operations.filter(|operation| operation.is_ok() && operation.value_written().is_some()) {
+        let mut by_key: HashMap<u32, Vec<(Time, Time)>, foldhash::fast::FixedState> =
+            HashMap::default();
+        for write in
+            operations.filter(|operation| operation.is_ok() && operation.value_written().is_some())
+        {
             by_key.entry(write.key.0).or_default().push((write.completed, write.invoked));
         }
         for writes in by_key.values_mut() {
@@ -256,7 +284,8 @@ impl Barriers {
         Barriers { by_key }
     }
 
-    /// The latest call of a write that had completed before this operation was called: what completed before that was overwritten.
+    /// The latest call of a write that had completed before this operation was called: what
+    /// completed before that was overwritten.
     fn before(&self, operation: &Operation) -> Time {
         let Some(writes) = self.by_key.get(&operation.key.0) else { return Time::MIN };
         let count = writes.partition_point(|&(completed, _)| completed < operation.invoked);

@@ -1,9 +1,9 @@
 //! Finds the wrong read of a register that is not linearizable, and describes it.
 //!
-//! A stale read also contradicts the correct reads after it, so the patterns are tried from the most to the
-//! least certain: a value that no write explains; a value that a completed write had replaced; a value that only
-//! other reads show to be old. In the last case, if real time does not order the two writes, the side with fewer
-//! reads is accused.
+//! A stale read also contradicts the correct reads after it, so the patterns are tried from the
+//! most to the least certain: a value that no write explains; a value that a completed write had
+//! replaced; a value that only other reads show to be old. In the last case, if real time does not
+//! order the two writes, the side with fewer reads is accused.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -29,7 +29,8 @@ struct Observation {
     source: Option<u32>,
     /// How many writes it can have seen; the initial value counts as one.
     sources: usize,
-    /// If there is only one: the first other operation to complete that saw it. This dates a write that timed out.
+    /// If there is only one: the first other operation to complete that saw it. This dates a write
+    /// that timed out.
     first_seen: Option<u32>,
 }
 
@@ -50,7 +51,9 @@ pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
         .map(|observation| register.unwritten(observation))
         .or_else(|| register.stale(&observations, suspects))
         .or_else(|| observations.iter().find_map(|one| register.replaced_twice(one, &observations)))
-        .or_else(|| observations.iter().find_map(|observation| register.impossible_source(observation)))
+        .or_else(|| {
+            observations.iter().find_map(|observation| register.impossible_source(observation))
+        })
         .or_else(|| suspects.iter().find_map(|&suspect| register.wrongly_refused(suspect)))
 }
 
@@ -68,7 +71,8 @@ pub(super) fn unwritten(history: &History, operation: u32) -> Option<String> {
     let all = 0..history.operations.len() as u32;
     let part: Vec<u32> = all.filter(|&i| history.operations[i as usize].key == key).collect();
     let register = Register { history, part: &part };
-    let observation = register.observations(&[operation]).pop().filter(|found| found.sources == 0)?;
+    let observation =
+        register.observations(&[operation]).pop().filter(|found| found.sources == 0)?;
     Some(register.unwritten(&observation).sentence)
 }
 
@@ -78,10 +82,13 @@ pub(super) fn both_replaced(history: &History, both: [u32; 2], value: Value) -> 
     format!("{}, but {value} was not written again", words::listed(history, &both))
 }
 
-/// The value that an operation certainly saw: a read's result, or what a successful compare-and-set expected.
+/// The value that an operation certainly saw: a read's result, or what a successful compare-and-set
+/// expected.
 pub(super) fn seen(operation: &Operation) -> Option<Value> {
     match (&operation.call, &operation.outcome) {
-        (Call::Cas { expected, .. }, Outcome::Ok(reply)) if *reply != Reply::Flag(false) => Some(*expected),
+        (Call::Cas { expected, .. }, Outcome::Ok(reply)) if *reply != Reply::Flag(false) => {
+            Some(*expected)
+        }
         _ => operation.value_read(),
     }
 }
@@ -122,7 +129,8 @@ impl Register<'_> {
         words::assignment(self.history, self.of(operation).key, value)
     }
 
-    /// A compare-and-set that found another value, although no write can have replaced the expected one.
+    /// A compare-and-set that found another value, although no write can have replaced the expected
+    /// one.
     fn wrongly_refused(&self, cas: u32) -> Option<Description> {
         let (Call::Cas { expected, .. }, Some(Reply::Flag(false))) =
             (&self.of(cas).call, self.of(cas).reply())
@@ -130,8 +138,9 @@ impl Register<'_> {
             return None;
         };
         let write = self.writers(*expected).filter(|&write| self.precedes(write, cas)).last()?;
-        let mut rivals =
-            self.all().filter(|&i| self.of(i).value_written().is_some_and(|value| value != *expected));
+        let mut rivals = self
+            .all()
+            .filter(|&i| self.of(i).value_written().is_some_and(|value| value != *expected));
         rivals.all(|rival| self.precedes(rival, write) || self.precedes(cas, rival)).then(|| {
             let [refusal, cause] = [cas, write].map(|i| words::clause(self.history, i));
             Description::new(
@@ -147,13 +156,22 @@ impl Register<'_> {
         let observation = |&by: &u32| {
             let value = seen(self.of(by))?;
             let (mut source, mut sources) = (None, usize::from(value == self.history.initial));
-            for writer in self.writers(value).filter(|&writer| writer != by && !self.precedes(by, writer)) {
+            for writer in
+                self.writers(value).filter(|&writer| writer != by && !self.precedes(by, writer))
+            {
                 source = source.max(Some((self.of(writer).completed, writer)));
                 sources += 1;
             }
-            let seen_by = self.all().filter(|&i| sources == 1 && i != by && seen(self.of(i)) == Some(value));
+            let seen_by =
+                self.all().filter(|&i| sources == 1 && i != by && seen(self.of(i)) == Some(value));
             let first_seen = seen_by.min_by_key(|&i| self.of(i).completed);
-            Some(Observation { by, value, source: source.map(|(_, writer)| writer), sources, first_seen })
+            Some(Observation {
+                by,
+                value,
+                source: source.map(|(_, writer)| writer),
+                sources,
+                first_seen,
+            })
         };
         let mut observations: Vec<Observation> = suspects.iter().filter_map(observation).collect();
         observations.sort_by_key(|observation| self.of(observation.by).completed);
@@ -179,7 +197,9 @@ impl Register<'_> {
             _ => None,
         });
         let sentence = match (failed, &self.of(by).call) {
-            (Some((i, kind)), Call::Read) => format!("{did}, which only a failed {kind} of {} wrote", who(i)),
+            (Some((i, kind)), Call::Read) => {
+                format!("{did}, which only a failed {kind} of {} wrote", who(i))
+            }
             (None, Call::Read) => format!("{did}, which was never written"),
             _ => format!("{did}, but no other operation wrote {}", self.assignment(by, value)),
         };
@@ -189,19 +209,22 @@ impl Register<'_> {
     fn stale(&self, observations: &[Observation], suspects: &[u32]) -> Option<Description> {
         observations.iter().find_map(|observation| self.overwritten(observation)).or_else(|| {
             let rivals = self.rivals(suspects);
-            let pairs = observations.iter().flat_map(|old| rivals.iter().map(move |rival| (old, rival)));
+            let pairs =
+                observations.iter().flat_map(|old| rivals.iter().map(move |rival| (old, rival)));
             let accusations = pairs.filter_map(|(old, rival)| self.outdated(old, rival));
             accusations.min_by_key(|(doubt, _)| *doubt).map(|(_, description)| description)
         })
     }
 
-    /// The steps by which `newer` comes after every write that an observation can have seen, if it does.
+    /// The steps by which `newer` comes after every write that an observation can have seen, if it
+    /// does.
     fn follows_source(&self, old: &Observation, newer: u32) -> Option<SmallVec<[Edge; 2]>> {
         let Some(source) = old.source else { return Some(SmallVec::new()) };
         if self.precedes(source, newer) {
             return Some(smallvec![edge(source, newer, Why::RealTime)]);
         }
-        let replaces = matches!(self.of(newer).call, Call::Cas { expected, .. } if expected == old.value);
+        let replaces =
+            matches!(self.of(newer).call, Call::Cas { expected, .. } if expected == old.value);
         if replaces && old.sources == 1 && newer != old.by {
             return Some(smallvec![edge(source, newer, Why::ReadsFrom)]);
         }
@@ -231,7 +254,9 @@ impl Register<'_> {
     /// The values that the suspects read or wrote.
     fn rivals(&self, suspects: &[u32]) -> Vec<Rival> {
         let mut rivals: Vec<Rival> = Vec::new();
-        for value in suspects.iter().filter_map(|&i| self.of(i).value_written().or(self.of(i).value_read())) {
+        for value in
+            suspects.iter().filter_map(|&i| self.of(i).value_written().or(self.of(i).value_read()))
+        {
             if rivals.len() < RIVALS_MAX && rivals.iter().all(|rival| rival.value != value) {
                 let shown_by = self.all().filter(|&i| shown(self.of(i)) == Some(value)).collect();
                 rivals.push(Rival { value, writers: self.writers(value).collect(), shown_by });
@@ -240,8 +265,9 @@ impl Register<'_> {
         rivals
     }
 
-    /// A value that reads of a rival show to have been replaced. The accusation comes with its doubt: how many
-    /// replies it declares wrong if real time does not order the writes, and whether it needs two witnesses.
+    /// A value that reads of a rival show to have been replaced. The accusation comes with its
+    /// doubt: how many replies it declares wrong if real time does not order the writes, and
+    /// whether it needs two witnesses.
     fn outdated(&self, old: &Observation, rival: &Rival) -> Option<((usize, bool), Description)> {
         if rival.value == old.value {
             return None;
@@ -249,7 +275,8 @@ impl Register<'_> {
         let earlier = || rival.shown_by.iter().copied().filter(|&i| self.precedes(i, old.by));
         let first = earlier().min_by_key(|&i| self.of(i).completed)?;
         let is_newer = |i: &u32| self.follows_source(old, *i).is_some();
-        // `there` shows that the rival was there before the read, and `newer` that it is the newer value.
+        // `there` shows that the rival was there before the read, and `newer` that it is the newer
+        // value.
         let (there, newer) = match (earlier().find(is_newer), &rival.writers[..]) {
             (Some(both), _) => (both, both),
             (None, [only]) if rival.value != self.history.initial => {
@@ -261,9 +288,10 @@ impl Register<'_> {
         let writer = writers.max_by_key(|&writer| self.of(writer).completed)?;
         let doubt = match rival.writers.iter().all(is_newer) {
             true => 0,
-            false => {
-                self.all().filter(|&i| seen(self.of(i)) == Some(old.value) && self.precedes(first, i)).count()
-            }
+            false => self
+                .all()
+                .filter(|&i| seen(self.of(i)) == Some(old.value) && self.precedes(first, i))
+                .count(),
         };
         let witness = if newer == writer { there } else { newer };
         let shows = words::the(self.history, self.of(witness));
@@ -275,24 +303,36 @@ impl Register<'_> {
     }
 
     /// Two compare-and-sets that both replaced a value which was there only once.
-    fn replaced_twice(&self, one: &Observation, observations: &[Observation]) -> Option<Description> {
+    fn replaced_twice(
+        &self,
+        one: &Observation,
+        observations: &[Observation],
+    ) -> Option<Description> {
         let replaces = |found: &Observation| {
-            found.value == one.value && self.of(found.by).value_written().is_some_and(|new| new != one.value)
+            found.value == one.value
+                && self.of(found.by).value_written().is_some_and(|new| new != one.value)
         };
-        let other =
-            observations.iter().find(|other| replaces(one) && other.by != one.by && replaces(other))?;
+        let other = observations
+            .iter()
+            .find(|other| replaces(one) && other.by != one.by && replaces(other))?;
         if self.writers(one.value).count() + usize::from(one.value == self.history.initial) > 1 {
             return None;
         }
         let sentence = both_replaced(self.history, [one.by, other.by], one.value);
-        Some(Description::new(sentence, one.source.into_iter().chain([one.by, other.by]), Vec::new()))
+        Some(Description::new(
+            sentence,
+            one.source.into_iter().chain([one.by, other.by]),
+            Vec::new(),
+        ))
     }
 
     /// A value that only a compare-and-set can have written, in place of one that did not exist.
     fn impossible_source(&self, observation: &Observation) -> Option<Description> {
-        let (by, source) = (observation.by, observation.source.filter(|_| observation.sources == 1)?);
+        let (by, source) =
+            (observation.by, observation.source.filter(|_| observation.sources == 1)?);
         let Call::Cas { expected, .. } = self.of(source).call else { return None };
-        if expected == self.history.initial || self.writers(expected).any(|writer| !self.precedes(by, writer))
+        if expected == self.history.initial
+            || self.writers(expected).any(|writer| !self.precedes(by, writer))
         {
             return None;
         }

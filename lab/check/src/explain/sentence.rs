@@ -1,18 +1,21 @@
-//! Describes a violation of linearizability in one sentence: "process 1 read 1 after 2 had replaced it".
+//! Describes a violation of linearizability in one sentence: "process 1 read 1 after 2 had replaced
+//! it".
 //!
-//! An algorithm that finds a contradiction knows a few operations that take part in it, but not which of them
-//! is wrong. [`describe`] decides that with all operations of the key, so that the sentence is true of the whole
-//! history. Where no pattern fits, the sentence lists the operations and accuses none.
+//! An algorithm that finds a contradiction knows a few operations that take part in it, but not
+//! which of them is wrong. [`describe`] decides that with all operations of the key, so that the
+//! sentence is true of the whole history. Where no pattern fits, the sentence lists the operations
+//! and accuses none.
 
 use super::description::Description;
 use super::{register, set, words};
 use crate::history::{Call, History, ModelKind, Operation, Reply, Value};
 use crate::verdict::Evidence;
 
-/// Finds the wrong operation among `suspects`, given all operations `part` of their key. `None` if no known
-/// pattern fits.
+/// Finds the wrong operation among `suspects`, given all operations `part` of their key. `None` if
+/// no known pattern fits.
 pub(crate) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Option<Evidence> {
-    let appends = || part.iter().any(|&i| matches!(history.operations[i as usize].call, Call::Append(_)));
+    let appends =
+        || part.iter().any(|&i| matches!(history.operations[i as usize].call, Call::Append(_)));
     let Description { sentence, operations, cycle } = match history.model {
         ModelKind::Register => register::describe(history, suspects, part),
         ModelKind::KeyValue if !appends() => register::stale_read(history, suspects, part),
@@ -33,15 +36,20 @@ pub(crate) fn first_impossible(history: &History, operation: u32) -> String {
     format!("{}, which no order of the operations allows", words::clause(history, operation))
 }
 
-/// An operation that must precede another one by its result, but was called after that one had completed.
+/// An operation that must precede another one by its result, but was called after that one had
+/// completed.
 pub(crate) fn of_order(history: &History, earlier: u32, later: u32) -> String {
     let (late, over) = (&history.operations[earlier as usize], &history.operations[later as usize]);
     let did = words::clause(history, earlier);
     match (&late.call, &over.call) {
-        (Call::Write(_) | Call::Cas { .. }, Call::Read) if read_by(history, over) == late.value_written() => {
+        (Call::Write(_) | Call::Cas { .. }, Call::Read)
+            if read_by(history, over) == late.value_written() =>
+        {
             format!("{} before {did}", words::clause(history, later))
         }
-        (Call::Read, Call::Write(new) | Call::Cas { new, .. }) if read_by(history, late) != Some(*new) => {
+        (Call::Read, Call::Write(new) | Call::Cas { new, .. })
+            if read_by(history, late) != Some(*new) =>
+        {
             format!("{did} after {} had replaced it", words::assignment(history, late.key, *new))
         }
         _ => format!("{did} after {} had completed", words::the(history, over)),

@@ -1,7 +1,7 @@
 //! Finds the wrong read of a set that is not linearizable, and the element that makes it wrong.
 //!
-//! A wrong read also contradicts correct ones. So each read is first compared with the additions and removals,
-//! and only then with other reads.
+//! A wrong read also contradicts correct ones. So each read is first compared with the additions
+//! and removals, and only then with other reads.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -43,10 +43,13 @@ struct Set<'a> {
     elements: HashMap<Value, Element, foldhash::fast::FixedState>,
 }
 
-/// Describes the violation that one of `suspects` shows; `part` are all operations of the set, ascending.
+/// Describes the violation that one of `suspects` shows; `part` are all operations of the set,
+/// ascending.
 pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Option<Description> {
     let read = |&by: &u32| match history.operations[by as usize].reply()? {
-        Reply::Values(members) => Some(Read { by, members, distinct: members.iter().copied().collect() }),
+        Reply::Values(members) => {
+            Some(Read { by, members, distinct: members.iter().copied().collect() })
+        }
         _ => None,
     };
     let reads: Vec<Read<'_>> = suspects.iter().filter_map(read).take(READS_MAX).collect();
@@ -82,9 +85,11 @@ impl<'a> Set<'a> {
                 (_, Outcome::Failed) => {}
                 (Call::Add(_), _) => {
                     element.first_add.get_or_insert(i);
-                    element.acknowledged_add = element.acknowledged_add.or(operation.is_ok().then_some(i));
+                    element.acknowledged_add =
+                        element.acknowledged_add.or(operation.is_ok().then_some(i));
                     let both = element.last_add.into_iter().chain([i]);
-                    element.last_add = both.max_by_key(|&add| history.operations[add as usize].completed);
+                    element.last_add =
+                        both.max_by_key(|&add| history.operations[add as usize].completed);
                 }
                 _ => {
                     element.first_remove.get_or_insert(i);
@@ -110,12 +115,20 @@ impl<'a> Set<'a> {
 
     /// "process 2 read [1 2] with 1".
     fn with(&self, read: &Read<'_>, value: Value) -> String {
-        format!("{} with {}", words::clause(self.history, read.by), words::value(self.history, value))
+        format!(
+            "{} with {}",
+            words::clause(self.history, read.by),
+            words::value(self.history, value)
+        )
     }
 
     /// "process 2 read [2] without 1".
     fn without(&self, read: &Read<'_>, value: Value) -> String {
-        format!("{} without {}", words::clause(self.history, read.by), words::value(self.history, value))
+        format!(
+            "{} without {}",
+            words::clause(self.history, read.by),
+            words::value(self.history, value)
+        )
     }
 
     /// Whether a read lacks an element of which no removal was called in time.
@@ -139,7 +152,9 @@ impl<'a> Set<'a> {
             let element = self.element(value);
             let (why, add) = match (element.first_add, element.failed_add) {
                 (Some(add), _) if !self.precedes(read.by, add) => return None,
-                (Some(add), _) => (format!(" before {}", words::clause(self.history, add)), Some(add)),
+                (Some(add), _) => {
+                    (format!(" before {}", words::clause(self.history, add)), Some(add))
+                }
                 (None, Some(add)) => {
                     let who = words::who(self.history, self.of(add));
                     (format!(", which only a failed operation of {who} added"), Some(add))
@@ -166,9 +181,11 @@ impl<'a> Set<'a> {
 
     /// An element that is absent although its addition had completed.
     fn missing(&self, read: &Read<'_>) -> Option<Description> {
-        let (add, value) = self.first_lacking(read).filter(|&(add, _)| self.precedes(add, read.by))?;
+        let (add, value) =
+            self.first_lacking(read).filter(|&(add, _)| self.precedes(add, read.by))?;
         let who = words::who(self.history, self.of(add));
-        let sentence = format!("{}, which had been added before by {who}", self.without(read, value));
+        let sentence =
+            format!("{}, which had been added before by {who}", self.without(read, value));
         Some(Description::new(sentence, [add, read.by], missed(add, read.by)))
     }
 
@@ -179,7 +196,8 @@ impl<'a> Set<'a> {
             let (add, remove) = (element.last_add?, element.acknowledged_remove?);
             (self.precedes(add, remove) && self.precedes(remove, read.by)).then(|| {
                 let who = words::who(self.history, self.of(remove));
-                let sentence = format!("{}, which had been removed before by {who}", self.with(read, value));
+                let sentence =
+                    format!("{}, which had been removed before by {who}", self.with(read, value));
                 Description::new(sentence, [add, remove, read.by], missed(remove, read.by))
             })
         })
@@ -189,7 +207,10 @@ impl<'a> Set<'a> {
     fn reordered(&self, read: &Read<'_>) -> Option<Description> {
         let (first, lacking) = self.first_lacking(read)?;
         let (second, present) = read.members.iter().find_map(|&value| {
-            self.element(value).first_add.filter(|&add| self.precedes(first, add)).map(|add| (add, value))
+            self.element(value)
+                .first_add
+                .filter(|&add| self.precedes(first, add))
+                .map(|add| (add, value))
         })?;
         let sentence = format!(
             "{} but without {}, although {} before {}",
@@ -212,13 +233,15 @@ impl<'a> Set<'a> {
         self.precedes(earlier.by, later.by).then_some(())?;
         let (value, add) = self.only_in(earlier, later)?;
         let who = words::who(self.history, self.of(earlier.by));
-        let sentence = format!("{}, which had been read before by {who}", self.without(later, value));
+        let sentence =
+            format!("{}, which had been read before by {who}", self.without(later, value));
         Some(Description::new(sentence, [add, earlier.by, later.by], missed(earlier.by, later.by)))
     }
 
     /// Two concurrent reads of which neither can be the earlier one.
     fn forked(&self, one: &Read<'_>, other: &Read<'_>) -> Option<Description> {
-        let ((mine, my_add), (theirs, their_add)) = (self.only_in(one, other)?, self.only_in(other, one)?);
+        let ((mine, my_add), (theirs, their_add)) =
+            (self.only_in(one, other)?, self.only_in(other, one)?);
         let sentence = format!(
             "{} and {}, but each read has the element that the other lacks",
             self.without(one, theirs),

@@ -1,10 +1,10 @@
 //! Reduces a history to the smallest part that still violates a level.
 //!
-//! Removing operations keeps every level that a history satisfies, as long as a read is removed with the write
-//! that it saw: the order that explains the whole explains the rest. So a violating part proves that the whole
-//! violates, and can be reduced freely while it still does. First everything outside the pattern that the
-//! algorithm found is removed; then parts of halving size, until no single operation can be removed (delta
-//! debugging: Zeller and Hildebrandt, 2002).
+//! Removing operations keeps every level that a history satisfies, as long as a read is removed
+//! with the write that it saw: the order that explains the whole explains the rest. So a violating
+//! part proves that the whole violates, and can be reduced freely while it still does. First
+//! everything outside the pattern that the algorithm found is removed; then parts of halving size,
+//! until no single operation can be removed (delta debugging: Zeller and Hildebrandt, 2002).
 
 use crate::causal::order::{Extra, Readers, View, topological};
 use crate::causal::violation::{BadPattern, Step};
@@ -15,7 +15,8 @@ use crate::verdict::{Edge, Evidence};
 /// How many operations all the trial checks together may look at.
 const WORK_MAX: usize = 40_000_000;
 
-/// In a counter-example with more operations, those of unknown outcome get no reader that proves them.
+/// In a counter-example with more operations, those of unknown outcome get no reader that proves
+/// them.
 const WITNESSED_MAX: usize = 100;
 
 /// A counter-example with more operations than this is worth a second attempt from another start.
@@ -49,8 +50,11 @@ pub fn smallest(
         work <= WORK_MAX && violates(&reads_from.restricted(ops))
     };
     let start = reads_from.with_sources(seed);
-    let mut best =
-        if trial(&start) { start } else { window(reads_from, reads_from.ops().collect(), &mut trial) };
+    let mut best = if trial(&start) {
+        start
+    } else {
+        window(reads_from, reads_from.ops().collect(), &mut trial)
+    };
     cut(reads_from, &mut best, &mut trial);
     if best.len() > READABLE_MAX && best.len() < reads_from.len() {
         let mut other = window(reads_from, reads_from.ops().collect(), &mut trial);
@@ -89,7 +93,8 @@ fn cut(reads_from: &ReadsFrom, ops: &mut Vec<Op>, trial: &mut dyn FnMut(&[Op]) -
     }
 }
 
-/// The shortest violating prefix of a topological order, without as many of its first operations as can go.
+/// The shortest violating prefix of a topological order, without as many of its first operations as
+/// can go.
 fn window(reads_from: &ReadsFrom, all: Vec<Op>, trial: &mut dyn FnMut(&[Op]) -> bool) -> Vec<Op> {
     let mut order = Vec::new();
     let readers = Readers::of(reads_from);
@@ -158,7 +163,11 @@ pub(crate) fn evidence(
         found.operations.iter().map(|&op| origin(op)).collect()
     };
     operations.sort_unstable();
-    let edge = |step: &Step| Edge { before: origin(step.before), after: origin(step.after), why: step.why };
+    let edge = |step: &Step| Edge {
+        before: origin(step.before),
+        after: origin(step.after),
+        why: step.why,
+    };
     let mut cycle: Vec<Edge> = found.steps.iter().map(edge).collect();
     for step in found.justification.iter().map(edge) {
         if !cycle.contains(&step) {
@@ -166,7 +175,8 @@ pub(crate) fn evidence(
         }
     }
     let first_key = operations.first().map(|&op| history.operations[op as usize].key);
-    let one_key = |key: &Key| operations.iter().all(|&op| history.operations[op as usize].key == *key);
+    let one_key =
+        |key: &Key| operations.iter().all(|&op| history.operations[op as usize].key == *key);
     Evidence {
         key: first_key.filter(one_key),
         operations,

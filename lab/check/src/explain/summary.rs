@@ -23,7 +23,8 @@ pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String 
     };
     // Judged object by object, or by transactions, the evidence comes with a sentence made for it.
     let by_object = (level == Level::Linearizable && crate::linearizable::is_local(history.model))
-        || (level == Level::Eventual && matches!(history.model, ModelKind::Set | ModelKind::Counter));
+        || (level == Level::Eventual
+            && matches!(history.model, ModelKind::Set | ModelKind::Counter));
     let has_sentence = is_transactional(history.model)
         || Anomaly::of(&evidence.reason).is_some()
         || (by_object && (history.model != ModelKind::Register || names_process(&evidence.reason)));
@@ -41,13 +42,18 @@ fn from_steps(history: &History, level: Level, evidence: &Evidence) -> Option<St
     let op = |i: u32| &history.operations[i as usize];
     match (level, &evidence.operations[..]) {
         (Level::Eventual, [one, other]) => {
-            let last =
-                |op: &Operation| format!("{} last {}", words::who(history, op), words::did(history, op));
-            Some(format!("when all writes had completed, {} and {}", last(op(*one)), last(op(*other))))
+            let last = |op: &Operation| {
+                format!("{} last {}", words::who(history, op), words::did(history, op))
+            };
+            Some(format!(
+                "when all writes had completed, {} and {}",
+                last(op(*one)),
+                last(op(*other))
+            ))
         }
-        (_, cited) if history.model == ModelKind::Register => {
-            Some(causal::describe(history, cited).unwrap_or_else(|| sentence::no_order(history, cited)))
-        }
+        (_, cited) if history.model == ModelKind::Register => Some(
+            causal::describe(history, cited).unwrap_or_else(|| sentence::no_order(history, cited)),
+        ),
         _ => against_time(history, evidence),
     }
 }
@@ -60,8 +66,10 @@ fn against_time(history: &History, evidence: &Evidence) -> Option<String> {
         };
         edge.why != Why::RealTime && evidence.cycle.iter().any(|other| back(&other))
     })?;
-    let (late, early) =
-        (history.operations.get(spite.before as usize)?, history.operations.get(spite.after as usize)?);
+    let (late, early) = (
+        history.operations.get(spite.before as usize)?,
+        history.operations.get(spite.after as usize)?,
+    );
     let did = format!("{} {}", words::who(history, late), words::did(history, late));
     Some(format!("{did} after {} had completed", words::the(history, early)))
 }

@@ -1,10 +1,10 @@
-//! The groups of operations that can be removed from the history of a container, set, counter or bank without
-//! making a possible history impossible.
+//! The groups of operations that can be removed from the history of a container, set, counter or
+//! bank without making a possible history impossible.
 //!
-//! A read, or a take that found nothing, can always be removed. An element can be removed with all its
-//! operations, because a queue, stack or priority queue is the same without it; in a set only if no remaining
-//! read contains it. Operations of unknown outcome that could have taken any element stay. For a counter or
-//! bank only reads can be removed.
+//! A read, or a take that found nothing, can always be removed. An element can be removed with all
+//! its operations, because a queue, stack or priority queue is the same without it; in a set only
+//! if no remaining read contains it. Operations of unknown outcome that could have taken any
+//! element stay. For a counter or bank only reads can be removed.
 
 use std::ops::Range;
 
@@ -18,7 +18,8 @@ pub(super) struct Units {
 }
 
 impl Units {
-    /// The groups of these operations; `None` for models whose operations depend on one another in other ways.
+    /// The groups of these operations; `None` for models whose operations depend on one another in
+    /// other ways.
     pub(super) fn of(history: &History, kept: &[u32]) -> Option<Units> {
         let of = |i: u32| &history.operations[i as usize];
         let elements = match history.model {
@@ -27,11 +28,15 @@ impl Units {
             | ModelKind::Stack
             | ModelKind::PriorityQueue
             | ModelKind::Set => true,
-            ModelKind::Counter | ModelKind::Bank | ModelKind::KeyValue | ModelKind::Versioned => false,
+            ModelKind::Counter | ModelKind::Bank | ModelKind::KeyValue | ModelKind::Versioned => {
+                false
+            }
             _ => return None,
         };
         let shown: HashSet<Value, foldhash::fast::FixedState> = match history.model {
-            ModelKind::Set => kept.iter().filter_map(|&i| of(i).reply()).flat_map(members).copied().collect(),
+            ModelKind::Set => {
+                kept.iter().filter_map(|&i| of(i).reply()).flat_map(members).copied().collect()
+            }
             _ => HashSet::default(),
         };
         let mut groups: Vec<Vec<u32>> = Vec::new();
@@ -71,8 +76,12 @@ impl Units {
     }
 }
 
-/// Tries to do without parts of a list, from halves down to single elements; `spare` takes a part out, or says that it cannot.
-pub(crate) fn thin<T>(mut list: Vec<T>, mut spare: impl FnMut(&mut Vec<T>, Range<usize>) -> bool) -> Vec<T> {
+/// Tries to do without parts of a list, from halves down to single elements; `spare` takes a part
+/// out, or says that it cannot.
+pub(crate) fn thin<T>(
+    mut list: Vec<T>,
+    mut spare: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
+) -> Vec<T> {
     let mut chunk = list.len().div_ceil(2).max(1);
     loop {
         let mut at = 0;

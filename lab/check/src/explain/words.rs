@@ -23,7 +23,8 @@ pub(crate) fn clause(history: &History, position: u32) -> String {
 
 /// Several operations: "process 0 wrote 1, process 1 read 1 and process 2 read nil".
 pub(crate) fn listed(history: &History, positions: &[u32]) -> String {
-    let mut clauses: Vec<String> = positions.iter().take(LISTED_MAX).map(|&i| clause(history, i)).collect();
+    let mut clauses: Vec<String> =
+        positions.iter().take(LISTED_MAX).map(|&i| clause(history, i)).collect();
     if positions.len() > LISTED_MAX {
         clauses.push(format!("{} more", positions.len() - LISTED_MAX));
     }
@@ -54,7 +55,9 @@ pub(crate) fn container_verbs(history: &History) -> (&'static str, &'static str)
 pub fn did(history: &History, operation: &Operation) -> String {
     let value = |value: &Value| short(history.value(*value));
     let is = |value: String| of_key(history, operation.key, &value);
-    let key = |mark: &str| named(history, operation.key).map_or(String::new(), |key| format!(" {mark}{key}"));
+    let key = |mark: &str| {
+        named(history, operation.key).map_or(String::new(), |key| format!(" {mark}{key}"))
+    };
     let (put, take) = container_verbs(history);
     let puts = match history.model {
         ModelKind::Stack => "on ",
@@ -62,10 +65,14 @@ pub fn did(history: &History, operation: &Operation) -> String {
         _ => "in ",
     };
     let what = match (&operation.call, operation.reply()) {
-        (Call::Read, Some(Reply::Values(read))) if history.model == ModelKind::Versioned => match read[..] {
-            [version, read] => format!("read {} (version {})", is(value(&read)), value(&version)),
-            _ => "read".to_string(),
-        },
+        (Call::Read, Some(Reply::Values(read))) if history.model == ModelKind::Versioned => {
+            match read[..] {
+                [version, read] => {
+                    format!("read {} (version {})", is(value(&read)), value(&version))
+                }
+                _ => "read".to_string(),
+            }
+        }
         (Call::Read, Some(reply)) => format!("read {}", is(answer(history, reply))),
         (Call::Read, None) => format!("called read{}", key("")),
         (Call::Write(new), Some(Reply::Number(version))) => {
@@ -75,7 +82,9 @@ pub fn did(history: &History, operation: &Operation) -> String {
         (Call::Cas { expected, new }, Some(Reply::Flag(false))) => {
             format!("failed to replace {} by {}", is(value(expected)), value(new))
         }
-        (Call::Cas { expected, new }, _) => format!("replaced {} by {}", is(value(expected)), value(new)),
+        (Call::Cas { expected, new }, _) => {
+            format!("replaced {} by {}", is(value(expected)), value(new))
+        }
         (Call::Delete, _) => {
             format!("deleted{}", named(history, operation.key).map_or(" it".into(), |_| key("")))
         }
@@ -85,7 +94,9 @@ pub fn did(history: &History, operation: &Operation) -> String {
         (Call::Increment(by), _) => format!("incremented{} by {by}", key("")),
         (Call::Enqueue(new), _) => format!("{put} {}{}", value(new), key(puts)),
         (Call::Dequeue, Some(Reply::Value(Value::NIL))) => format!("found nothing{}", key("in ")),
-        (Call::Dequeue, Some(reply)) => format!("{take} {}{}", answer(history, reply), key("from ")),
+        (Call::Dequeue, Some(reply)) => {
+            format!("{take} {}{}", answer(history, reply), key("from "))
+        }
         (Call::Dequeue, None) => format!("called to take an element{}", key("from ")),
         (Call::Acquire, Some(Reply::Flag(false))) => format!("found{} taken", key("")),
         (Call::Acquire, Some(reply @ Reply::Number(_))) => {
@@ -103,7 +114,9 @@ pub fn did(history: &History, operation: &Operation) -> String {
             history.key(transfer.from),
             history.key(transfer.to)
         ),
-        (Call::Txn(_), Some(Reply::Txn(accesses))) => format!("did {}", accesses_of(history, accesses)),
+        (Call::Txn(_), Some(Reply::Txn(accesses))) => {
+            format!("did {}", accesses_of(history, accesses))
+        }
         (Call::Txn(accesses), _) => format!("did {}", accesses_of(history, accesses)),
         (Call::Etcd(request), reply) => clip(&spell_etcd(history, request, reply)),
     };
@@ -123,7 +136,8 @@ pub(crate) fn named(history: &History, key: Key) -> Option<String> {
     (!only).then(|| self::key(history, key))
 }
 
-/// A key as sentences show it. Text is quoted only if it could be mistaken for something else, such as `"3"`.
+/// A key as sentences show it. Text is quoted only if it could be mistaken for something else, such
+/// as `"3"`.
 pub fn key(history: &History, key: Key) -> String {
     match history.key(key) {
         Datum::Text(text) if is_plain_name(text) => clip(text),
@@ -173,7 +187,8 @@ pub fn the(history: &History, operation: &Operation) -> String {
         }
         (Call::Write(new), _) => format!("{whose} write of {}", is(value(new))),
         (Call::Delete, _) => {
-            let key = named(history, operation.key).map_or(String::new(), |key| format!(" of {key}"));
+            let key =
+                named(history, operation.key).map_or(String::new(), |key| format!(" of {key}"));
             format!("{whose} deletion{key}")
         }
         (Call::Cas { expected, new }, _) => {
@@ -188,7 +203,8 @@ pub fn the(history: &History, operation: &Operation) -> String {
 
 fn answer(history: &History, reply: &Reply) -> String {
     let listed = |values: &[Value]| {
-        let values: Vec<String> = values.iter().take(8).map(|value| short(history.value(*value))).collect();
+        let values: Vec<String> =
+            values.iter().take(8).map(|value| short(history.value(*value))).collect();
         values.join(" ")
     };
     match reply {
@@ -220,9 +236,12 @@ fn accesses_of(history: &History, accesses: &[Access]) -> String {
             AccessKind::Read(None) | AccessKind::ReadList(None) => format!("read {key}"),
             AccessKind::Read(Some(value)) => format!("read {key}={}", short(history.value(*value))),
             AccessKind::Write(value) => format!("write {key}={}", short(history.value(*value))),
-            AccessKind::Append(value) => format!("append {} to {key}", short(history.value(*value))),
+            AccessKind::Append(value) => {
+                format!("append {} to {key}", short(history.value(*value)))
+            }
             AccessKind::ReadList(Some(values)) => {
-                let values: Vec<String> = values.iter().map(|value| quoted(history.value(*value))).collect();
+                let values: Vec<String> =
+                    values.iter().map(|value| quoted(history.value(*value))).collect();
                 format!("read {key}=[{}]", clip(&values.join(" ")))
             }
         }
@@ -261,7 +280,9 @@ fn spell_etcd(history: &History, request: &crate::etcd::Request, reply: Option<&
         _ => "made another request".to_string(),
     };
     match reply {
-        Some(Reply::Etcd(reply)) if reply.revision > 0 => format!("{what} at revision {}", reply.revision),
+        Some(Reply::Etcd(reply)) if reply.revision > 0 => {
+            format!("{what} at revision {}", reply.revision)
+        }
         _ => what,
     }
 }
@@ -282,7 +303,8 @@ pub(crate) fn short(datum: &Datum) -> String {
     }
 }
 
-/// Whether a text is a string. Collections, and numbers that are not 64-bit integers, are stored as text too.
+/// Whether a text is a string. Collections, and numbers that are not 64-bit integers, are stored as
+/// text too.
 fn is_string(text: &str) -> bool {
     let collection = [("[", ']'), ("{", '}'), ("#{", '}')]
         .iter()

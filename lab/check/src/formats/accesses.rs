@@ -1,8 +1,8 @@
-//! Parses the values of operations, among them the accesses of a transaction: `[[:append x 1] [:r x [1]] [:w y 2]]`, as
-//! in Elle and Jepsen.
+//! Parses the values of operations, among them the accesses of a transaction:
+//! `[[:append x 1] [:r x [1]] [:w y 2]]`, as in Elle and Jepsen.
 //!
-//! Accesses have a unique form, so they are parsed at once; only whether a list that was read is a register's value
-//! or the elements appended to a key is decided when all are known.
+//! Accesses have a unique form, so they are parsed at once; only whether a list that was read is a
+//! register's value or the elements appended to a key is decided when all are known.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
@@ -27,7 +27,10 @@ fn of_form(
     accesses
         .iter()
         .map(|access| {
-            let name = access.seq().and_then(|parts| parts.first()?.name()).map(|name| mapping.access(name));
+            let name = access
+                .seq()
+                .and_then(|parts| parts.first()?.name())
+                .map(|name| mapping.access(name));
             let (f, key, value) = match access.seq() {
                 Some([f, key, value]) => (f, key, Some(value)),
                 Some([f, key]) if matches!(name, Some("r" | "read")) => (f, key, None),
@@ -54,9 +57,9 @@ fn of_form(
                     AccessKind::Append(whole(value))
                 }
                 _ => {
-                    return Err(
-                        f.expected("r, w or append; --map NAME=read, write or append declares another name")
-                    );
+                    return Err(f.expected(
+                        "r, w or append; --map NAME=read, write or append declares another name",
+                    ));
                 }
             };
             Ok(Access { key, kind })
@@ -64,8 +67,8 @@ fn of_form(
         .collect()
 }
 
-/// The value of an operation. The accesses of a transaction and a bank transfer have a unique form, and are
-/// parsed at once.
+/// The value of an operation. The accesses of a transaction and a bank transfer have a unique form,
+/// and are parsed at once.
 pub(super) fn value_of(
     builder: &mut Builder,
     survey: &mut Survey,
@@ -88,7 +91,8 @@ pub(super) fn value_of(
         Function::Transfer => {
             let what = "{from, to, amount} for transfer";
             let part = |name: &str| value.get(name).ok_or_else(|| value.expected(what));
-            let amount = part("amount")?.int().ok_or_else(|| value.expected("a whole number as amount"))?;
+            let amount =
+                part("amount")?.int().ok_or_else(|| value.expected("a whole number as amount"))?;
             let (from, to) = (key_name(datum(part("from")?)), key_name(datum(part("to")?)));
             let transfer = Transfer { from: builder.key(from), to: builder.key(to), amount };
             Ok(RawValue::Transfer(Box::new(transfer)))
@@ -110,7 +114,8 @@ pub(super) fn of_raw(builder: &mut Builder, raw: RawValue) -> Result<Box<[Access
             RawValue::List(parts) => parts.into_vec(),
             _ => return Err(WHAT.to_string()),
         };
-        let Ok([RawValue::One(f), RawValue::One(key), value]) = <[RawValue; 3]>::try_from(parts) else {
+        let Ok([RawValue::One(f), RawValue::One(key), value]) = <[RawValue; 3]>::try_from(parts)
+        else {
             return Err(WHAT.to_string());
         };
         let f = builder.history_mut().value(f).to_string();
@@ -155,8 +160,8 @@ pub(super) fn answered(accesses: &mut [Access], model: ModelKind) {
     }
 }
 
-/// Transactions of one access each are plain operations on registers, which more checkers understand.
-/// Returns whether the history was converted.
+/// Transactions of one access each are plain operations on registers, which more checkers
+/// understand. Returns whether the history was converted.
 pub(super) fn as_registers(history: &mut History) -> bool {
     let one = |operation: &Operation| matches!(&operation.call, Call::Txn(accesses) if accesses.len() == 1);
     if history.operations.is_empty() || !history.operations.iter().all(one) {
@@ -165,11 +170,13 @@ pub(super) fn as_registers(history: &mut History) -> bool {
     history.model = ModelKind::Register;
     for operation in &mut history.operations {
         let reply = match &operation.outcome {
-            Outcome::Ok(Reply::Txn(accesses)) => match accesses.first().map(|access| &access.kind) {
-                Some(AccessKind::Read(Some(value))) => Reply::Value(*value),
-                Some(AccessKind::Read(None)) => Reply::Value(Value::NIL),
-                _ => Reply::Done,
-            },
+            Outcome::Ok(Reply::Txn(accesses)) => {
+                match accesses.first().map(|access| &access.kind) {
+                    Some(AccessKind::Read(Some(value))) => Reply::Value(*value),
+                    Some(AccessKind::Read(None)) => Reply::Value(Value::NIL),
+                    _ => Reply::Done,
+                }
+            }
             _ => Reply::Done,
         };
         let Call::Txn(accesses) = &operation.call else { continue };

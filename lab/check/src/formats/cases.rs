@@ -1,8 +1,9 @@
-//! Parses objects with a whole history each: small example histories, and those with brute-force verdicts.
+//! Parses objects with a whole history each: small example histories, and those with brute-force
+//! verdicts.
 //!
-//! `{"id": 0, "initial_value": 0, "ops": [{"process": 0, "f": "write", "key": "x", "value": 1, "start": 1,
-//! "end": 6}, ..]}`. Many may follow one another in one input; each becomes a history of its own, named by its
-//! `name` or `id`.
+//! `{"id": 0, "initial_value": 0, "ops": [{"process": 0, "f": "write", "key": "x", "value": 1,
+//! "start": 1, "end": 6}, ..]}`. Many may follow one another in one input; each becomes a history
+//! of its own, named by its `name` or `id`.
 
 use std::io::BufRead;
 
@@ -43,14 +44,18 @@ fn case(piece: &Piece<'_>, file: &str, how: &ReadPlan<'_>) -> Result<Recording, 
         (None, Some(id)) => format!("{file}#{}", datum(id)),
         (None, None) => file.to_string(),
     };
+    let operations = form
+        .get("ops")
+        .ok_or_else(|| fail(form.expected("\"ops\": the operations of the history")))?;
     let operations =
-        form.get("ops").ok_or_else(|| fail(form.expected("\"ops\": the operations of the history")))?;
-    let operations = operations.seq().ok_or_else(|| fail(operations.expected("an array of operations")))?;
-    let mut lines = Lines::new(Builder::new(name, Format::Cases.name(), ModelKind::Register), how.mapping);
+        operations.seq().ok_or_else(|| fail(operations.expected("an array of operations")))?;
+    let mut lines =
+        Lines::new(Builder::new(name, Format::Cases.name(), ModelKind::Register), how.mapping);
     let (mut at, mut line) = (0, piece.place.line);
     for operation in operations {
         let next = operation.at as usize;
-        line += piece.text.as_bytes()[at..next].iter().filter(|byte| **byte == b'\n').count() as u32;
+        line +=
+            piece.text.as_bytes()[at..next].iter().filter(|byte| **byte == b'\n').count() as u32;
         at = next;
         lines.operation(operation, piece.text, line).map_err(fail)?;
     }

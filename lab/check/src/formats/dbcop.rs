@@ -1,9 +1,9 @@
 //! Parses dbcop's histories: sessions of transactions of reads and writes, without times.
 //!
-//! `{"params": .., "data": [[{"events": [{"write": true, "variable": 0, "value": 1, "success": true}],
-//! "success": true}]]}`, or with events as `{"Write": {"variable": 0, "version": 1}}` in newer versions, which
-//! also write the sessions alone, and as text ([`super::dbcop_text`]). A transaction of one event is a plain
-//! operation; if all are, the history is one of registers.
+//! `{"params": .., "data": [[{"events": [{"write": true, "variable": 0, "value": 1, "success":
+//! true}], "success": true}]]}`, or with events as `{"Write": {"variable": 0, "version": 1}}` in
+//! newer versions, which also write the sessions alone, and as text ([`super::dbcop_text`]). A
+//! transaction of one event is a plain operation; if all are, the history is one of registers.
 
 use std::io::BufRead;
 
@@ -16,7 +16,8 @@ use crate::builder::Builder;
 use crate::history::*;
 use crate::recording::{Recording, Workload};
 
-/// Reads the histories of an input one by one. Sessions alone, without the object around them, make one history.
+/// Reads the histories of an input one by one. Sessions alone, without the object around them, make
+/// one history.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
@@ -97,33 +98,54 @@ impl Sessions {
     ) {
         self.several |= accesses.len() != 1;
         let accesses: Box<[Access]> = accesses.into();
-        let outcome = if committed { Outcome::Ok(Reply::Txn(accesses.clone())) } else { Outcome::Failed };
+        let outcome =
+            if committed { Outcome::Ok(Reply::Txn(accesses.clone())) } else { Outcome::Failed };
         let at = self.count;
         self.count += 1;
         let (call, id) = (Call::Txn(accesses), at as u64);
         let key = Key(0);
-        self.builder.push(Operation { process, key, call, outcome, invoked: at, completed: at, id, line });
+        self.builder.push(Operation {
+            process,
+            key,
+            call,
+            outcome,
+            invoked: at,
+            completed: at,
+            id,
+            line,
+        });
     }
 
     /// An access to a variable; a read of `None` found it as it was at first.
     pub(super) fn access(&mut self, variable: Datum, write: bool, value: Option<Datum>) -> Access {
         let key = self.builder.key(variable);
         let value = self.builder.value(value.unwrap_or(Datum::Nil));
-        Access { key, kind: if write { AccessKind::Write(value) } else { AccessKind::Read(Some(value)) } }
+        Access {
+            key,
+            kind: if write { AccessKind::Write(value) } else { AccessKind::Read(Some(value)) },
+        }
     }
 
     fn session(&mut self, form: &Form<'_>, line: u32) -> Result<(), Malformed> {
         let process = self.begin();
-        for transaction in form.seq().ok_or_else(|| form.expected("a session: an array of transactions"))? {
+        for transaction in
+            form.seq().ok_or_else(|| form.expected("a session: an array of transactions"))?
+        {
             let events = transaction.get("events").unwrap_or(transaction);
-            let events =
-                events.seq().ok_or_else(|| events.expected("a transaction with an array of \"events\""))?;
+            let events = events
+                .seq()
+                .ok_or_else(|| events.expected("a transaction with an array of \"events\""))?;
             let committed = transaction.get("success").or_else(|| transaction.get("committed"));
             let mut accesses = Vec::with_capacity(events.len());
             for event in events {
                 accesses.push(self.event(event)?);
             }
-            self.transaction(process, accesses, committed.and_then(Form::bool) != Some(false), line);
+            self.transaction(
+                process,
+                accesses,
+                committed.and_then(Form::bool) != Some(false),
+                line,
+            );
         }
         Ok(())
     }
@@ -133,7 +155,9 @@ impl Sessions {
         let (write, inner) = match (form.get("Read"), form.get("Write"), form.get("write")) {
             (Some(read), _, _) => (false, read),
             (_, Some(write), _) => (true, write),
-            (_, _, Some(write)) => (write.bool().ok_or_else(|| write.expected("true or false"))?, form),
+            (_, _, Some(write)) => {
+                (write.bool().ok_or_else(|| write.expected("true or false"))?, form)
+            }
             _ => return Err(form.expected(what)),
         };
         let variable = inner.get("variable").ok_or_else(|| form.expected(what))?;
@@ -143,7 +167,10 @@ impl Sessions {
             return Err(form.expected(what));
         }
         if !write && form.get("success").and_then(Form::bool) == Some(false) {
-            return Ok(Access { key: self.builder.key(datum(variable)), kind: AccessKind::Read(None) });
+            return Ok(Access {
+                key: self.builder.key(datum(variable)),
+                kind: AccessKind::Read(None),
+            });
         }
         Ok(self.access(datum(variable), write, value))
     }
@@ -160,7 +187,11 @@ impl Sessions {
             workload = Workload::SingleAccess;
         }
         initial::choose(&mut self.builder, options.initial.as_ref(), None);
-        Recording { workload, initial_declared: options.initial.is_some(), ..self.builder.finish().into() }
+        Recording {
+            workload,
+            initial_declared: options.initial.is_some(),
+            ..self.builder.finish().into()
+        }
     }
 }
 

@@ -1,8 +1,8 @@
-//! Parses dbcop's histories as text, `.hist`: `[x:=1 y:=2] [y==2 x:=3]`, transactions of a session after one
-//! another.
+//! Parses dbcop's histories as text, `.hist`: `[x:=1 y:=2] [y==2 x:=3]`, transactions of a session
+//! after one another.
 //!
-//! `x:=1` writes, `x==1` reads, `x==?` reads the initial value. `[..]!` was not committed. A line of dashes
-//! ends a session, `//` begins a comment.
+//! `x:=1` writes, `x==1` reads, `x==?` reads the initial value. `[..]!` was not committed. A line
+//! of dashes ends a session, `//` begins a comment.
 
 use std::io::BufRead;
 
@@ -16,10 +16,9 @@ use crate::recording::Recording;
 /// Whether an input begins as such a text does.
 pub(super) fn is(head: &[u8]) -> bool {
     let text = String::from_utf8_lossy(&head[..head.len().min(4096)]);
-    let first = text
-        .lines()
-        .map(str::trim)
-        .find(|line| !line.is_empty() && !line.starts_with("//") && !line.bytes().all(|byte| byte == b'-'));
+    let first = text.lines().map(str::trim).find(|line| {
+        !line.is_empty() && !line.starts_with("//") && !line.bytes().all(|byte| byte == b'-')
+    });
     let inner = first.and_then(|line| line.strip_prefix('['));
     let event = inner.map(|inner| inner.trim_start().split([' ', ']']).next().unwrap_or_default());
     event.is_some_and(|event| split(event).is_some())
@@ -33,13 +32,17 @@ fn split(event: &str) -> Option<(&str, bool, &str)> {
         (None, None) => return None,
     };
     let (variable, value) = (&event[..at], &event[at + 2..]);
-    let word =
-        !variable.is_empty() && variable.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
+    let word = !variable.is_empty()
+        && variable.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
     (word && !value.is_empty()).then_some((variable, write, value))
 }
 
 /// Reads the whole input as one history.
-pub(super) fn read(mut input: impl BufRead, name: &str, options: &Options) -> Result<Recording, ImportError> {
+pub(super) fn read(
+    mut input: impl BufRead,
+    name: &str,
+    options: &Options,
+) -> Result<Recording, ImportError> {
     let format = Format::Dbcop.name();
     let mut sessions = Sessions::new(name, format);
     let mut process = sessions.begin();
@@ -52,7 +55,10 @@ pub(super) fn read(mut input: impl BufRead, name: &str, options: &Options) -> Re
             ImportError::new(format, Place { line: number, column: column as u32 + 1 }, expected)
         };
         let read = input.read_until(b'\n', &mut bytes);
-        if read.map_err(|error| ImportError::read(format, Place { line: number, column: 1 }, &error))? == 0 {
+        if read
+            .map_err(|error| ImportError::read(format, Place { line: number, column: 1 }, &error))?
+            == 0
+        {
             break;
         }
         // A comment may be in any encoding.
@@ -73,12 +79,14 @@ pub(super) fn read(mut input: impl BufRead, name: &str, options: &Options) -> Re
             let mut accesses: Vec<Access> = Vec::new();
             for event in text[open + 1..open + close].split_whitespace() {
                 let place = event.as_ptr() as usize - text.as_ptr() as usize;
-                let (variable, write, value) =
-                    split(event).ok_or_else(|| fail(place, "x:=1 (a write), x==1 or x==? (a read)"))?;
+                let (variable, write, value) = split(event)
+                    .ok_or_else(|| fail(place, "x:=1 (a write), x==1 or x==? (a read)"))?;
                 let value = match value {
                     "?" if !write => None,
                     value => {
-                        let number = value.parse().map_err(|_| fail(place, "a whole number as the value"))?;
+                        let number = value
+                            .parse()
+                            .map_err(|_| fail(place, "a whole number as the value"))?;
                         Some(Datum::Int(number))
                     }
                 };

@@ -94,7 +94,9 @@ fn detect_in_brackets(head: &[u8]) -> Result<Format, ImportError> {
     }
     // The keys of the first object; the head may cut it short, so they are looked for as text.
     let text = String::from_utf8_lossy(head);
-    let first = text.split_once('\n').map_or(&*text, |(line, _)| if line.len() > 40 { line } else { &*text });
+    let first = text
+        .split_once('\n')
+        .map_or(&*text, |(line, _)| if line.len() > 40 { line } else { &*text });
     let has = |name: &str| first.contains(&format!("\"{name}\""));
     Ok(if has("ClientId") || (has("Request") && has("Responses")) {
         Format::Robustness

@@ -1,7 +1,8 @@
 //! Drains without a reply: each may have taken any number of elements.
 //!
-//! A completed drain is one take for each element that it took. An incomplete one took an unknown number, but
-//! no more than the elements that went in and never came out; so it becomes that many takes of unknown outcome.
+//! A completed drain is one take for each element that it took. An incomplete one took an unknown
+//! number, but no more than the elements that went in and never came out; so it becomes that many
+//! takes of unknown outcome.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -28,7 +29,11 @@ pub(super) fn spread(history: &mut History, lines: &[u32]) {
         }
     }
     let spread = history.operations.iter().flat_map(|operation| {
-        let count = if open(operation) { inside.get(&operation.key).copied().unwrap_or(1).max(1) } else { 1 };
+        let count = if open(operation) {
+            inside.get(&operation.key).copied().unwrap_or(1).max(1)
+        } else {
+            1
+        };
         std::iter::repeat_n(operation, count).cloned()
     });
     history.operations = spread.collect();

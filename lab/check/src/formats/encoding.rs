@@ -1,14 +1,15 @@
-//! Decodes an input to UTF-8 text, from the encodings that editors, Windows and spreadsheets produce.
+//! Decodes an input to UTF-8 text, from the encodings that editors, Windows and spreadsheets
+//! produce.
 //!
-//! A file may begin with a byte-order mark, be in UTF-16 (with or without one), or have the line ends of old
-//! Macs. Its first bytes show that; a plain file is passed through unchanged. A national code page cannot be
-//! detected, so such text is refused where it occurs, and the message contains the solution.
+//! A file may begin with a byte-order mark, be in UTF-16 (with or without one), or have the line
+//! ends of old Macs. Its first bytes show that; a plain file is passed through unchanged. A
+//! national code page cannot be detected, so such text is refused where it occurs, and the message
+//! contains the solution.
 
 use std::io::{BufRead, Read};
 
 /// What a text that is not UTF-8 is answered with.
-pub(super) const NOT_UTF8: &str =
-    "text in UTF-8 (this looks like a Windows code page: save the file as UTF-8, or run it through iconv)";
+pub(super) const NOT_UTF8: &str = "text in UTF-8 (this looks like a Windows code page: save the file as UTF-8, or run it through iconv)";
 
 /// How a text is written down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,8 @@ impl Encoding {
         match head {
             [0xff, 0xfe, ..] => return Encoding::Utf16Little { mark: 2 },
             [0xfe, 0xff, ..] => return Encoding::Utf16Big { mark: 2 },
-            // A history begins with a letter, digit or bracket, which has a zero byte next to it in UTF-16.
+            // A history begins with a letter, digit or bracket, which has a zero byte next to it in
+            // UTF-16.
             [first, 0, second, 0, ..] if *first != 0 && *second != 0 => {
                 return Encoding::Utf16Little { mark: 0 };
             }
@@ -99,7 +101,8 @@ impl<R: BufRead> Decoded<R> {
     }
 
     fn wide(&mut self, raw: &[u8], unit: fn([u8; 2]) -> u16, end: bool) {
-        let mut units: Vec<u16> = raw.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let mut units: Vec<u16> =
+            raw.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         let mut whole = units.len() * 2;
         if !end && units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
             units.pop();

@@ -44,11 +44,17 @@ pub struct ImportError {
 }
 
 fn shown_begin(begun: &Option<Place>) -> String {
-    begun.map(|at| format!(" (begun at line {}, column {})", at.line, at.column)).unwrap_or_default()
+    begun
+        .map(|at| format!(" (begun at line {}, column {})", at.line, at.column))
+        .unwrap_or_default()
 }
 
 impl ImportError {
-    pub(super) fn new(format: &'static str, place: Place, expected: impl Into<String>) -> ImportError {
+    pub(super) fn new(
+        format: &'static str,
+        place: Place,
+        expected: impl Into<String>,
+    ) -> ImportError {
         ImportError { format, place, expected: expected.into(), begun: None }
     }
 
@@ -65,7 +71,8 @@ impl ImportError {
 /// An error quotes this many characters of the text that was not understood.
 const QUOTED_CHARACTERS: usize = 40;
 
-/// The end of an error: a line of its own that quotes the beginning of the text that was not understood.
+/// The end of an error: a line of its own that quotes the beginning of the text that was not
+/// understood.
 pub(super) fn found(unread: &str) -> String {
     let line = unread.lines().next().unwrap_or_default().trim_end();
     if line.is_empty() {

@@ -1,8 +1,9 @@
 //! Parses operations on etcd's store, and watch streams, in our JSON lines.
 //!
-//! `{"process":1,"start":5,"end":9,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}`. Requests
-//! are named after etcd's: `range`, `put`, `delete`, `txn`, `lease_grant`, `lease_revoke`, `keep_alive`,
-//! `compact`, `other`. Fields that a reply lacks are not checked. `docs/reference/history-format.md` lists every field.
+//! `{"process":1,"start":5,"end":9,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}`.
+//! Requests are named after etcd's: `range`, `put`, `delete`, `txn`, `lease_grant`, `lease_revoke`,
+//! `keep_alive`, `compact`, `other`. Fields that a reply lacks are not checked.
+//! `docs/reference/history-format.md` lists every field.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
@@ -24,16 +25,19 @@ fn value(builder: &mut Builder, map: &Form<'_>) -> Value {
 fn number(map: &Form<'_>, name: &str, default: i64) -> Result<i64, Malformed> {
     match map.get_some(name) {
         None => Ok(default),
-        Some(form) => form.whole().ok_or_else(|| form.expected(format!("a whole number as \"{name}\""))),
+        Some(form) => {
+            form.whole().ok_or_else(|| form.expected(format!("a whole number as \"{name}\"")))
+        }
     }
 }
 
 fn flag(map: &Form<'_>, name: &str) -> Result<Option<bool>, Malformed> {
     match map.get_some(name) {
         None => Ok(None),
-        Some(form) => {
-            form.bool().map(Some).ok_or_else(|| form.expected(format!("true or false as \"{name}\"")))
-        }
+        Some(form) => form
+            .bool()
+            .map(Some)
+            .ok_or_else(|| form.expected(format!("true or false as \"{name}\""))),
     }
 }
 
@@ -69,7 +73,10 @@ fn delete(builder: &mut Builder, map: &Form<'_>) -> Result<DeleteRange, Malforme
 }
 
 /// The one entry of an object like `{"put": {..}}`.
-fn only<'f, 'a>(form: &'f Form<'a>, what: &'static str) -> Result<(&'f str, &'f Form<'a>), Malformed> {
+fn only<'f, 'a>(
+    form: &'f Form<'a>,
+    what: &'static str,
+) -> Result<(&'f str, &'f Form<'a>), Malformed> {
     match form.map() {
         Some([(name, inner)]) => Ok((name.name().unwrap_or_default(), inner)),
         _ => Err(form.expected(what)),
@@ -90,13 +97,18 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
                 .iter()
                 .map(|form| compare(builder, form))
                 .collect::<Result<_, _>>()?,
-            then: list(inner, "then")?.iter().map(|form| txn_op(builder, form)).collect::<Result<_, _>>()?,
+            then: list(inner, "then")?
+                .iter()
+                .map(|form| txn_op(builder, form))
+                .collect::<Result<_, _>>()?,
             otherwise: list(inner, "else")?
                 .iter()
                 .map(|form| txn_op(builder, form))
                 .collect::<Result<_, _>>()?,
         }),
-        "lease_grant" => Request::LeaseGrant { id: number(inner, "id", 0)?, ttl: number(inner, "ttl", 0)? },
+        "lease_grant" => {
+            Request::LeaseGrant { id: number(inner, "id", 0)?, ttl: number(inner, "ttl", 0)? }
+        }
         "lease_revoke" => Request::LeaseRevoke { id: number(inner, "id", 0)? },
         "keep_alive" => Request::LeaseKeepAlive { id: number(inner, "id", 0)? },
         "compact" => Request::Compact { revision: number(inner, "revision", 0)? },
@@ -159,12 +171,17 @@ fn pair(builder: &mut Builder, form: &Form<'_>) -> Result<KeyValue, Malformed> {
 }
 
 fn range_reply(builder: &mut Builder, form: &Form<'_>) -> Result<RangeReply, Malformed> {
-    let pairs = list(form, "pairs")?.iter().map(|form| pair(builder, form)).collect::<Result<_, _>>()?;
+    let pairs =
+        list(form, "pairs")?.iter().map(|form| pair(builder, form)).collect::<Result<_, _>>()?;
     Ok(RangeReply { pairs, count: number(form, "count", UNRECORDED)? })
 }
 
 /// A reply to `request`.
-pub(super) fn reply(builder: &mut Builder, form: &Form<'_>, request: &Request) -> Result<Reply, Malformed> {
+pub(super) fn reply(
+    builder: &mut Builder,
+    form: &Form<'_>,
+    request: &Request,
+) -> Result<Reply, Malformed> {
     fields::check(&fields::REPLY, form)?;
     let revision = number(form, "revision", 0)?;
     if let Some(error) = form.get_some("error") {
@@ -235,14 +252,24 @@ pub(super) fn watch(
     Ok(())
 }
 
-fn response(builder: &mut Builder, times: Times, form: &Form<'_>) -> Result<WatchResponse, Malformed> {
+fn response(
+    builder: &mut Builder,
+    times: Times,
+    form: &Form<'_>,
+) -> Result<WatchResponse, Malformed> {
     let progress = flag(form, "progress")?.unwrap_or(false);
     Ok(WatchResponse {
-        events: list(form, "events")?.iter().map(|form| event(builder, form)).collect::<Result<_, _>>()?,
+        events: list(form, "events")?
+            .iter()
+            .map(|form| event(builder, form))
+            .collect::<Result<_, _>>()?,
         revision: number(form, "revision", 0)?,
         kind: if progress { ResponseKind::Progress } else { ResponseKind::Events },
         time: form.get_some("time").map_or(Ok(0), |time| times.ticks(time, "time"))?,
-        error: form.get_some("error").map(|error| datum(error).to_string().into()).unwrap_or_default(),
+        error: form
+            .get_some("error")
+            .map(|error| datum(error).to_string().into())
+            .unwrap_or_default(),
     })
 }
 

@@ -1,11 +1,13 @@
-//! Parses invocation and completion events: Jepsen's, Knossos' and Elle's EDN, and the same in JSON.
+//! Parses invocation and completion events: Jepsen's, Knossos' and Elle's EDN, and the same in
+//! JSON.
 //!
-//! `{:process 0, :type :invoke, :f :read, :value nil}` ... `{:process 0, :type :ok, :f :read, :value 3}`. The
-//! order of the events is the truth about time; `:time` is used where it agrees. `:fail` did not happen,
-//! `:info` may have. Events of processes that are not clients (`:nemesis`) are skipped. Without `:process` one
-//! operation is answered before the next is called. A history of `:ok` events alone, such as the POPL'17
-//! examples, has no invocations and so no real time: only the order inside each process is kept. The meaning of
-//! the values is decided once all events are known ([`super::reading`]).
+//! `{:process 0, :type :invoke, :f :read, :value nil}` ...
+//! `{:process 0, :type :ok, :f :read, :value 3}`. The order of the events is the truth about time;
+//! `:time` is used where it agrees. `:fail` did not happen, `:info` may have. Events of processes
+//! that are not clients (`:nemesis`) are skipped. Without `:process` one operation is answered
+//! before the next is called. A history of `:ok` events alone, such as the POPL'17 examples, has no
+//! invocations and so no real time: only the order inside each process is kept. The meaning of the
+//! values is decided once all events are known ([`super::reading`]).
 
 use std::io::BufRead;
 
@@ -62,7 +64,12 @@ struct Events<'a> {
 
 impl<'a> Events<'a> {
     fn new(builder: Builder, mapping: &'a Mapping) -> Events<'a> {
-        Events { script: Script::new(builder), fields: Fields::new(&EVENT), mapping, times: Times::default() }
+        Events {
+            script: Script::new(builder),
+            fields: Fields::new(&EVENT),
+            mapping,
+            times: Times::default(),
+        }
     }
 
     /// One event, a form of `text`.
@@ -86,8 +93,9 @@ impl<'a> Events<'a> {
         let function = match map.get_some("f") {
             None => Function::Txn,
             Some(f) => {
-                let name =
-                    f.name().ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
+                let name = f
+                    .name()
+                    .ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
                 self.mapping.function(name).map_err(|expected| f.expected(expected))?
             }
         };
@@ -99,8 +107,11 @@ impl<'a> Events<'a> {
             return Err(map.expected("an operation with f or value"));
         }
         let raw = match value {
-            // What became of the others says the type alone; their values may be anything, also an error.
-            _ if matches!(kind, Kind::Fail | Kind::Info) && self.script.has_calls() => RawValue::Nothing,
+            // What became of the others says the type alone; their values may be anything, also an
+            // error.
+            _ if matches!(kind, Kind::Fail | Kind::Info) && self.script.has_calls() => {
+                RawValue::Nothing
+            }
             None => RawValue::Nothing,
             Some(value) => accesses::value_of(
                 &mut self.script.builder,

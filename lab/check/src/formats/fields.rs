@@ -1,9 +1,9 @@
 //! Checks the field names of operations, to find misspelt ones.
 //!
-//! Histories contain fields that the checker does not need (`:node`, `:error`), which are skipped. But a
-//! misspelt field would be skipped as well, and the operation checked without it: if `end` is called `stop`, a
-//! completed operation has an unknown outcome, which agrees with everything. So a field is refused if it
-//! resembles a missing one.
+//! Histories contain fields that the checker does not need (`:node`, `:error`), which are skipped.
+//! But a misspelt field would be skipped as well, and the operation checked without it: if `end` is
+//! called `stop`, a completed operation has an unknown outcome, which agrees with everything. So a
+//! field is refused if it resembles a missing one.
 
 use super::form::{Form, Malformed};
 
@@ -50,7 +50,9 @@ const HARMLESS: &[&str] = &["time", "index", "error", "node", "line", "link", "p
 
 /// An operation of our own lines.
 pub(super) const OPERATION: Known = Known {
-    names: &["process", "f", "key", "value", "result", "start", "end", "type", "id", "request", "reply"],
+    names: &[
+        "process", "f", "key", "value", "result", "start", "end", "type", "id", "request", "reply",
+    ],
     meant: MEANT,
 };
 
@@ -152,7 +154,8 @@ impl Known {
                 } else {
                     2
                 };
-                distance(&lower, known) <= errors.max(usize::from(known.len() > 2 && lower.len() > 2))
+                distance(&lower, known)
+                    <= errors.max(usize::from(known.len() > 2 && lower.len() > 2))
             };
             self.names.iter().find(close).copied()
         })

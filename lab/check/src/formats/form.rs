@@ -1,10 +1,10 @@
 //! Parses EDN and JSON, the notations of histories, into one kind of tree.
 //!
-//! EDN is Clojure's notation (Jepsen, Knossos, Elle); JSON differs from it, for our purpose, in a few marks
-//! only, so one reader serves both. Trees borrow from the text. Depth is limited, numbers that do not fit are
-//! kept as text, and every form knows where it began, so that an importer can say "line 7, column 12: expected
-//! a process number". Left out: tagged values (the tag is dropped), characters and ratios (kept as text), EDN's
-//! discard of forms inside forms is honoured.
+//! EDN is Clojure's notation (Jepsen, Knossos, Elle); JSON differs from it, for our purpose, in a
+//! few marks only, so one reader serves both. Trees borrow from the text. Depth is limited, numbers
+//! that do not fit are kept as text, and every form knows where it began, so that an importer can
+//! say "line 7, column 12: expected a process number". Left out: tagged values (the tag is
+//! dropped), characters and ratios (kept as text), EDN's discard of forms inside forms is honoured.
 
 use std::borrow::Cow;
 
@@ -161,7 +161,8 @@ struct Reader<'a> {
     at: usize,
     forms: u32,
     notation: Notation,
-    /// The members of all sequences that are open, so that each is allocated once, when its length is known.
+    /// The members of all sequences that are open, so that each is allocated once, when its length
+    /// is known.
     members: Vec<Form<'a>>,
 }
 
@@ -366,16 +367,21 @@ impl<'a> Reader<'a> {
     }
 
     fn hex(&mut self) -> Result<u32, Malformed> {
-        let digits = self.bytes.get(self.at..self.at + 4).and_then(|digits| std::str::from_utf8(digits).ok());
+        let digits = self
+            .bytes
+            .get(self.at..self.at + 4)
+            .and_then(|digits| std::str::from_utf8(digits).ok());
         let unit = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok());
         let unit = unit.ok_or_else(|| self.expected("four hexadecimal digits"))?;
         self.at += 4;
         Ok(unit)
     }
 
-    /// A character from one UTF-16 unit, or two; a lone surrogate becomes the replacement character.
+    /// A character from one UTF-16 unit, or two; a lone surrogate becomes the replacement
+    /// character.
     fn wide(&mut self, unit: u32) -> Result<char, Malformed> {
-        if (0xd800..0xdc00).contains(&unit) && self.bytes.get(self.at..self.at + 2) == Some(b"\\u") {
+        if (0xd800..0xdc00).contains(&unit) && self.bytes.get(self.at..self.at + 2) == Some(b"\\u")
+        {
             self.at += 2;
             let low = self.hex()?;
             let both = 0x10000 + ((unit - 0xd800) << 10) + (low.wrapping_sub(0xdc00) & 0x3ff);
@@ -421,12 +427,17 @@ impl<'a> Reader<'a> {
             _ => {}
         }
         let number = first.is_some_and(|byte| byte.is_ascii_digit())
-            || (matches!(first, Some(b'-' | b'+')) && word.as_bytes().get(1).is_some_and(u8::is_ascii_digit));
+            || (matches!(first, Some(b'-' | b'+'))
+                && word.as_bytes().get(1).is_some_and(u8::is_ascii_digit));
         if number {
             let digits = word.strip_prefix('+').unwrap_or(word);
             // What data frames and spreadsheets write for whole numbers: 3.0.
             let whole = match digits.split_once('.') {
-                Some((whole, zeros)) if !zeros.is_empty() && zeros.bytes().all(|byte| byte == b'0') => whole,
+                Some((whole, zeros))
+                    if !zeros.is_empty() && zeros.bytes().all(|byte| byte == b'0') =>
+                {
+                    whole
+                }
                 _ => digits,
             };
             return Ok(whole.parse().map_or(Kind::Other(word), Kind::Int));
@@ -462,8 +473,10 @@ fn spelt(form: &Form<'_>) -> String {
             format!("[{}]", inner.join(" "))
         }
         Kind::Map(pairs) => {
-            let inner: Vec<String> =
-                pairs.iter().map(|(key, value)| format!("{} {}", spelt(key), spelt(value))).collect();
+            let inner: Vec<String> = pairs
+                .iter()
+                .map(|(key, value)| format!("{} {}", spelt(key), spelt(value)))
+                .collect();
             format!("{{{}}}", inner.join(" "))
         }
         Kind::Text(text) => format!("{text:?}"),

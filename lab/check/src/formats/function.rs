@@ -140,7 +140,9 @@ impl Function {
             ModelKind::Counter => &[Read, Increment, Decrement, Add],
             ModelKind::Queue | ModelKind::Bag => &[Read, Enqueue, Dequeue, Drain],
             ModelKind::Stack => &[Read, Push, Pop, Enqueue, Dequeue, Drain],
-            ModelKind::PriorityQueue => &[Read, Insert, TakeMin, Enqueue, Dequeue, Drain, Add, Push, Pop],
+            ModelKind::PriorityQueue => {
+                &[Read, Insert, TakeMin, Enqueue, Dequeue, Drain, Add, Push, Pop]
+            }
             ModelKind::Mutex => &[Read, Acquire, Release],
             ModelKind::ListAppend => &[Read, Write, Append, Txn],
             ModelKind::TxnRegister => &[Read, Write, Append, Txn],
@@ -161,17 +163,21 @@ pub struct Mapping {
 pub struct MappingError(String);
 
 impl Mapping {
-    /// Reads the operation `name` as `operation`, or skips it if that is `ignore`. Case and a leading colon do not
-    /// matter. A mapped name takes precedence over a built-in one.
+    /// Reads the operation `name` as `operation`, or skips it if that is `ignore`. Case and a
+    /// leading colon do not matter. A mapped name takes precedence over a built-in one.
     pub fn insert(&mut self, name: &str, operation: &str) -> Result<(), MappingError> {
         let bare = |name: &str| name.trim().trim_start_matches(':').to_string();
-        let function = Function::by_name(&bare(operation)).ok_or_else(|| MappingError(operation.into()))?;
+        let function =
+            Function::by_name(&bare(operation)).ok_or_else(|| MappingError(operation.into()))?;
         self.names.insert(0, (bare(name), function));
         Ok(())
     }
 
     fn mapped(&self, name: &str) -> Option<Function> {
-        self.names.iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, function)| *function)
+        self.names
+            .iter()
+            .find(|(own, _)| own.eq_ignore_ascii_case(name))
+            .map(|(_, function)| *function)
     }
 
     /// The function of an operation, if the name is the user's or a known one.

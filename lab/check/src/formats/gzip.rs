@@ -20,10 +20,12 @@ struct Decoder<R>(MultiGzDecoder<R>);
 impl<R: BufRead> Read for Decoder<R> {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         self.0.read(out).map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof | ErrorKind::InvalidInput | ErrorKind::InvalidData => Error::new(
-                ErrorKind::InvalidData,
-                "the gzip data is truncated or corrupt; copy the file again",
-            ),
+            ErrorKind::UnexpectedEof | ErrorKind::InvalidInput | ErrorKind::InvalidData => {
+                Error::new(
+                    ErrorKind::InvalidData,
+                    "the gzip data is truncated or corrupt; copy the file again",
+                )
+            }
             _ => error,
         })
     }

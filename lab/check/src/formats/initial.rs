@@ -1,8 +1,10 @@
-//! Chooses the initial value of registers. The rule depends on the operations only, never on the file format.
+//! Chooses the initial value of registers. The rule depends on the operations only, never on the
+//! file format.
 //!
-//! A register starts with nil, unless the user or the file declares another value. There is one exception, for the
-//! conventions of Knossos (a single register) and of dbcop, PolySI and the literature (no real time): such a history
-//! starts with 0 if it never reads nil, and reads a 0 that may precede every write of 0.
+//! A register starts with nil, unless the user or the file declares another value. There is one
+//! exception, for the conventions of Knossos (a single register) and of dbcop, PolySI and the
+//! literature (no real time): such a history starts with 0 if it never reads nil, and reads a 0
+//! that may precede every write of 0.
 
 use crate::builder::Builder;
 use crate::history::*;
@@ -18,7 +20,8 @@ pub(super) fn choose(builder: &mut Builder, flag: Option<&Datum>, header: Option
     }
     if flag.is_some_and(|initial| *initial != Datum::Nil) && forget_nil_reads(history) {
         builder.warn(WarningKind::Assumption, 0, || {
-            "the register does not start with nil, so reads of nil are ignored, as in Knossos".into()
+            "the register does not start with nil, so reads of nil are ignored, as in Knossos"
+                .into()
         });
         return;
     }
@@ -98,7 +101,9 @@ fn reads(history: &History, i: usize) -> impl Iterator<Item = (Key, Value)> {
 fn writes(history: &History, i: usize) -> impl Iterator<Item = (Key, Value)> {
     let operation = &history.operations[i];
     let accesses = history.accesses(i as u32).iter().filter_map(|access| match access.kind {
-        AccessKind::Write(value) if operation.outcome != Outcome::Failed => Some((access.key, value)),
+        AccessKind::Write(value) if operation.outcome != Outcome::Failed => {
+            Some((access.key, value))
+        }
         _ => None,
     });
     operation.value_written().map(|value| (operation.key, value)).into_iter().chain(accesses)
@@ -111,7 +116,9 @@ fn forget_nil_reads(history: &mut History) -> bool {
         return false;
     }
     let mut found = false;
-    for operation in history.operations.iter_mut().filter(|read| read.value_read() == Some(Value::NIL)) {
+    for operation in
+        history.operations.iter_mut().filter(|read| read.value_read() == Some(Value::NIL))
+    {
         operation.outcome = Outcome::Ok(Reply::Done);
         found = true;
     }

@@ -1,12 +1,13 @@
 //! Parses Jepsen's text log and `history.txt`: one event a line; other lines are skipped.
 //!
-//! `INFO  jepsen.util - 3  :invoke  :cas  [3 0]` is how the log of 2014 has it. Later years put the time, the
-//! thread and other marks before it, `history.txt` has the event alone, and what was wrong stands after the
-//! value. Common to all is a process, what kind of event, the function and the value, with space between. A
-//! spreadsheet that saved the table puts commas or semicolons there, and quotes around values.
+//! `INFO  jepsen.util - 3  :invoke  :cas  [3 0]` is how the log of 2014 has it. Later years put the
+//! time, the thread and other marks before it, `history.txt` has the event alone, and what was
+//! wrong stands after the value. Common to all is a process, what kind of event, the function and
+//! the value, with space between. A spreadsheet that saved the table puts commas or semicolons
+//! there, and quotes around values.
 //!
-//! The logs of etcd that Porcupine is measured with come in this form. A read that timed out failed; a write
-//! that timed out is unknown.
+//! The logs of etcd that Porcupine is measured with come in this form. A read that timed out
+//! failed; a write that timed out is unknown.
 
 use std::io::{BufRead, Read};
 
@@ -64,7 +65,11 @@ pub(super) fn read(
             unlike(text, at + "jepsen.util".len(), number)?;
         }
         if script.len() > 2 * OPERATIONS_MAX {
-            return Err(ImportError::new(NAME, start, format!("at most {OPERATIONS_MAX} operations")));
+            return Err(ImportError::new(
+                NAME,
+                start,
+                format!("at most {OPERATIONS_MAX} operations"),
+            ));
         }
     }
     if script.len() == 0 {
@@ -105,24 +110,29 @@ impl Cells {
             let at = from + found;
             from = at + 1;
             let word = |at: usize| {
-                let end = bytes[at..].iter().position(|byte| is_between(*byte) || byte.is_ascii_whitespace());
+                let end = bytes[at..]
+                    .iter()
+                    .position(|byte| is_between(*byte) || byte.is_ascii_whitespace());
                 at..end.map_or(bytes.len(), |end| at + end)
             };
             let kind = word(at);
             if Kind::by_name(&line[at + 1..kind.end]).is_none() {
                 continue;
             }
-            let next = |at: usize| at + bytes[at..].iter().take_while(|byte| is_between(**byte)).count();
+            let next =
+                |at: usize| at + bytes[at..].iter().take_while(|byte| is_between(**byte)).count();
             let function = word(next(kind.end));
             if bytes.get(function.start) != Some(&b':') {
                 continue;
             }
             let before = bytes[..at].iter().rposition(|byte| !is_between(*byte));
             let end = before.map_or(0, |last| last + 1);
-            let start = bytes[..end].iter().rposition(|byte| is_between(*byte)).map_or(0, |last| last + 1);
+            let start =
+                bytes[..end].iter().rposition(|byte| is_between(*byte)).map_or(0, |last| last + 1);
             let process = &line[start..end];
             let client = process.bytes().next().is_some_and(|byte| byte.is_ascii_digit());
-            // A row of a table whose first cell is no process is an event all the same, and is complained of.
+            // A row of a table whose first cell is no process is an event all the same, and is
+            // complained of.
             let row = bytes[..start].iter().all(|byte| is_between(*byte))
                 && bytes[end..at].iter().any(|byte| matches!(byte, b'\t' | b',' | b';'))
                 && !process.starts_with([':', '{', '[', '(']);
@@ -130,8 +140,8 @@ impl Cells {
                 continue;
             }
             // After the quote that ends the function's cell.
-            let quoted =
-                bytes[..function.start].last() == Some(&b'"') && bytes.get(function.end) == Some(&b'"');
+            let quoted = bytes[..function.start].last() == Some(&b'"')
+                && bytes.get(function.end) == Some(&b'"');
             let after = function.end + usize::from(quoted);
             let gap = &bytes[after..next(after)];
             let table = quoted || gap.iter().any(|byte| matches!(byte, b',' | b';'));
@@ -178,9 +188,12 @@ fn event(
     }
     let process = whole(process).ok_or_else(|| fail(cells.process.start, "a process number"))?;
     let process = script.builder.process(Datum::Int(process));
-    let Some(kind) = Kind::by_name(&text[cells.kind.start + 1..cells.kind.end]) else { return Ok(()) };
+    let Some(kind) = Kind::by_name(&text[cells.kind.start + 1..cells.kind.end]) else {
+        return Ok(());
+    };
     let name = &text[cells.function.start + 1..cells.function.end];
-    let function = mapping.function(name).map_err(|expected| fail(cells.function.start, &expected))?;
+    let function =
+        mapping.function(name).map_err(|expected| fail(cells.function.start, &expected))?;
     if function == Function::Ignore {
         return Ok(());
     }
@@ -197,7 +210,8 @@ fn event(
                 };
                 let form = parse_first(&value, Notation::Edn).map_err(wrong)?;
                 let (builder, survey) = (&mut script.builder, &mut script.survey);
-                accesses::value_of(builder, survey, mapping, function, &form, &value).map_err(wrong)?
+                accesses::value_of(builder, survey, mapping, function, &form, &value)
+                    .map_err(wrong)?
             }
         }
     };
@@ -220,13 +234,16 @@ fn event(
 /// A process's number, also as a spreadsheet writes it: 3.0, 3E+00.
 fn whole(process: &str) -> Option<i64> {
     process.parse().ok().or_else(|| {
-        let number: f64 =
-            process.parse().ok().filter(|_| process.starts_with(|first: char| first.is_ascii_digit()))?;
+        let number: f64 = process
+            .parse()
+            .ok()
+            .filter(|_| process.starts_with(|first: char| first.is_ascii_digit()))?;
         (number.fract() == 0.0 && number < 1e15).then_some(number as i64)
     })
 }
 
-/// Says what is wrong with a line that should be an event, unless it is another message of the same logger.
+/// Says what is wrong with a line that should be an event, unless it is another message of the same
+/// logger.
 fn unlike(text: &str, after: usize, line: u32) -> Result<(), ImportError> {
     let fail = |at: usize, expected: &str| {
         Err(ImportError::new(NAME, Place { line, column: at as u32 + 1 }, expected.to_string()))

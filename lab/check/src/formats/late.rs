@@ -1,9 +1,9 @@
 //! Writes whose value is only in the reply, without a reply.
 //!
-//! Some clients choose the value when they send it, so the call has none and the reply contains it. Without a
-//! reply, only a read can show the value: one that was read and that no other operation wrote came from such a
-//! write. Any of them will do, as long as those that were called first are used first. Values that were never
-//! read get a unique one.
+//! Some clients choose the value when they send it, so the call has none and the reply contains it.
+//! Without a reply, only a read can show the value: one that was read and that no other operation
+//! wrote came from such a write. Any of them will do, as long as those that were called first are
+//! used first. Values that were never read get a unique one.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -35,10 +35,12 @@ pub(super) fn name_values(history: &mut History) {
             (Call::Read, Some(Reply::Values(members))) => members,
             _ => &[],
         };
-        let orphaned =
-            |value: &&Value| **value != history.initial && !written.contains(&(operation.key, **value));
-        orphans
-            .extend(shown.iter().filter(orphaned).map(|value| (operation.completed, operation.key, *value)));
+        let orphaned = |value: &&Value| {
+            **value != history.initial && !written.contains(&(operation.key, **value))
+        };
+        orphans.extend(
+            shown.iter().filter(orphaned).map(|value| (operation.completed, operation.key, *value)),
+        );
     }
     orphans.sort_unstable();
     for (completed, key, value) in orphans {
@@ -46,7 +48,10 @@ pub(super) fn name_values(history: &mut History) {
             continue;
         }
         let Some(writes) = waiting.get_mut(&key) else { continue };
-        if writes.first().is_some_and(|&write| history.operations[write as usize].invoked <= completed) {
+        if writes
+            .first()
+            .is_some_and(|&write| history.operations[write as usize].invoked <= completed)
+        {
             let write = writes.remove(0);
             bring(&mut history.operations[write as usize].call, value);
         }
@@ -61,9 +66,10 @@ pub(super) fn name_values(history: &mut History) {
 /// The value that a call writes, adds or puts in.
 fn brought(call: &Call) -> Option<Value> {
     match call {
-        Call::Write(value) | Call::Add(value) | Call::Enqueue(value) | Call::Cas { new: value, .. } => {
-            Some(*value)
-        }
+        Call::Write(value)
+        | Call::Add(value)
+        | Call::Enqueue(value)
+        | Call::Cas { new: value, .. } => Some(*value),
         _ => None,
     }
 }

@@ -1,14 +1,14 @@
-//! Our own format: JSON lines, one operation each, which stream. `docs/reference/history-format.md` describes it for
-//! people.
+//! Our own format: JSON lines, one operation each, which stream. `docs/reference/history-format.md`
+//! describes it for people.
 //!
-//! `{"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}`: process, function, key, value and times,
-//! and in `type` the outcome: `ok` (the default), `fail`, or `info` (unknown, as is an operation without
-//! `end`). A first line with `"synod":"history"` may name the history, its model and initial value. Operations
-//! on etcd's store carry `request` and `reply` instead of `f` and `value`, and `watch` lines carry recorded
-//! streams ([`super::etcd_lines`]).
+//! `{"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}`: process, function, key,
+//! value and times, and in `type` the outcome: `ok` (the default), `fail`, or `info` (unknown, as
+//! is an operation without `end`). A first line with `"synod":"history"` may name the history, its
+//! model and initial value. Operations on etcd's store carry `request` and `reply` instead of `f`
+//! and `value`, and `watch` lines carry recorded streams ([`super::etcd_lines`]).
 //!
-//! A key has a field of its own here, so a pair is a value like any other. The model is detected once all
-//! operations are known.
+//! A key has a field of its own here, so a pair is a value like any other. The model is detected
+//! once all operations are known.
 
 use std::io::BufRead;
 
@@ -28,7 +28,11 @@ use crate::history::*;
 use crate::recording::Recording;
 
 /// Reads a whole input as one history.
-pub(super) fn read(input: impl BufRead, name: &str, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+pub(super) fn read(
+    input: impl BufRead,
+    name: &str,
+    how: &ReadPlan<'_>,
+) -> Result<Recording, ImportError> {
     let format = Format::Synod.name();
     let mut lines = Lines::new(Builder::new(name, format, ModelKind::Register), how.mapping);
     let mut count = 0usize;
@@ -151,9 +155,13 @@ impl<'a> Lines<'a> {
     fn rescale(&mut self, time: Option<&Form<'_>>) {
         let Some(factor) = time.and_then(|time| self.times.rescale(time)) else { return };
         let history = self.builder.history_mut();
-        let lines =
-            self.pieces.iter_mut().flatten().flat_map(|line| [&mut line.invoked, &mut line.completed]);
-        let requests = history.operations.iter_mut().flat_map(|op| [&mut op.invoked, &mut op.completed]);
+        let lines = self
+            .pieces
+            .iter_mut()
+            .flatten()
+            .flat_map(|line| [&mut line.invoked, &mut line.completed]);
+        let requests =
+            history.operations.iter_mut().flat_map(|op| [&mut op.invoked, &mut op.completed]);
         let responses = history.watches.iter_mut().flat_map(|watch| &mut watch.responses);
         let stored = lines.chain(requests).chain(responses.map(|response| &mut response.time));
         stored.for_each(|time| times::scale(time, factor));
@@ -168,13 +176,19 @@ impl<'a> Lines<'a> {
     }
 
     /// One operation, a form of `text`.
-    pub(super) fn operation(&mut self, map: &Form<'_>, text: &str, line: u32) -> Result<(), Malformed> {
+    pub(super) fn operation(
+        &mut self,
+        map: &Form<'_>,
+        text: &str,
+        line: u32,
+    ) -> Result<(), Malformed> {
         if map.map().is_none() {
             return Err(map.expected("an operation as an object"));
         }
         self.fields.check(map)?;
-        let process =
-            map.get_some("process").ok_or_else(|| map.expected("an operation with a \"process\""))?;
+        let process = map
+            .get_some("process")
+            .ok_or_else(|| map.expected("an operation with a \"process\""))?;
         let process = self.builder.process(datum(process));
         let (start, end) = (map.get_some("start"), map.get_some("end"));
         self.rescale(start);
@@ -186,10 +200,14 @@ impl<'a> Lines<'a> {
         let end = match (kind.and_then(Form::name), kind, ended) {
             (Some("fail"), _, _) => End::Fail,
             (Some("info"), _, _) | (None, None, None) => End::Info,
-            (Some("ok"), _, None) => return Err(map.expected("an \"end\" for an operation of type ok")),
+            (Some("ok"), _, None) => {
+                return Err(map.expected("an \"end\" for an operation of type ok"));
+            }
             (Some("ok"), _, Some(_)) | (None, None, Some(_)) => End::Ok,
             (_, kind, _) => {
-                return Err(kind.unwrap_or(map).expected("\"ok\", \"fail\" or \"info\" as the type"));
+                return Err(kind
+                    .unwrap_or(map)
+                    .expected("\"ok\", \"fail\" or \"info\" as the type"));
             }
         };
         // A failed operation did not happen, so the time of its failure does not matter.
@@ -209,24 +227,42 @@ impl<'a> Lines<'a> {
             let key = only_key(&mut self.builder);
             let call = Call::Etcd(Box::new(request));
             let id = self.builder.id(id);
-            self.builder.push(Operation { process, key, call, outcome, invoked, completed, id, line });
+            self.builder.push(Operation {
+                process,
+                key,
+                call,
+                outcome,
+                invoked,
+                completed,
+                id,
+                line,
+            });
             return Ok(());
         }
-        let f =
-            map.get_some("f").ok_or_else(|| map.expected("an operation with an \"f\" or a \"request\""))?;
-        let name = f.name().ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
+        let f = map
+            .get_some("f")
+            .ok_or_else(|| map.expected("an operation with an \"f\" or a \"request\""))?;
+        let name =
+            f.name().ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
         let function = match self.mapping.function(name).map_err(|expected| f.expected(expected))? {
             Function::Ignore => return Ok(()),
             Function::Echo => {
-                return Err(f.expected("invoke and ok events for echo, which has a value in each of them"));
+                return Err(
+                    f.expected("invoke and ok events for echo, which has a value in each of them")
+                );
             }
             function => function,
         };
         let raw = match map.get("value") {
             None => RawValue::Nothing,
-            Some(value) => {
-                accesses::value_of(&mut self.builder, &mut self.survey, self.mapping, function, value, text)?
-            }
+            Some(value) => accesses::value_of(
+                &mut self.builder,
+                &mut self.survey,
+                self.mapping,
+                function,
+                value,
+                text,
+            )?,
         };
         let needs = matches!(
             function,
@@ -245,14 +281,15 @@ impl<'a> Lines<'a> {
         if raw == RawValue::Nothing && needs {
             return Err(map.expected(format!("a value for {}", function.name())));
         }
-        let result = match map.get_some("result").map(|result| (result, result.bool(), result.int())) {
-            None => Answer::None,
-            Some((_, Some(flag), _)) => Answer::Flag(flag),
-            Some((_, _, Some(number))) => Answer::Number(number),
-            Some((result, ..)) => {
-                return Err(result.expected("true, false or a whole number as \"result\""));
-            }
-        };
+        let result =
+            match map.get_some("result").map(|result| (result, result.bool(), result.int())) {
+                None => Answer::None,
+                Some((_, Some(flag), _)) => Answer::Flag(flag),
+                Some((_, _, Some(number))) => Answer::Number(number),
+                Some((result, ..)) => {
+                    return Err(result.expected("true, false or a whole number as \"result\""));
+                }
+            };
         let key = match map.get_some("key") {
             Some(key) => Some(self.builder.key(datum(key))),
             None => None,
@@ -260,10 +297,19 @@ impl<'a> Lines<'a> {
         if end == End::Ok {
             self.survey.see(self.builder.history_mut(), Stage::Alone, function, &raw);
         } else {
-            self.survey.see(self.builder.history_mut(), Stage::Called, function, &RawValue::Nothing);
+            self.survey.see(
+                self.builder.history_mut(),
+                Stage::Called,
+                function,
+                &RawValue::Nothing,
+            );
         }
         if self.pieces.last().is_none_or(|piece| piece.len() == PIECE_LINES) {
-            self.pieces.push(Vec::with_capacity(if self.pieces.is_empty() { 16 } else { PIECE_LINES }));
+            self.pieces.push(Vec::with_capacity(if self.pieces.is_empty() {
+                16
+            } else {
+                PIECE_LINES
+            }));
         }
         if let Some(piece) = self.pieces.last_mut() {
             piece.push(OperationLine {
@@ -304,7 +350,9 @@ impl<'a> Lines<'a> {
         let mut reading = Reading::of(&self.survey, chosen, false);
         let mut open = Vec::new();
         for line in self.pieces.into_iter().flatten() {
-            open.extend((line.function == Function::Drain && line.end == End::Info).then_some(line.line));
+            open.extend(
+                (line.function == Function::Drain && line.end == End::Info).then_some(line.line),
+            );
             let place = Place { line: line.line, column: 1 };
             play(&mut self.builder, &mut reading, line)
                 .map_err(|expected| ImportError::new(how.format, place, expected))?;
@@ -317,7 +365,8 @@ impl<'a> Lines<'a> {
 
 /// One operation in the reading that fits all.
 fn play(builder: &mut Builder, reading: &mut Reading, line: OperationLine) -> Result<(), Expected> {
-    let OperationLine { process, function, key, raw, result, end, invoked, completed, id, line } = line;
+    let OperationLine { process, function, key, raw, result, end, invoked, completed, id, line } =
+        line;
     let (asked, raw) = match (function.asks(), end) {
         (_, End::Ok) if matches!(function, Function::Txn | Function::Send) => (raw.clone(), raw),
         (true, End::Ok) => (RawValue::Nothing, raw),

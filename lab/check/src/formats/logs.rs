@@ -1,8 +1,9 @@
 //! Parses the operations of Kafka-style logs, as Jepsen and Maelstrom record them.
 //!
-//! A send is invoked with `[[:send key message]]` and completes with `[[:send key [offset message]]]`. A poll is
-//! invoked with `[[:poll]]` and completes with `[[:poll {key [[offset message] ..]}]]`. A transaction has several such
-//! steps. `assign` and `subscribe` list the keys that the process polls from then on.
+//! A send is invoked with `[[:send key message]]` and completes with
+//! `[[:send key [offset message]]]`. A poll is invoked with `[[:poll]]` and completes with
+//! `[[:poll {key [[offset message] ..]}]]`. A transaction has several such steps. `assign` and
+//! `subscribe` list the keys that the process polls from then on.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
@@ -22,13 +23,21 @@ pub(super) fn is_steps(value: &Form<'_>) -> bool {
 }
 
 /// Parses the steps in a form of `text`.
-pub(super) fn steps(builder: &mut Builder, value: &Form<'_>, text: &str) -> Result<Box<[Step]>, Malformed> {
+pub(super) fn steps(
+    builder: &mut Builder,
+    value: &Form<'_>,
+    text: &str,
+) -> Result<Box<[Step]>, Malformed> {
     let mut steps = Vec::new();
     for step in value.seq().ok_or_else(|| value.expected(EXPECTED))? {
-        let (name, rest) = step.seq().and_then(<[_]>::split_first).ok_or_else(|| step.expected(EXPECTED))?;
+        let (name, rest) =
+            step.seq().and_then(<[_]>::split_first).ok_or_else(|| step.expected(EXPECTED))?;
         match (name.name(), rest) {
             (Some("send"), [key, value]) => {
-                steps.push(Step::Send(builder.key(key_name(datum(key))), RawValue::of(builder, value, text)));
+                steps.push(Step::Send(
+                    builder.key(key_name(datum(key))),
+                    RawValue::of(builder, value, text),
+                ));
             }
             (Some("poll"), [] | [Form { kind: Kind::Nil, .. }]) => steps.push(Step::BarePoll),
             (Some("poll"), [polled]) => {
@@ -60,8 +69,13 @@ fn polled_records(
     form.seq().ok_or_else(|| form.expected(EXPECTED))?.iter().map(record).collect()
 }
 
-/// The invocation of an operation. An assignment is a list of reads without a result until [`take_assignments`].
-pub(super) fn call(builder: &mut Builder, function: Function, raw: RawValue) -> Result<Call, Expected> {
+/// The invocation of an operation. An assignment is a list of reads without a result until
+/// [`take_assignments`].
+pub(super) fn call(
+    builder: &mut Builder,
+    function: Function,
+    raw: RawValue,
+) -> Result<Call, Expected> {
     if matches!(function, Function::Assign | Function::Subscribe) {
         let keys = raw.into_members(builder).ok_or("a list of keys")?;
         let access = |key: &Value| {
@@ -103,16 +117,18 @@ pub(super) fn reply(
                 let message = message.into_value(builder);
                 sends.push(Access { key, kind: AccessKind::Append(message) });
                 match *builder.history_mut().value(offset) {
-                    Datum::Int(offset) => {
-                        Access { key, kind: AccessKind::Append(log.record(builder, offset, message)) }
-                    }
+                    Datum::Int(offset) => Access {
+                        key,
+                        kind: AccessKind::Append(log.record(builder, offset, message)),
+                    },
                     Datum::Nil => continue,
                     _ => return Err(missing.into()),
                 }
             }
             Step::BarePoll => continue,
             Step::Poll(key, records) => {
-                let records = records.iter().map(|&(offset, message)| log.record(builder, offset, message));
+                let records =
+                    records.iter().map(|&(offset, message)| log.record(builder, offset, message));
                 Access { key, kind: AccessKind::ReadList(Some(records.collect())) }
             }
         });
@@ -129,7 +145,11 @@ pub(super) fn take_assignments(history: &mut History, log: &mut Log) {
         }
         if operation.outcome != Outcome::Failed {
             let keys = accesses.iter().map(|access| access.key).collect();
-            log.assignments.push(Assignment { process: operation.process, invoked: operation.invoked, keys });
+            log.assignments.push(Assignment {
+                process: operation.process,
+                invoked: operation.invoked,
+                keys,
+            });
         }
         false
     });

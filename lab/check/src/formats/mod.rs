@@ -13,8 +13,9 @@
 //! | `textbook` | a line for each process, a notation of [`Format::Cases`] | `P1: write(x,4) -> read(y,0)` |
 //!
 //! Any of them may be compressed with gzip.
-//! Inputs are streamed: memory is bounded by the operations themselves, a form's length and [`OPERATIONS_MAX`].
-//! Every error in an input becomes an [`ImportError`] with line, column and what was expected, never a panic.
+//! Inputs are streamed: memory is bounded by the operations themselves, a form's length and
+//! [`OPERATIONS_MAX`]. Every error in an input becomes an [`ImportError`] with line, column and
+//! what was expected, never a panic.
 
 mod accesses;
 mod cases;
@@ -68,8 +69,8 @@ pub use robustness::Robustness;
 
 /// Reads all histories of an input and hands them to `sink` one by one.
 ///
-/// `name` is what to call the first one that brings no name of its own. Logs and echo workloads are refused, because
-/// they have no [`ModelKind`](crate::history::ModelKind); [`Reader`] reads them.
+/// `name` is what to call the first one that brings no name of its own. Logs and echo workloads are
+/// refused, because they have no [`ModelKind`](crate::history::ModelKind); [`Reader`] reads them.
 pub fn read(
     input: impl BufRead,
     name: &str,
@@ -130,7 +131,8 @@ impl Reader {
         Ok(all)
     }
 
-    /// Passes the histories of an input to `sink` one by one. `name` is used for those that have none.
+    /// Passes the histories of an input to `sink` one by one. `name` is used for those that have
+    /// none.
     pub fn read(
         &self,
         input: impl BufRead,
@@ -166,12 +168,15 @@ impl Reader {
             Some(format) => format,
             None => detect(&head)?,
         };
-        let how = ReadPlan { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
+        let how =
+            ReadPlan { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
         let is_hist = format == Format::Dbcop && dbcop_text::is(&head);
         let is_textbook = format == Format::Cases && !textbook::is_json(&head);
         let is_plume = format == Format::Dbcop && plume::is(&head);
-        // The parsers ask for their buffer very often, which must not cost a dynamic call each time.
-        let input = std::io::BufReader::with_capacity(HEAD_BYTES, std::io::Cursor::new(head).chain(rest));
+        // The parsers ask for their buffer very often, which must not cost a dynamic call each
+        // time.
+        let input =
+            std::io::BufReader::with_capacity(HEAD_BYTES, std::io::Cursor::new(head).chain(rest));
         match format {
             Format::Edn => events::read(input, Notation::Edn, name, &how).map(sink),
             Format::Events => events::read(input, Notation::Json, name, &how).map(sink),
@@ -201,7 +206,11 @@ fn head_of(input: impl Read) -> Result<Vec<u8>, ImportError> {
 }
 
 /// Reads all histories of an input into memory; for small inputs and tests.
-pub fn read_all(input: impl BufRead, name: &str, options: &Options) -> Result<Vec<History>, ImportError> {
+pub fn read_all(
+    input: impl BufRead,
+    name: &str,
+    options: &Options,
+) -> Result<Vec<History>, ImportError> {
     let mut all = Vec::new();
     read(input, name, options, &mut |history| all.push(history))?;
     Ok(all)

@@ -21,7 +21,8 @@ pub enum Format {
     Cases,
     /// etcd robustness' reports.
     Robustness,
-    /// Sessions of transactions without times: dbcop's JSON and text, and the text of PolySI and Plume.
+    /// Sessions of transactions without times: dbcop's JSON and text, and the text of PolySI and
+    /// Plume.
     Dbcop,
 }
 

@@ -1,7 +1,9 @@
-//! Parses the forms of a long input on several threads, and hands them on in the order of the input.
+//! Parses the forms of a long input on several threads, and hands them on in the order of the
+//! input.
 //!
-//! The calling thread splits the input into batches of forms. Workers parse them; whichever has the next batch
-//! in order hands its forms on, while the others parse. An input that fits into one batch needs no other thread.
+//! The calling thread splits the input into batches of forms. Workers parse them; whichever has the
+//! next batch in order hands its forms on, while the others parse. An input that fits into one
+//! batch needs no other thread.
 
 use std::io::BufRead;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +32,10 @@ struct Batch {
 
 impl Batch {
     /// The next forms of the input; the error that ends them, if one does.
-    fn next(number: u64, splitter: &mut Splitter<impl BufRead>) -> (Batch, Result<(), ImportError>) {
+    fn next(
+        number: u64,
+        splitter: &mut Splitter<impl BufRead>,
+    ) -> (Batch, Result<(), ImportError>) {
         let mut batch = Batch { number, ..Batch::default() };
         while batch.text.len() < BATCH_BYTES {
             match splitter.next_piece() {
@@ -61,7 +66,11 @@ impl Batch {
 }
 
 /// Parses a piece's form; an error says where in the input it is.
-fn parsed<'a>(piece: &Piece<'a>, notation: Notation, format: &'static str) -> Result<Form<'a>, ImportError> {
+fn parsed<'a>(
+    piece: &Piece<'a>,
+    notation: Notation,
+    format: &'static str,
+) -> Result<Form<'a>, ImportError> {
     parse(piece.text, notation).map_err(|malformed| piece.error(format, malformed))
 }
 
@@ -151,7 +160,8 @@ impl<F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>> Turns<F> {
                 return;
             }
             for (piece, form) in batch.pieces().zip(&forms) {
-                let taken = form.as_ref().map_err(Clone::clone).and_then(|form| (turn.take)(&piece, form));
+                let taken =
+                    form.as_ref().map_err(Clone::clone).and_then(|form| (turn.take)(&piece, form));
                 if let Err(error) = taken {
                     turn.error = Some(error);
                     self.stop();

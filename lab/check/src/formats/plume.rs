@@ -1,8 +1,9 @@
-//! Parses the text format of PolySI, Plume and IsoVista: one access a line, `r(key,value,session,transaction)` or
-//! `w(key,value,session,transaction)`.
+//! Parses the text format of PolySI, Plume and IsoVista: one access a line,
+//! `r(key,value,session,transaction)` or `w(key,value,session,transaction)`.
 //!
-//! The lines of different transactions may be interleaved. A session runs its transactions in the order of their
-//! first lines. Transaction -1 marks the accesses of aborted transactions. There are no times.
+//! The lines of different transactions may be interleaved. A session runs its transactions in the
+//! order of their first lines. Transaction -1 marks the accesses of aborted transactions. There are
+//! no times.
 
 use std::io::{BufRead, Read};
 
@@ -16,8 +17,7 @@ use crate::recording::Recording;
 
 const NAME: &str = "plume";
 
-const EXPECTED: &str =
-    "an access r(key,value,session,transaction) or w(key,value,session,transaction), with four integers";
+const EXPECTED: &str = "an access r(key,value,session,transaction) or w(key,value,session,transaction), with four integers";
 
 /// Longer lines are refused; an access needs less than 100 bytes.
 const LONGEST_LINE: u64 = 1 << 16;
@@ -61,7 +61,11 @@ struct Transaction {
 }
 
 /// Reads the whole input as one history.
-pub(super) fn read(mut input: impl BufRead, name: &str, options: &Options) -> Result<Recording, ImportError> {
+pub(super) fn read(
+    mut input: impl BufRead,
+    name: &str,
+    options: &Options,
+) -> Result<Recording, ImportError> {
     let mut sessions = Sessions::new(name, NAME);
     let mut transactions: Vec<Transaction> = Vec::new();
     let mut positions: HashMap<(i64, i64), usize, foldhash::fast::FixedState> = HashMap::default();
@@ -82,12 +86,25 @@ pub(super) fn read(mut input: impl BufRead, name: &str, options: &Options) -> Re
         let next = transactions.len();
         let at = if id == ABORTED { next } else { *positions.entry((session, id)).or_insert(next) };
         if at == OPERATIONS_MAX {
-            return Err(ImportError::new(NAME, place, format!("at most {OPERATIONS_MAX} operations")));
+            return Err(ImportError::new(
+                NAME,
+                place,
+                format!("at most {OPERATIONS_MAX} operations"),
+            ));
         }
         if at == next {
-            transactions.push(Transaction { session, committed: id != ABORTED, accesses: Vec::new(), line });
+            transactions.push(Transaction {
+                session,
+                committed: id != ABORTED,
+                accesses: Vec::new(),
+                line,
+            });
         }
-        transactions[at].accesses.push(sessions.access(Datum::Int(key), write, Some(Datum::Int(value))));
+        transactions[at].accesses.push(sessions.access(
+            Datum::Int(key),
+            write,
+            Some(Datum::Int(value)),
+        ));
     }
     for Transaction { session, committed, accesses, line } in transactions {
         let process = sessions.numbered(session);

@@ -1,8 +1,8 @@
 //! A value as written in the input, before the whole history determines its meaning.
 //!
-//! `[7 1]` may be the element 1 of the queue 7, a pair that is a value by itself, a set's two members, or a
-//! value with its version. So values are kept in their original structure, at the cost of a few words each, and
-//! [`super::reading`] converts them once it has decided.
+//! `[7 1]` may be the element 1 of the queue 7, a pair that is a value by itself, a set's two
+//! members, or a value with its version. So values are kept in their original structure, at the
+//! cost of a few words each, and [`super::reading`] converts them once it has decided.
 
 use super::form::{Form, Kind, datum};
 use crate::builder::Builder;
@@ -50,17 +50,19 @@ impl RawValue {
         match &form.kind {
             Kind::Seq(members) => {
                 let set = text.as_bytes().get(form.at as usize) == Some(&b'{');
-                let flat = members.iter().all(|member| !matches!(member.kind, Kind::Seq(_) | Kind::Map(_)));
+                let flat = members
+                    .iter()
+                    .all(|member| !matches!(member.kind, Kind::Seq(_) | Kind::Map(_)));
                 match (&members[..], set, flat) {
                     ([one, other], false, true) => {
                         RawValue::Pair(builder.value(datum(one)), builder.value(datum(other)))
                     }
-                    (_, false, true) => {
-                        RawValue::Values(members.iter().map(|member| builder.value(datum(member))).collect())
-                    }
-                    (_, true, true) => {
-                        RawValue::Set(members.iter().map(|member| builder.value(datum(member))).collect())
-                    }
+                    (_, false, true) => RawValue::Values(
+                        members.iter().map(|member| builder.value(datum(member))).collect(),
+                    ),
+                    (_, true, true) => RawValue::Set(
+                        members.iter().map(|member| builder.value(datum(member))).collect(),
+                    ),
                     (_, false, false) => RawValue::List(
                         members.iter().map(|member| RawValue::of(builder, member, text)).collect(),
                     ),
@@ -122,9 +124,9 @@ impl RawValue {
             RawValue::Nothing | RawValue::One(Value::NIL) => Some(Box::default()),
             RawValue::Pair(one, other) => Some(Box::new([one, other])),
             RawValue::Values(members) | RawValue::Set(members) => Some(members),
-            RawValue::List(members) => {
-                Some(members.into_vec().into_iter().map(|member| member.into_value(builder)).collect())
-            }
+            RawValue::List(members) => Some(
+                members.into_vec().into_iter().map(|member| member.into_value(builder)).collect(),
+            ),
             RawValue::One(_)
             | RawValue::Map(_)
             | RawValue::Accesses(_)
@@ -137,7 +139,9 @@ impl RawValue {
     fn spelt(&self, builder: &mut Builder) -> String {
         let history = builder.history_mut();
         let datum = |value: &Value| match history.value(*value) {
-            Datum::Text(text) if text.starts_with(['[', '{', '#']) || is_word(text) => text.to_string(),
+            Datum::Text(text) if text.starts_with(['[', '{', '#']) || is_word(text) => {
+                text.to_string()
+            }
             Datum::Text(text) => format!("{text:?}"),
             other => other.to_string(),
         };
@@ -155,7 +159,8 @@ impl RawValue {
                 format!("#{{{}}}", members.join(" "))
             }
             RawValue::List(members) => {
-                let members: Vec<String> = members.iter().map(|member| member.spelt(builder)).collect();
+                let members: Vec<String> =
+                    members.iter().map(|member| member.spelt(builder)).collect();
                 format!("[{}]", members.join(" "))
             }
             RawValue::Map(pairs) => {
@@ -166,7 +171,9 @@ impl RawValue {
                 pairs.sort_unstable();
                 format!("{{{}}}", pairs.join(", "))
             }
-            RawValue::Accesses(_) | RawValue::Transfer(_) | RawValue::Steps(_) => "an operation".into(),
+            RawValue::Accesses(_) | RawValue::Transfer(_) | RawValue::Steps(_) => {
+                "an operation".into()
+            }
         }
     }
 }
@@ -178,12 +185,15 @@ fn is_word(text: &str) -> bool {
         && !matches!(text, "nil" | "null" | "true" | "false")
 }
 
-/// The name of an account or a log. These are also keys of maps, which JSON can only write as strings, so `"7"` is 7.
+/// The name of an account or a log. These are also keys of maps, which JSON can only write as
+/// strings, so `"7"` is 7.
 pub(super) fn key_name(name: Datum) -> Datum {
     match &name {
-        Datum::Text(text) => {
-            text.parse().ok().filter(|number: &i64| number.to_string() == **text).map_or(name, Datum::Int)
-        }
+        Datum::Text(text) => text
+            .parse()
+            .ok()
+            .filter(|number: &i64| number.to_string() == **text)
+            .map_or(name, Datum::Int),
         _ => name,
     }
 }

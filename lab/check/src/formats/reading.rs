@@ -1,8 +1,8 @@
 //! Interprets a whole history: its model, and the meaning of its values.
 //!
-//! [`Survey`] collects all names and values. From it follows one [`Reading`], which converts each operation to
-//! a [`Call`] and a [`Reply`]. Operations that do not belong to the model are refused by name, because a
-//! verdict about them would be meaningless.
+//! [`Survey`] collects all names and values. From it follows one [`Reading`], which converts each
+//! operation to a [`Call`] and a [`Reply`]. Operations that do not belong to the model are refused
+//! by name, because a verdict about them would be meaningless.
 
 use super::error::Expected;
 use super::function::Function;
@@ -43,7 +43,9 @@ impl Reading {
                 (Workload::Log(Log::new(survey.has(Function::Subscribe))), ModelKind::ListAppend)
             }
             None if survey.has(Function::Echo) => (Workload::Echo, ModelKind::Register),
-            None | Some(ModelKind::Set) if survey.has_only(Function::Generate) => (Workload::UniqueIds, told),
+            None | Some(ModelKind::Set) if survey.has_only(Function::Generate) => {
+                (Workload::UniqueIds, told)
+            }
             _ => (Workload::Model, told),
         };
         Reading {
@@ -77,7 +79,9 @@ impl Reading {
                 });
                 Ok((key, inner))
             }
-            Err(RawValue::Nothing | RawValue::One(Value::NIL)) => Ok((only_key(builder), RawValue::Nothing)),
+            Err(RawValue::Nothing | RawValue::One(Value::NIL)) => {
+                Ok((only_key(builder), RawValue::Nothing))
+            }
             Err(_) => Err("a value [key value], as the others of this history are".into()),
         }
     }
@@ -104,7 +108,9 @@ impl Reading {
             Workload::Echo if function == Function::Echo => {
                 return Ok((only_key(builder), Call::Write(raw.into_value(builder))));
             }
-            Workload::Echo => return Err(format!("only echo operations instead of {}", function.name())),
+            Workload::Echo => {
+                return Err(format!("only echo operations instead of {}", function.name()));
+            }
             _ => {}
         }
         if !Function::of(self.model).contains(&function) {
@@ -118,7 +124,10 @@ impl Reading {
         }
         let (key, raw) = self.key(builder, key, raw)?;
         if is_of_transactions(self.model) {
-            return Ok((only_key(builder), Call::Txn(self.accesses_of(builder, function, key, raw)?)));
+            return Ok((
+                only_key(builder),
+                Call::Txn(self.accesses_of(builder, function, key, raw)?),
+            ));
         }
         let raw = if self.model == ModelKind::Versioned { unversioned(raw).1 } else { raw };
         let call = match function {
@@ -126,29 +135,44 @@ impl Reading {
             Function::Write => Call::Write(raw.into_value(builder)),
             Function::Delete => Call::Delete,
             Function::Cas => {
-                let (expected, new) = pair(builder, raw).ok_or("two values [expected new] for cas")?;
+                let (expected, new) =
+                    pair(builder, raw).ok_or("two values [expected new] for cas")?;
                 Call::Cas { expected, new }
             }
             Function::Append => Call::Append(raw.into_value(builder)),
-            Function::Add if self.model == ModelKind::Counter => Call::Increment(number(builder, &raw)?),
-            Function::Add if self.model == ModelKind::PriorityQueue => Call::Enqueue(raw.into_value(builder)),
+            Function::Add if self.model == ModelKind::Counter => {
+                Call::Increment(number(builder, &raw)?)
+            }
+            Function::Add if self.model == ModelKind::PriorityQueue => {
+                Call::Enqueue(raw.into_value(builder))
+            }
             Function::Add => Call::Add(raw.into_value(builder)),
             Function::Remove => Call::Remove(raw.into_value(builder)),
             // An identity that was given out is an element that was new.
             Function::Generate => Call::Add(Value::NIL),
             Function::Increment => Call::Increment(number(builder, &raw)?),
             Function::Decrement => Call::Increment(number(builder, &raw)?.saturating_neg()),
-            Function::Enqueue | Function::Push | Function::Insert => Call::Enqueue(raw.into_value(builder)),
-            Function::Dequeue | Function::Drain | Function::Pop | Function::TakeMin => Call::Dequeue,
+            Function::Enqueue | Function::Push | Function::Insert => {
+                Call::Enqueue(raw.into_value(builder))
+            }
+            Function::Dequeue | Function::Drain | Function::Pop | Function::TakeMin => {
+                Call::Dequeue
+            }
             Function::Acquire => Call::Acquire,
             Function::Release => Call::Release,
             Function::Transfer => match raw {
                 RawValue::Transfer(transfer) => Call::Transfer(transfer),
                 _ => return Err("{from, to, amount} for transfer".into()),
             },
-            Function::Txn => return Err("transactions to be judged as txn-register or list-append".into()),
+            Function::Txn => {
+                return Err("transactions to be judged as txn-register or list-append".into());
+            }
             Function::Etcd => return Err("a request for etcd's store".into()),
-            Function::Echo | Function::Send | Function::Assign | Function::Subscribe | Function::Ignore => {
+            Function::Echo
+            | Function::Send
+            | Function::Assign
+            | Function::Subscribe
+            | Function::Ignore => {
                 return Err(format!("an operation of a {}", self.model.name()));
             }
         };
@@ -196,7 +220,9 @@ impl Reading {
                 return Ok((Some(Call::Add(raw.into_value(builder))), Reply::Flag(true)));
             }
             // A value that the call had left out counts when it comes with the answer.
-            Call::Write(Value::NIL) | Call::Add(Value::NIL) | Call::Enqueue(Value::NIL) if !raw.is_nil() => {
+            Call::Write(Value::NIL) | Call::Add(Value::NIL) | Call::Enqueue(Value::NIL)
+                if !raw.is_nil() =>
+            {
                 let value = raw.into_value(builder);
                 let call = match call {
                     Call::Write(_) => Call::Write(value),
@@ -211,7 +237,11 @@ impl Reading {
     }
 
     /// What a drain took.
-    pub(super) fn drained(&mut self, builder: &mut Builder, raw: RawValue) -> Result<Box<[Value]>, Expected> {
+    pub(super) fn drained(
+        &mut self,
+        builder: &mut Builder,
+        raw: RawValue,
+    ) -> Result<Box<[Value]>, Expected> {
         let (_, raw) = self.key(builder, Some(Key(0)), raw)?;
         raw.into_members(builder).ok_or_else(|| "a list of what was taken".into())
     }
@@ -219,7 +249,9 @@ impl Reading {
     /// What a read saw.
     fn read(&self, builder: &mut Builder, raw: RawValue) -> Result<Reply, Expected> {
         Ok(match self.model {
-            ModelKind::Set => Reply::Values(raw.into_members(builder).ok_or("the members of a set")?),
+            ModelKind::Set => {
+                Reply::Values(raw.into_members(builder).ok_or("the members of a set")?)
+            }
             ModelKind::Counter => match raw {
                 RawValue::Nothing | RawValue::One(Value::NIL) => {
                     let history = builder.history_mut();
@@ -242,11 +274,13 @@ impl Reading {
                     Reply::Balances(balances(builder, numbered)?)
                 }
             },
-            ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => match raw {
-                RawValue::One(value) => Reply::Value(value),
-                RawValue::Nothing => Reply::Value(Value::NIL),
-                raw => Reply::Values(raw.into_members(builder).ok_or("what is there")?),
-            },
+            ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => {
+                match raw {
+                    RawValue::One(value) => Reply::Value(value),
+                    RawValue::Nothing => Reply::Value(Value::NIL),
+                    raw => Reply::Values(raw.into_members(builder).ok_or("what is there")?),
+                }
+            }
             _ => Reply::Value(raw.into_value(builder)),
         })
     }
@@ -284,7 +318,8 @@ impl Reading {
         Ok(Box::new([Access { key, kind }]))
     }
 
-    /// Builds the history, once all its operations are there. `header` is the initial value that the file declares.
+    /// Builds the history, once all its operations are there. `header` is the initial value that
+    /// the file declares.
     pub(super) fn finish(
         mut self,
         mut builder: Builder,
@@ -294,8 +329,9 @@ impl Reading {
         builder.close_open_calls();
         let history = builder.history_mut();
         history.model = self.model;
-        let mismatched =
-            matches!(self.workload, Workload::Model).then(|| doubts::mismatched_replies(history)).flatten();
+        let mismatched = matches!(self.workload, Workload::Model)
+            .then(|| doubts::mismatched_replies(history))
+            .flatten();
         if !self.chosen && self.model == ModelKind::TxnRegister && accesses::as_registers(history) {
             self.workload = Workload::SingleAccess;
         }
@@ -314,7 +350,10 @@ impl Reading {
         }
         let mut recording = Recording::from(builder.finish());
         if matches!(self.workload, Workload::Echo) {
-            recording.history.warnings.retain(|warning| warning.kind != WarningKind::ValueNotUnique);
+            recording
+                .history
+                .warnings
+                .retain(|warning| warning.kind != WarningKind::ValueNotUnique);
         }
         recording.workload = self.workload;
         recording.mismatched_reply = mismatched.as_ref().map(|warning| warning.line);
@@ -324,7 +363,8 @@ impl Reading {
     }
 }
 
-/// The payload of a reply to echo. Maelstrom records the whole message body, with the payload under `echo`.
+/// The payload of a reply to echo. Maelstrom records the whole message body, with the payload under
+/// `echo`.
 fn echoed(builder: &mut Builder, raw: RawValue) -> Value {
     let field = RawValue::One(builder.value(Datum::text("echo")));
     let payload = match &raw {
@@ -352,9 +392,13 @@ fn told(survey: &Survey, keyed: bool) -> ModelKind {
         () if has(Function::Transfer) => ModelKind::Bank,
         () if survey.appends || (survey.list_reads && !survey.writes) => ModelKind::ListAppend,
         () if has(Function::Txn) || shapes.is_accesses() => ModelKind::TxnRegister,
-        () if has(Function::TakeMin) || (has(Function::Insert) && takes) => ModelKind::PriorityQueue,
+        () if has(Function::TakeMin) || (has(Function::Insert) && takes) => {
+            ModelKind::PriorityQueue
+        }
         () if has(Function::Push) || has(Function::Pop) => ModelKind::Stack,
-        () if has(Function::Enqueue) || has(Function::Dequeue) || has(Function::Drain) => ModelKind::Queue,
+        () if has(Function::Enqueue) || has(Function::Dequeue) || has(Function::Drain) => {
+            ModelKind::Queue
+        }
         () if has(Function::Acquire) || has(Function::Release) => ModelKind::Mutex,
         () if has(Function::Increment) || has(Function::Decrement) => ModelKind::Counter,
         () if has(Function::Remove) || has(Function::Generate) => ModelKind::Set,

@@ -1,11 +1,13 @@
-//! etcd's robustness suite: `operations.json` and `watch.json` of each client, one JSON object after another.
+//! etcd's robustness suite: `operations.json` and `watch.json` of each client, one JSON object
+//! after another.
 //!
-//! An operation is Porcupine's (`ClientId`, `Input`, `Call`, `Output`, `Return`) around the suite's own request
-//! and response types, whose embedded Go structs are flattened in the JSON. `Error` in the output means an
-//! unknown outcome, unless it is a definite one of the store (`ClientError`: compacted, future revision).
-//! Values longer than 20 bytes are recorded as a hash, which is kept as a value of its own kind. A run has a
-//! directory for each client; all files of a run make one history, so [`Robustness`] takes several inputs.
-//! Sources: etcd's tests/robustness, `model/types.go`, `report/client.go`.
+//! An operation is Porcupine's (`ClientId`, `Input`, `Call`, `Output`, `Return`) around the suite's
+//! own request and response types, whose embedded Go structs are flattened in the JSON. `Error` in
+//! the output means an unknown outcome, unless it is a definite one of the store (`ClientError`:
+//! compacted, future revision). Values longer than 20 bytes are recorded as a hash, which is kept
+//! as a value of its own kind. A run has a directory for each client; all files of a run make one
+//! history, so [`Robustness`] takes several inputs. Sources: etcd's tests/robustness,
+//! `model/types.go`, `report/client.go`.
 
 use std::io::BufRead;
 
@@ -25,7 +27,8 @@ const NAME: &str = "robustness";
 pub struct Robustness {
     builder: Builder,
     count: usize,
-    /// For watch streams, which do not say whose they are: the client of the file before, or a number of their own.
+    /// For watch streams, which do not say whose they are: the client of the file before, or a
+    /// number of their own.
     client: i64,
 }
 
@@ -104,7 +107,8 @@ impl Robustness {
 
     /// `{"Value": "2"}`, or `{"Hash": 123}` for a long one.
     fn value(&mut self, form: Option<&Form<'_>>) -> Value {
-        let hash = form.and_then(|form| form.get("Hash")).and_then(Form::int).filter(|hash| *hash != 0);
+        let hash =
+            form.and_then(|form| form.get("Hash")).and_then(Form::int).filter(|hash| *hash != 0);
         let text = form.and_then(|form| form.get("Value")).and_then(Form::name).unwrap_or_default();
         self.builder.value(match hash {
             Some(hash) => Datum::text(format!("#{hash}")),
@@ -125,23 +129,36 @@ impl Robustness {
     }
 
     fn request(&mut self, form: &Form<'_>) -> Result<Request, Malformed> {
-        let kind = form.get("Type").ok_or_else(|| form.expected("\"Type\": the kind of request"))?;
-        let part = |name: &str| form.get_some(name).ok_or_else(|| form.expected(format!("\"{name}\"")));
+        let kind =
+            form.get("Type").ok_or_else(|| form.expected("\"Type\": the kind of request"))?;
+        let part =
+            |name: &str| form.get_some(name).ok_or_else(|| form.expected(format!("\"{name}\"")));
         Ok(match kind.name() {
             Some("range") => Request::Range(self.range(part("Range")?)),
             Some("txn") => {
                 let txn = part("Txn")?;
                 Request::Txn(Txn {
-                    compares: list(txn, "Conditions").iter().map(|form| self.condition(form)).collect(),
+                    compares: list(txn, "Conditions")
+                        .iter()
+                        .map(|form| self.condition(form))
+                        .collect(),
                     then: self.operations(list(txn, "OperationsOnSuccess"))?,
                     otherwise: self.operations(list(txn, "OperationsOnFailure"))?,
                 })
             }
-            Some("leaseGrant") => Request::LeaseGrant { id: int(part("LeaseGrant")?, "LeaseID", 0), ttl: 0 },
-            Some("leaseRevoke") => Request::LeaseRevoke { id: int(part("LeaseRevoke")?, "LeaseID", 0) },
+            Some("leaseGrant") => {
+                Request::LeaseGrant { id: int(part("LeaseGrant")?, "LeaseID", 0), ttl: 0 }
+            }
+            Some("leaseRevoke") => {
+                Request::LeaseRevoke { id: int(part("LeaseRevoke")?, "LeaseID", 0) }
+            }
             Some("compact") => Request::Compact { revision: int(part("Compact")?, "Revision", 0) },
             Some("defragment") => Request::Other,
-            _ => return Err(kind.expected("range, txn, leaseGrant, leaseRevoke, compact or defragment")),
+            _ => {
+                return Err(
+                    kind.expected("range, txn, leaseGrant, leaseRevoke, compact or defragment")
+                );
+            }
         })
     }
 
@@ -158,8 +175,9 @@ impl Robustness {
         forms
             .iter()
             .map(|form| {
-                let part =
-                    |name: &str| form.get_some(name).ok_or_else(|| form.expected(format!("\"{name}\"")));
+                let part = |name: &str| {
+                    form.get_some(name).ok_or_else(|| form.expected(format!("\"{name}\"")))
+                };
                 Ok(match form.get("Type").and_then(Form::name) {
                     Some("range-operation") => TxnOp::Range(self.range(part("Range")?)),
                     Some("put-operation") => {
@@ -172,9 +190,9 @@ impl Robustness {
                         end: RangeEnd::Single,
                     }),
                     _ => {
-                        return Err(
-                            form.expected("\"Type\": range-operation, put-operation or delete-operation")
-                        );
+                        return Err(form.expected(
+                            "\"Type\": range-operation, put-operation or delete-operation",
+                        ));
                     }
                 })
             })
@@ -244,7 +262,8 @@ impl Robustness {
         let request = form
             .get_some("Request")
             .ok_or_else(|| form.expected("\"Input\" (an operation) or \"Request\" (a watch)"))?;
-        let flag = |form: &Form<'_>, name: &str| form.get(name).and_then(Form::bool).unwrap_or(false);
+        let flag =
+            |form: &Form<'_>, name: &str| form.get(name).and_then(Form::bool).unwrap_or(false);
         let key = self.key(request, "Key");
         let end = match flag(request, "WithPrefix") {
             false => RangeEnd::Single,
@@ -252,8 +271,10 @@ impl Robustness {
         };
         let mut responses = Vec::new();
         for response in list(form, "Responses") {
-            let events =
-                list(response, "Events").iter().map(|event| self.event(event)).collect::<Result<_, _>>()?;
+            let events = list(response, "Events")
+                .iter()
+                .map(|event| self.event(event))
+                .collect::<Result<_, _>>()?;
             let is_progress = flag(response, "IsProgressNotify");
             responses.push(WatchResponse {
                 events,
@@ -270,7 +291,11 @@ impl Robustness {
             end,
             revision: int(request, "Revision", 0),
             progress: if wants_progress { Progress::Wanted } else { Progress::NotWanted },
-            previous: if flag(request, "WithPrevKV") { Previous::Wanted } else { Previous::NotWanted },
+            previous: if flag(request, "WithPrevKV") {
+                Previous::Wanted
+            } else {
+                Previous::NotWanted
+            },
             responses,
             line,
         };

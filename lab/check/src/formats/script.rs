@@ -1,8 +1,8 @@
-//! Buffers the events of a history until the last has been read, and then passes them to the [`Builder`] in the
-//! interpretation that fits all.
+//! Buffers the events of a history until the last has been read, and then passes them to the
+//! [`Builder`] in the interpretation that fits all.
 //!
-//! An event takes some sixty bytes. They are stored in chunks that are freed as they are processed, so that
-//! events and operations are never in memory together.
+//! An event takes some sixty bytes. They are stored in chunks that are freed as they are processed,
+//! so that events and operations are never in memory together.
 
 use super::error::{Expected, ImportError, Place};
 use super::function::Function;
@@ -29,7 +29,12 @@ pub(super) enum Kind {
 impl Kind {
     /// The kind of that name, in capitals or not.
     pub(super) fn by_name(name: &str) -> Option<Kind> {
-        let known = [("invoke", Kind::Invoke), ("ok", Kind::Ok), ("fail", Kind::Fail), ("info", Kind::Info)];
+        let known = [
+            ("invoke", Kind::Invoke),
+            ("ok", Kind::Ok),
+            ("fail", Kind::Fail),
+            ("info", Kind::Info),
+        ];
         known.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, kind)| *kind)
     }
 }
@@ -144,9 +149,11 @@ impl Script {
         self.play(keyed, how)
     }
 
-    /// The history where pairs may be keys with values as well as values: if that makes no difference.
+    /// The history where pairs may be keys with values as well as values: if that makes no
+    /// difference.
     fn either(mut self, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
-        let line = self.pieces.first().and_then(|piece| piece.first()).map_or(1, |event| event.line);
+        let line =
+            self.pieces.first().and_then(|piece| piece.first()).map_or(1, |event| event.line);
         let format = how.format;
         let refused = || {
             ImportError::new(
@@ -168,7 +175,11 @@ impl Script {
                     let report = ladder::check(history, &budget);
                     report.findings.iter().map(|finding| finding.verdict.decided()).collect()
                 };
-                if verdicts(&one.history) == verdicts(&other.history) { Ok(other) } else { Err(refused()) }
+                if verdicts(&one.history) == verdicts(&other.history) {
+                    Ok(other)
+                } else {
+                    Err(refused())
+                }
             }
             (one, Err(_)) => one,
             (Err(_), other) => other,
@@ -205,7 +216,9 @@ impl Script {
         for (at, event) in self.pieces.into_iter().flatten().enumerate() {
             let line = event.line;
             let played = if alone { player.alone(event, at as i64) } else { player.event(event) };
-            played.map_err(|expected| ImportError::new(how.format, Place { line, column: 1 }, expected))?;
+            played.map_err(|expected| {
+                ImportError::new(how.format, Place { line, column: 1 }, expected)
+            })?;
         }
         Ok(player.finish(how))
     }
@@ -247,7 +260,8 @@ impl Player {
             }
             Kind::Ok => {
                 let call = call.clone();
-                let (better, reply) = self.reading.reply(&mut self.builder, function, &call, raw)?;
+                let (better, reply) =
+                    self.reading.reply(&mut self.builder, function, &call, raw)?;
                 self.late |= better.is_some();
                 (better, Outcome::Ok(reply))
             }
@@ -270,7 +284,8 @@ impl Player {
         let (key, mut call) = self.reading.call(&mut self.builder, function, key, raw.clone())?;
         let outcome = match kind {
             Kind::Ok => {
-                let (better, reply) = self.reading.reply(&mut self.builder, function, &call, raw)?;
+                let (better, reply) =
+                    self.reading.reply(&mut self.builder, function, &call, raw)?;
                 call = better.unwrap_or(call);
                 Outcome::Ok(reply)
             }
@@ -279,7 +294,16 @@ impl Player {
         };
         let process = process.unwrap_or(Process(0));
         let id = self.builder.id(Some(id.unwrap_or(at as u64)));
-        self.builder.push(Operation { process, key, call, outcome, invoked: at, completed: at, id, line });
+        self.builder.push(Operation {
+            process,
+            key,
+            call,
+            outcome,
+            invoked: at,
+            completed: at,
+            id,
+            line,
+        });
         Ok(())
     }
 

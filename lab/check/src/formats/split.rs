@@ -1,8 +1,9 @@
-//! Splits a stream into top-level forms, so that an input of any length needs memory for one form only.
+//! Splits a stream into top-level forms, so that an input of any length needs memory for one form
+//! only.
 //!
-//! A history in EDN or JSON is a sequence of maps, or one vector or list of them. [`Splitter`] finds where each
-//! begins and ends by its brackets and quotes, and returns it with its line and column. [`super::form`] parses
-//! the content.
+//! A history in EDN or JSON is a sequence of maps, or one vector or list of them. [`Splitter`]
+//! finds where each begins and ends by its brackets and quotes, and returns it with its line and
+//! column. [`super::form`] parses the content.
 
 use std::io::BufRead;
 
@@ -69,7 +70,15 @@ impl<R: BufRead> Splitter<R> {
     /// Over `input`, in `notation`; `format` is for messages.
     pub fn new(input: R, notation: Notation, format: &'static str) -> Splitter<R> {
         let place = Place::START;
-        Splitter { input, notation, format, place, sequence: None, started: false, buffer: Vec::new() }
+        Splitter {
+            input,
+            notation,
+            format,
+            place,
+            sequence: None,
+            started: false,
+            buffer: Vec::new(),
+        }
     }
 
     fn error(&self, place: Place, expected: &str) -> ImportError {
@@ -77,8 +86,10 @@ impl<R: BufRead> Splitter<R> {
     }
 
     fn next_byte(&mut self) -> Result<Option<u8>, ImportError> {
-        let available =
-            self.input.fill_buf().map_err(|error| ImportError::read(self.format, self.place, &error))?;
+        let available = self
+            .input
+            .fill_buf()
+            .map_err(|error| ImportError::read(self.format, self.place, &error))?;
         Ok(available.first().copied())
     }
 
@@ -114,7 +125,9 @@ impl<R: BufRead> Splitter<R> {
                 // Comments that people put into JSON, and the fences of Markdown.
                 b'/' | b'`' => self.rest_of_line()?,
                 b'#' if self.notation == Notation::Json => self.rest_of_line()?,
-                b'[' | b'(' if !self.started && (byte == b'[' || self.notation == Notation::Edn) => {
+                b'[' | b'('
+                    if !self.started && (byte == b'[' || self.notation == Notation::Edn) =>
+                {
                     self.started = true;
                     self.sequence = Some(if byte == b'[' { b']' } else { b')' });
                     self.consume(byte);
@@ -139,8 +152,10 @@ impl<R: BufRead> Splitter<R> {
         let mut inside = LexerState::Data;
         let mut depth = 0usize;
         loop {
-            let available =
-                self.input.fill_buf().map_err(|error| ImportError::read(self.format, self.place, &error))?;
+            let available = self
+                .input
+                .fill_buf()
+                .map_err(|error| ImportError::read(self.format, self.place, &error))?;
             if available.is_empty() {
                 return Err(self
                     .error(self.place, "the form begun here to be closed: the input ends early")
@@ -151,7 +166,8 @@ impl<R: BufRead> Splitter<R> {
             let mut place = self.place;
             while let Some(&byte) = available.get(used) {
                 if matches!(inside, LexerState::Data) && !MARKS[byte as usize] {
-                    let plain = available[used..].iter().take_while(|byte| !MARKS[**byte as usize]).count();
+                    let plain =
+                        available[used..].iter().take_while(|byte| !MARKS[**byte as usize]).count();
                     used += plain;
                     place.column = place.column.saturating_add(plain as u32);
                     continue;

@@ -1,9 +1,9 @@
 //! Surveys a whole history, to find out what its values mean.
 //!
-//! Jepsen writes an operation on one of many independent objects as `[key value]`, and its etcd tests write a
-//! value as `[version value]`. A single value does not show whether it is such a pair or a plain pair. The
-//! whole history does: if keys are written that way, every call has one, even those without any other value
-//! (`:read [7 nil]`).
+//! Jepsen writes an operation on one of many independent objects as `[key value]`, and its etcd
+//! tests write a value as `[version value]`. A single value does not show whether it is such a pair
+//! or a plain pair. The whole history does: if keys are written that way, every call has one, even
+//! those without any other value (`:read [7 nil]`).
 
 use super::function::Function;
 use super::raw::RawValue;
@@ -76,7 +76,10 @@ impl<'a> View<'a> {
     }
 
     fn is_nil(self) -> bool {
-        matches!(self, View::One(Value::NIL) | View::Raw(RawValue::Nothing | RawValue::One(Value::NIL)))
+        matches!(
+            self,
+            View::One(Value::NIL) | View::Raw(RawValue::Nothing | RawValue::One(Value::NIL))
+        )
     }
 
     /// Whether it is a list of `[r key value]` and the like.
@@ -117,7 +120,8 @@ impl Shapes {
         if stage == Stage::Answered && function == Function::Read {
             self.reads.add(value.kind(history));
         }
-        if !matches!(function, Function::Read | Function::Write | Function::Cas | Function::Delete) {
+        if !matches!(function, Function::Read | Function::Write | Function::Cas | Function::Delete)
+        {
             return;
         }
         match value.split() {
@@ -206,7 +210,13 @@ impl Survey {
     }
 
     /// Notes one value.
-    pub(super) fn see(&mut self, history: &History, stage: Stage, function: Function, raw: &RawValue) {
+    pub(super) fn see(
+        &mut self,
+        history: &History,
+        stage: Stage,
+        function: Function,
+        raw: &RawValue,
+    ) {
         self.functions |= 1 << function as u32;
         if self.log || matches!(function, Function::Txn | Function::Transfer | Function::Echo) {
             self.unkeyed = true;

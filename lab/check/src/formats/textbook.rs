@@ -1,11 +1,12 @@
 //! Reads histories as textbooks write them, a line for each process: `P1: write(x,4) -> read(y,0)`.
 //!
-//! Times are optional: `write(x,4)[0,10]`, or `write(x,4)@5` for an instant. `initial: 7` sets the initial value.
-//! People type these histories, so many spellings are accepted. Any other text is an error that quotes it, because
-//! an operation that is skipped or guessed would change the verdict.
+//! Times are optional: `write(x,4)[0,10]`, or `write(x,4)@5` for an instant. `initial: 7` sets the
+//! initial value. People type these histories, so many spellings are accepted. Any other text is an
+//! error that quotes it, because an operation that is skipped or guessed would change the verdict.
 //!
-//! `textbook_marks` makes the punctuation plain, `textbook_cursor` reads words, `textbook_operation` reads one operation,
-//! and `textbook_parser` reads lines. This file builds the history.
+//! `textbook_marks` makes the punctuation plain, `textbook_cursor` reads words,
+//! `textbook_operation` reads one operation, and `textbook_parser` reads lines. This file builds
+//! the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Read};
@@ -19,7 +20,9 @@ use super::textbook_marks::normalized;
 use super::textbook_operation::Access;
 use super::textbook_parser::{Entry, INITIAL, PROCESS, Parser, is_decoration, label_words};
 use crate::builder::Builder;
-use crate::history::{Call, Clock, Datum, ModelKind, Operation, Outcome, Reply, Time, Warning, WarningKind};
+use crate::history::{
+    Call, Clock, Datum, ModelKind, Operation, Outcome, Reply, Time, Warning, WarningKind,
+};
 use crate::recording::Recording;
 
 /// Bytes of a history in textbook notation, which is read as a whole.
@@ -28,7 +31,8 @@ const TEXTBOOK_BYTES_MAX: u64 = 16 << 20;
 /// The lines, other than comments, in which the notation is looked for.
 const LINES_TO_DETECT: usize = 5;
 
-/// Whether one of the first lines has an operation of a process. A title before it then gets this format's error.
+/// Whether one of the first lines has an operation of a process. A title before it then gets this
+/// format's error.
 pub(super) fn is(head: &[u8]) -> bool {
     let text = text_of(head);
     // EDN begins with these, and its comments may say anything.
@@ -48,7 +52,8 @@ pub(super) fn is(head: &[u8]) -> bool {
     false
 }
 
-/// Whether the line starts like `P1: fetch(`. The name may be a mistake, or one that `--map` declares.
+/// Whether the line starts like `P1: fetch(`. The name may be a mistake, or one that `--map`
+/// declares.
 fn has_unknown_call(mut line: Cursor<'_>) -> bool {
     line.skip_filler();
     if label_words(&mut line).is_none() {
@@ -58,9 +63,11 @@ fn has_unknown_call(mut line: Cursor<'_>) -> bool {
     line.name().is_some() && line.eat(&["("])
 }
 
-/// Whether the line starts like `w(x,1)`. With a number for the key it would more likely be in Plume's format.
+/// Whether the line starts like `w(x,1)`. With a number for the key it would more likely be in
+/// Plume's format.
 fn lacks_process(mut line: Cursor<'_>, mapping: &Mapping) -> bool {
-    Access::parse(&mut line, mapping).is_some_and(|access| matches!(access.key, Some(Datum::Text(_))))
+    Access::parse(&mut line, mapping)
+        .is_some_and(|access| matches!(access.key, Some(Datum::Text(_))))
 }
 
 /// Whether the first line that is not a comment opens a bracket.
@@ -85,14 +92,20 @@ fn lines<'a>(text: &'a str, plain: &'a str) -> impl Iterator<Item = Cursor<'a>> 
 }
 
 /// Reads the whole input as one history.
-pub(super) fn read(input: impl BufRead, name: &str, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+pub(super) fn read(
+    input: impl BufRead,
+    name: &str,
+    how: &ReadPlan<'_>,
+) -> Result<Recording, ImportError> {
     let refuse = |expected: &str| ImportError::new(NAME, Place::START, expected);
     if how.options.model.is_some_and(|model| model != ModelKind::Register) {
         return Err(refuse("the model register, the only one of this notation"));
     }
     let mut bytes = Vec::new();
     let length = input.take(TEXTBOOK_BYTES_MAX + 1).read_to_end(&mut bytes);
-    if length.map_err(|error| ImportError::read(NAME, Place::START, &error))? as u64 > TEXTBOOK_BYTES_MAX {
+    if length.map_err(|error| ImportError::read(NAME, Place::START, &error))? as u64
+        > TEXTBOOK_BYTES_MAX
+    {
         return Err(refuse(&format!(
             "at most {} MiB in this notation; use JSON lines",
             TEXTBOOK_BYTES_MAX >> 20
@@ -110,8 +123,9 @@ pub(super) fn read(input: impl BufRead, name: &str, how: &ReadPlan<'_>) -> Resul
     if parser.entries.is_empty() {
         return Err(refuse(PROCESS));
     }
-    let reads_nil =
-        |entry: &Entry<'_>| entry.access.function == Function::Read && entry.access.value == Datum::Nil;
+    let reads_nil = |entry: &Entry<'_>| {
+        entry.access.function == Function::Read && entry.access.value == Datum::Nil
+    };
     let assumed = if parser.entries.iter().any(reads_nil) { Datum::Nil } else { Datum::Int(0) };
     let declared = match &how.options.initial {
         Some(initial) => Some(initial.clone()),
@@ -126,19 +140,22 @@ pub(super) fn read(input: impl BufRead, name: &str, how: &ReadPlan<'_>) -> Resul
     Ok(Recording { initial_declared, ..builder.finish().into() })
 }
 
-/// The initial value that the text declares. A history has one for all keys, so it must also fit the keys not named.
+/// The initial value that the text declares. A history has one for all keys, so it must also fit
+/// the keys not named.
 fn declared_initial(parser: &Parser<'_>, assumed: &Datum) -> Result<Option<Datum>, ImportError> {
     let Some(initial) = &parser.initial else { return Ok(None) };
     let named: BTreeSet<String> = initial.keys.iter().map(Datum::to_string).collect();
-    let is_named =
-        |entry: &Entry<'_>| entry.access.key.as_ref().is_some_and(|key| named.contains(&key.to_string()));
+    let is_named = |entry: &Entry<'_>| {
+        entry.access.key.as_ref().is_some_and(|key| named.contains(&key.to_string()))
+    };
     if !named.is_empty() && initial.value != *assumed && !parser.entries.iter().all(is_named) {
         return Err(initial.at.expected(INITIAL));
     }
     Ok(Some(initial.value.clone()))
 }
 
-/// A warning for a line such as `H: w1(x,1) r2(x,0)`, whose indexes may number the operations or name processes.
+/// A warning for a line such as `H: w1(x,1) r2(x,0)`, whose indexes may number the operations or
+/// name processes.
 fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {
     let mut first_indexes: BTreeMap<&str, &str> = BTreeMap::new();
     for Entry { at, process, access, .. } in entries {
@@ -149,7 +166,12 @@ fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {
                 "the operations with the indexes {first} and {index} are both taken for operations of process \
                  {process}; if the indexes name the processes, remove \"{process}:\""
             );
-            return Some(Warning { kind: WarningKind::Assumption, line: at.line, message, count: 1 });
+            return Some(Warning {
+                kind: WarningKind::Assumption,
+                line: at.line,
+                message,
+                count: 1,
+            });
         }
     }
     None
@@ -166,7 +188,11 @@ fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), 
             Some((start, end)) if start < end && starts.contains(&end) => (start, end - 1),
             Some(times) => times,
             None if starts.is_empty() => (id as Time, id as Time),
-            None => return Err(at.expected("times for every operation, as in w(x,1)[0,10], or for none")),
+            None => {
+                return Err(
+                    at.expected("times for every operation, as in w(x,1)[0,10], or for none")
+                );
+            }
         };
         let process = builder.process(Datum::text(process));
         if last_ends.insert(process.0, completed).is_some_and(|end| end >= invoked) {
@@ -175,7 +201,9 @@ fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), 
         let key = match access.key {
             Some(key) => builder.key(key),
             None if has_keys => {
-                return Err(at.expected("a key and a value as in the other operations, such as w(x,1)"));
+                return Err(
+                    at.expected("a key and a value as in the other operations, such as w(x,1)")
+                );
             }
             None => builder.key(Datum::text("register")),
         };
@@ -185,7 +213,16 @@ fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), 
             _ => (Call::Write(value), Reply::Done),
         };
         let outcome = Outcome::Ok(reply);
-        builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: at.line });
+        builder.push(Operation {
+            process,
+            key,
+            call,
+            outcome,
+            invoked,
+            completed,
+            id,
+            line: at.line,
+        });
     }
     Ok(())
 }

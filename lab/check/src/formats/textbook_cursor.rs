@@ -12,7 +12,8 @@ const FILLER: &str = "-—_=>→~,、;.…|+*`$•]";
 /// The same, as words.
 const FILLER_WORDS: [&str; 4] = ["then ", "然后", "\\rightarrow", "\\to "];
 
-/// To see whether an operation comes next, this many characters are enough. It keeps the time for a line linear.
+/// To see whether an operation comes next, this many characters are enough. It keeps the time for a
+/// line linear.
 const LOOKAHEAD: usize = 64;
 
 /// The unread part of a line, without leading space.
@@ -52,7 +53,9 @@ impl<'a> Cursor<'a> {
 
     /// Skips one of these marks, if it comes next.
     pub(super) fn eat(&mut self, marks: &[&str]) -> bool {
-        let Some(mark) = marks.iter().find(|mark| self.rest.starts_with(**mark)) else { return false };
+        let Some(mark) = marks.iter().find(|mark| self.rest.starts_with(**mark)) else {
+            return false;
+        };
         self.advance(mark.len());
         true
     }
@@ -87,7 +90,8 @@ impl<'a> Cursor<'a> {
         leading(self.rest, char::is_alphanumeric)
     }
 
-    /// A name or a number. A dash, a point or a slash belongs to it only before a letter or a digit.
+    /// A name or a number. A dash, a point or a slash belongs to it only before a letter or a
+    /// digit.
     pub(super) fn name(&mut self) -> Option<String> {
         let is_letter = |letter: char| is_value_letter(letter) || letter == '_';
         let mut unread = self.rest;
@@ -112,7 +116,8 @@ impl<'a> Cursor<'a> {
         Some(Datum::text(&self.advance(length + 2)[1..=length]))
     }
 
-    /// A value that no bracket closes, as the `a` of `W(x)a`. It ends where a time line or the next operation begins.
+    /// A value that no bracket closes, as the `a` of `W(x)a`. It ends where a time line or the next
+    /// operation begins.
     pub(super) fn open_value(&mut self) -> Option<Datum> {
         if self.rest.starts_with(['"', '\'']) {
             return self.datum();
@@ -128,8 +133,10 @@ impl<'a> Cursor<'a> {
         loop {
             unread = unread.trim_start_matches(is_value_letter);
             let Some(after) = unread.strip_prefix(['-', '.', '/', '_']) else { break };
-            // Only digits continue a number, so that `1-read x 1` is a value, a dash and an operation.
-            let continues = after.starts_with(if is_number { char::is_numeric } else { is_value_letter });
+            // Only digits continue a number, so that `1-read x 1` is a value, a dash and an
+            // operation.
+            let continues =
+                after.starts_with(if is_number { char::is_numeric } else { is_value_letter });
             if !continues || begins_another_part(after) {
                 break;
             }
@@ -176,7 +183,8 @@ pub(super) fn leading(text: &str, is_wanted: impl Fn(char) -> bool) -> &str {
     &text[..text.len() - text.trim_start_matches(is_wanted).len()]
 }
 
-/// Whether a word is a whole operation without brackets: `Wx1`, or `Rxa` for the usual keys x, y and z.
+/// Whether a word is a whole operation without brackets: `Wx1`, or `Rxa` for the usual keys x, y
+/// and z.
 ///
 /// The key is one letter, so that words such as `Read1` or `Wait5` are not taken for operations.
 pub(super) fn is_compact_operation(word: &str) -> bool {
@@ -191,14 +199,16 @@ pub(super) fn is_compact_operation(word: &str) -> bool {
     is_number || is_letter && verb.is_ascii_uppercase() && "xyz".contains(key)
 }
 
-/// Whether the text begins with an operation or with the name of a process, and so not with a value.
+/// Whether the text begins with an operation or with the name of a process, and so not with a
+/// value.
 fn begins_another_part(text: &str) -> bool {
     let near = text.char_indices().nth(LOOKAHEAD).map_or(text, |(end, _)| &text[..end]);
     let word = leading(near, char::is_alphanumeric);
     // In `a_R(x)` the underscore is a time line; in `W_1(x)` it marks an index.
     let after_word = &near[word.len()..];
-    let index =
-        after_word.strip_prefix('_').map_or("", |after| leading(after, |letter| letter.is_ascii_digit()));
+    let index = after_word
+        .strip_prefix('_')
+        .map_or("", |after| leading(after, |letter| letter.is_ascii_digit()));
     let after = if index.is_empty() { after_word } else { &after_word[1 + index.len()..] };
     is_compact_operation(word) || after.trim_start().starts_with(['(', ':'])
 }

@@ -1,9 +1,12 @@
-//! Replaces the marks of East Asian keyboards, word processors and typeset pages by their ASCII forms.
+//! Replaces the marks of East Asian keyboards, word processors and typeset pages by their ASCII
+//! forms.
 
-/// The text with plain marks. Each character gives exactly one, so a column is the same in both texts.
+/// The text with plain marks. Each character gives exactly one, so a column is the same in both
+/// texts.
 ///
-/// Three marks stay, because their meaning depends on their place. A Chinese keyboard gives `——` for `_`, `……` for `^`
-/// and `、` for `/`, but people also use them as a dash, an ellipsis and a comma.
+/// Three marks stay, because their meaning depends on their place. A Chinese keyboard gives `——`
+/// for `_`, `……` for `^` and `、` for `/`, but people also use them as a dash, an ellipsis and a
+/// comma.
 pub(super) fn normalized(text: &str) -> String {
     let mut plain_text = String::with_capacity(text.len());
     let mut letters = text.chars().peekable();
@@ -18,11 +21,13 @@ pub(super) fn normalized(text: &str) -> String {
 
 fn plain(letter: char) -> char {
     let code = u32::from(letter);
-    let nth_after = |first: char, place: u32| char::from_u32(u32::from(first) + place).unwrap_or(letter);
+    let nth_after =
+        |first: char, place: u32| char::from_u32(u32::from(first) + place).unwrap_or(letter);
     match letter {
         '！'..='～' => nth_after('!', code - u32::from('！')),
         '₀'..='₉' => nth_after('0', code - u32::from('₀')),
-        // Formulas that are copied from a PDF have these: several alphabets of 52 letters, then several sets of digits.
+        // Formulas that are copied from a PDF have these: several alphabets of 52 letters, then
+        // several sets of digits.
         '\u{1d400}'..='\u{1d6a3}' => match (code - 0x1d400) % 52 {
             place @ 0..26 => nth_after('A', place),
             place => nth_after('a', place - 26),

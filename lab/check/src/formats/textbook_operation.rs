@@ -1,7 +1,8 @@
 //! Reads one operation in any of the spellings of courses and books.
 //!
-//! Each spelling has a function that returns `None` if the text is not in that spelling. None of them guesses: a read
-//! without its value, or a word that only resembles an operation, is in no spelling, and the caller reports it.
+//! Each spelling has a function that returns `None` if the text is not in that spelling. None of
+//! them guesses: a read without its value, or a word that only resembles an operation, is in no
+//! spelling, and the caller reports it.
 
 use super::textbook_cursor::{Cursor, is_compact_operation, leading};
 use crate::formats::function::{Function, Mapping};
@@ -25,8 +26,10 @@ type Spelling = fn(&mut Cursor<'_>, &Mapping) -> Option<Access>;
 impl Access {
     /// Reads the operation that comes next. If there is none, the cursor does not move.
     pub(super) fn parse(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
-        // `compact` precedes the spellings that begin with a key, or `Wx1-y.read(0)` would read the key `Wx1-y`.
-        let spellings: [Spelling; 5] = [with_brackets, with_spaces, compact, as_method, as_assignment];
+        // `compact` precedes the spellings that begin with a key, or `Wx1-y.read(0)` would read the
+        // key `Wx1-y`.
+        let spellings: [Spelling; 5] =
+            [with_brackets, with_spaces, compact, as_method, as_assignment];
         for spelling in spellings {
             let mut ahead = *line;
             if let Some(access) = spelling(&mut ahead, mapping) {
@@ -66,7 +69,8 @@ pub(super) fn skip_acknowledgement(line: &mut Cursor<'_>) -> bool {
     true
 }
 
-/// `w(x,1)`, `w(x=1)`, `W(x)a`, `read(x) -> 1`, `w1[x=1]`, `Wx(1)`, or without a key `write(1)` and `read() -> 1`.
+/// `w(x,1)`, `w(x=1)`, `W(x)a`, `read(x) -> 1`, `w1[x=1]`, `Wx(1)`, or without a key `write(1)` and
+/// `read() -> 1`.
 fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
     let (function, index) = verb_and_index(line, mapping)?;
     let close = if line.rest.starts_with('[') { "]" } else { ")" };
@@ -95,7 +99,8 @@ fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
     if !is_complete && let Some(value) = result(line, function) {
         return Some(Access { function, index, key: Some(first), value });
     }
-    // The brackets hold all there is. A name in them is a key whose value was forgotten, unless the index is the key.
+    // The brackets hold all there is. A name in them is a key whose value was forgotten, unless the
+    // index is the key.
     match index.as_deref() {
         Some(key @ ("x" | "y" | "z")) => Some(Access::of(function, Datum::text(key), first)),
         _ if is_name => None,
@@ -170,7 +175,8 @@ fn as_assignment(line: &mut Cursor<'_>, _: &Mapping) -> Option<Access> {
     Some(Access::of(Function::Write, key, line.open_value()?))
 }
 
-/// The value after an operation's key: `a`, `= a` or `-> a`. If there is none, the cursor does not move.
+/// The value after an operation's key: `a`, `= a` or `-> a`. If there is none, the cursor does not
+/// move.
 fn result(line: &mut Cursor<'_>, function: Function) -> Option<Datum> {
     // In `write(x) => ok` the value is missing, while `W(x)ok` writes a word.
     let mut ahead = *line;
@@ -220,7 +226,9 @@ fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function,
 }
 
 fn function_named(name: &str, mapping: &Mapping) -> Option<Function> {
-    if let Some(known @ (Function::Read | Function::Write | Function::Ignore)) = mapping.lookup(name) {
+    if let Some(known @ (Function::Read | Function::Write | Function::Ignore)) =
+        mapping.lookup(name)
+    {
         return Some(known);
     }
     match name.to_lowercase().as_str() {

@@ -1,4 +1,5 @@
-//! Reads the lines of a history in textbook notation: the names of processes, their operations, and the initial value.
+//! Reads the lines of a history in textbook notation: the names of processes, their operations, and
+//! the initial value.
 
 use super::textbook_cursor::{Cursor, is_compact_operation};
 use super::textbook_operation::{Access, skip_acknowledgement};
@@ -12,7 +13,8 @@ const OPERATION: &str = "write(KEY,VALUE) or read(KEY,VALUE), as in w(x,1)";
 const TIMES: &str = "times in whole numbers, as in w(x,1)[0,10] or w(x,1)@5";
 
 /// The words that may begin a process's name of two words anywhere in a line, as in `client A:`.
-const PROCESS_WORDS: [&str; 7] = ["client", "process", "thread", "node", "session", "进程", "客户端"];
+const PROCESS_WORDS: [&str; 7] =
+    ["client", "process", "thread", "node", "session", "进程", "客户端"];
 
 /// An operation with its process and its place.
 pub(super) struct Entry<'a> {
@@ -131,10 +133,13 @@ impl<'a> Parser<'a> {
         }
         let mut ahead = *line;
         let words = label_words(&mut ahead)?;
-        // A name of several words must not swallow a mistyped operation that stands before the real name.
+        // A name of several words must not swallow a mistyped operation that stands before the real
+        // name.
         if let [first, _, ..] = &words[..] {
-            let starts_a_part = is_first || filler.contains([';', '|']) && !first.contains(char::is_numeric);
-            let is_plausible = starts_a_part || PROCESS_WORDS.contains(&first.to_lowercase().as_str());
+            let starts_a_part =
+                is_first || filler.contains([';', '|']) && !first.contains(char::is_numeric);
+            let is_plausible =
+                starts_a_part || PROCESS_WORDS.contains(&first.to_lowercase().as_str());
             if !is_plausible || words.iter().any(|word| is_compact_operation(word)) {
                 return None;
             }
@@ -148,7 +153,8 @@ impl<'a> Parser<'a> {
         let mut ahead = *line;
         let name = ahead.name()?;
         let number = name.strip_prefix(|letter: char| letter.is_ascii_uppercase() || letter == 'p');
-        let is_usual_name = number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
+        let is_usual_name =
+            number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
         let is_cell = ahead.rest.starts_with('|') && name.starts_with(char::is_alphabetic);
         if !is_usual_name && !is_cell {
             return None;
@@ -165,7 +171,8 @@ impl<'a> Parser<'a> {
         let at = *line;
         let mut ahead = *line;
         let keyword = ahead.advance(ahead.peek_word().len()).to_lowercase();
-        if !["initial", "initially", "init", "初始", "初始值", "初值"].contains(&keyword.as_str()) {
+        if !["initial", "initially", "init", "初始", "初始值", "初值"].contains(&keyword.as_str())
+        {
             return Ok(false);
         }
         ahead.eat(&["values", "value", "state"]);
@@ -181,7 +188,9 @@ impl<'a> Parser<'a> {
         if is_process {
             return Ok(false);
         }
-        let Some((keys, value)) = initial_values(&mut ahead) else { return Err(start.expected(INITIAL)) };
+        let Some((keys, value)) = initial_values(&mut ahead) else {
+            return Err(start.expected(INITIAL));
+        };
         match &mut self.initial {
             Some(earlier) if earlier.value != value => return Err(at.expected(INITIAL)),
             Some(earlier) if earlier.keys.is_empty() || keys.is_empty() => earlier.keys.clear(),
@@ -193,7 +202,8 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// `0`, `x = y = 0` or `x = 0, y = 0`: the keys and their common value. `None` if the values differ.
+/// `0`, `x = y = 0` or `x = 0, y = 0`: the keys and their common value. `None` if the values
+/// differ.
 fn initial_values(line: &mut Cursor<'_>) -> Option<(Vec<Datum>, Datum)> {
     let mut keys = Vec::new();
     let mut common = None;
@@ -213,7 +223,8 @@ fn initial_values(line: &mut Cursor<'_>) -> Option<(Vec<Datum>, Datum)> {
     }
 }
 
-/// The words before a colon, and the colon. They may be in the markup of Markdown or LaTeX, as in `$P_{1}$:`.
+/// The words before a colon, and the colon. They may be in the markup of Markdown or LaTeX, as in
+/// `$P_{1}$:`.
 pub(super) fn label_words(line: &mut Cursor<'_>) -> Option<Vec<String>> {
     let mut words = Vec::new();
     while let Some(mut word) = line.name() {
@@ -233,7 +244,8 @@ fn eat_colon(line: &mut Cursor<'_>) -> bool {
     !line.rest.starts_with(":=") && line.eat(&[":"])
 }
 
-/// Whether the line has no part of the history: it is a comment, the fence of a code block, or the axis of time.
+/// Whether the line has no part of the history: it is a comment, the fence of a code block, or the
+/// axis of time.
 pub(super) fn is_decoration(mut line: Cursor<'_>) -> bool {
     // A Chinese keyboard gives this mark for the slashes of a comment.
     if line.rest.starts_with("、、") {

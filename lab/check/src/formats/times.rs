@@ -1,9 +1,9 @@
 //! Converts the times of an input to integer ticks.
 //!
-//! Integer times are kept as they are. From the first time with a fraction on, all times are multiplied by a power
-//! of ten, including those that were already read. Seconds become nanoseconds. Decimals are converted exactly,
-//! because a float cannot hold a Unix time in nanoseconds. Digits below one tick are dropped, which can only make
-//! two operations concurrent.
+//! Integer times are kept as they are. From the first time with a fraction on, all times are
+//! multiplied by a power of ten, including those that were already read. Seconds become
+//! nanoseconds. Decimals are converted exactly, because a float cannot hold a Unix time in
+//! nanoseconds. Digits below one tick are dropped, which can only make two operations concurrent.
 
 use super::form::{Form, Kind, Malformed};
 use crate::history::{NEVER, Time};
@@ -19,14 +19,17 @@ pub(super) struct Times {
 }
 
 impl Times {
-    /// Sets the scale if `form` is the first time with a fraction. Returns the factor for the earlier times.
+    /// Sets the scale if `form` is the first time with a fraction. Returns the factor for the
+    /// earlier times.
     pub(super) fn rescale(&mut self, form: &Form<'_>) -> Option<i64> {
         if self.places.is_some() || form.whole().is_some() {
             return None;
         }
         let decimal = Decimal::of(form)?;
         // Later times may be twice as large.
-        let fits = |places: &u32| decimal.ticks(*places).is_some_and(|ticks| ticks.checked_mul(2).is_some());
+        let fits = |places: &u32| {
+            decimal.ticks(*places).is_some_and(|ticks| ticks.checked_mul(2).is_some())
+        };
         let places = (0..=PLACES).rev().find(fits)?;
         self.places = Some(places);
         Some(10i64.pow(places))
@@ -38,7 +41,8 @@ impl Times {
         let ticks = match form.whole() {
             Some(whole) => whole.checked_mul(10i64.pow(places)),
             None => {
-                let expected = || form.expected(format!("a whole number or a decimal as \"{field}\""));
+                let expected =
+                    || form.expected(format!("a whole number or a decimal as \"{field}\""));
                 Decimal::of(form).ok_or_else(expected)?.ticks(places)
             }
         };
@@ -88,7 +92,11 @@ impl Decimal {
     fn ticks(&self, places: u32) -> Option<Time> {
         let shift = self.exponent + i64::from(places);
         let power = 10i128.pow(shift.unsigned_abs().min(38) as u32);
-        let ticks = if shift < 0 { self.digits.div_euclid(power) } else { self.digits.checked_mul(power)? };
+        let ticks = if shift < 0 {
+            self.digits.div_euclid(power)
+        } else {
+            self.digits.checked_mul(power)?
+        };
         ticks.try_into().ok()
     }
 }

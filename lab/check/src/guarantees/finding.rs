@@ -15,7 +15,8 @@ use crate::verdict::{Evidence, Finding, Level, Verdict};
 pub enum Guarantee {
     /// Transactions: no cycle of overwrites (Adya's PL-1: no G0). Read committed implies it.
     ReadUncommitted,
-    /// Sets: the last read of the history contains every element that was known before it (Jepsen's `set-full`).
+    /// Sets: the last read of the history contains every element that was known before it (Jepsen's
+    /// `set-full`).
     NoLostAdds,
     /// ID generators: no ID is returned twice.
     UniqueIds,
@@ -127,7 +128,12 @@ impl GuaranteeFinding {
 /// A violation: `heading`, the reason, and one line for each operation.
 pub(crate) fn describe(history: &History, heading: &str, evidence: &Evidence) -> String {
     let mut out = format!("{heading}: {}.\n", evidence.reason);
-    _ = writeln!(out, "  Operations ({} of {}):", evidence.operations.len(), history.operations.len());
+    _ = writeln!(
+        out,
+        "  Operations ({} of {}):",
+        evidence.operations.len(),
+        history.operations.len()
+    );
     for operation in evidence.operations.iter().map(|&i| &history.operations[i as usize]) {
         let (who, did) = (words::who(history, operation), words::did(history, operation));
         _ = writeln!(out, "    {who} {did}   (id {}, line {})", operation.id, operation.line);

@@ -1,14 +1,17 @@
-//! Kafka-style logs: each key is an append-only log of messages at increasing, possibly sparse offsets.
+//! Kafka-style logs: each key is an append-only log of messages at increasing, possibly sparse
+//! offsets.
 //!
 //! The invariants are those of Jepsen's `kafka` workload, which Maelstrom uses too:
 //! - an offset has one message, and a message has one offset;
 //! - a polled message was sent, and its send did not fail;
 //! - the offsets of a process's sends to a key increase;
-//! - the offsets that a process polls from a key increase and skip no known offset, until its next `assign`;
+//! - the offsets that a process polls from a key increase and skip no known offset, until its next
+//!   `assign`;
 //! - an acknowledged message is polled if a later one is.
 //!
-//! A poll need not return the newest messages. With that specification a log is linearizable if, in addition, its
-//! offsets agree with real time. Whether all messages arrive in the end is a separate guarantee.
+//! A poll need not return the newest messages. With that specification a log is linearizable if, in
+//! addition, its offsets agree with real time. Whether all messages arrive in the end is a separate
+//! guarantee.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +24,8 @@ use crate::verdict::{Evidence, Exhausted, Finding, Level, Limit, Verdict};
 
 type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 
-/// What a [`History`] cannot hold of a log. In the history a send appends a record, and a poll reads a list of them.
+/// What a [`History`] cannot hold of a log. In the history a send appends a record, and a poll
+/// reads a list of them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
     /// The offset and the message of each record.
@@ -84,10 +88,14 @@ impl Log {
         checked.map_or_else(Verdict::Violated, |()| Verdict::holds())
     }
 
-    /// Whether every acknowledged message was polled. Only a final poll that finds nothing can refute that.
+    /// Whether every acknowledged message was polled. Only a final poll that finds nothing can
+    /// refute that.
     pub(crate) fn delivered(&self, history: &History) -> Verdict {
-        let unknown = |progress| Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
-        let Ok(index) = Index::of(self, history) else { return unknown("the offsets are ambiguous".into()) };
+        let unknown =
+            |progress| Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
+        let Ok(index) = Index::of(self, history) else {
+            return unknown("the offsets are ambiguous".into());
+        };
         let slots = index.slots.iter().flat_map(BTreeMap::values);
         let unseen: Vec<Observation> =
             slots.filter(|slot| slot.first_poll.is_none()).map(|slot| slot.source).collect();
@@ -102,27 +110,32 @@ impl Log {
                 Verdict::Violated(evidence([lost.operation, poll], reason))
             }
             None if unseen.is_empty() => Verdict::holds(),
-            None => {
-                unknown(format!("no recorded poll reached {} of the acknowledged messages", unseen.len()))
-            }
+            None => unknown(format!(
+                "no recorded poll reached {} of the acknowledged messages",
+                unseen.len()
+            )),
         }
     }
 
     /// Whether the log is linearizable, given the finding on its invariants.
     pub(crate) fn linearizable(&self, history: &History, invariants: &GuaranteeFinding) -> Finding {
         let mut finding = invariants.as_finding(Level::Linearizable);
-        let unknown =
-            |limit, progress: &str| Verdict::Unknown(Exhausted { limit, progress: progress.into() });
+        let unknown = |limit, progress: &str| {
+            Verdict::Unknown(Exhausted { limit, progress: progress.into() })
+        };
         let is_transaction = |i: u32| {
             let accesses = history.accesses(i);
-            accesses.len() > 1 && accesses.iter().any(|access| matches!(access.kind, AccessKind::Append(_)))
+            accesses.len() > 1
+                && accesses.iter().any(|access| matches!(access.kind, AccessKind::Append(_)))
         };
         if finding.verdict.decided() != Some(true) {
             return finding;
         }
         if history.clock == Clock::PerProcess {
             finding.verdict = unknown(Limit::NoSharedClock, "the history records no real time");
-        } else if let Err(evidence) = Index::of(self, history).and_then(|index| index.respects_real_time()) {
+        } else if let Err(evidence) =
+            Index::of(self, history).and_then(|index| index.respects_real_time())
+        {
             finding.verdict = Verdict::Violated(evidence);
         } else if (0..history.operations.len() as u32).any(is_transaction) {
             finding.verdict =
@@ -160,7 +173,8 @@ fn has_result(operation: &Operation) -> bool {
 /// The accesses of all successful operations, each with the position of its operation.
 fn completed(history: &History) -> impl Iterator<Item = (u32, &Access)> {
     (0u32..).zip(&history.operations).flat_map(|(i, operation)| {
-        let accesses = if let Some(Reply::Txn(accesses)) = operation.reply() { &**accesses } else { &[] };
+        let accesses =
+            if let Some(Reply::Txn(accesses)) = operation.reply() { &**accesses } else { &[] };
         accesses.iter().map(move |access| (i, access))
     })
 }
@@ -181,11 +195,15 @@ impl<'a> Index<'a> {
     /// Fails if an offset has two messages.
     fn of(log: &'a Log, history: &'a History) -> Result<Index<'a>, Evidence> {
         let slots = (0..history.keys.len()).map(|_| BTreeMap::new()).collect();
-        let mut index = Index { log, history, slots, sends: Map::default(), assignments: Map::default() };
+        let mut index =
+            Index { log, history, slots, sends: Map::default(), assignments: Map::default() };
         for assignment in &log.assignments {
             index.assignments.entry(assignment.process).or_default().push(assignment);
         }
-        index.assignments.values_mut().for_each(|of_process| of_process.sort_by_key(|one| one.invoked));
+        index
+            .assignments
+            .values_mut()
+            .for_each(|of_process| of_process.sort_by_key(|one| one.invoked));
         for (i, operation) in (0u32..).zip(&history.operations) {
             let Call::Txn(accesses) = &operation.call else { continue };
             for access in accesses {
@@ -195,13 +213,18 @@ impl<'a> Index<'a> {
             }
         }
         for seen in completed(history).flat_map(|(i, access)| log.observations(i, access)) {
-            let completed = |seen: Observation| history.operations[seen.operation as usize].completed;
+            let completed =
+                |seen: Observation| history.operations[seen.operation as usize].completed;
             let new = Slot { source: seen, earliest: seen, first_poll: None };
             let slot = index.slots[seen.key.0 as usize].entry(seen.offset).or_insert(new);
             let known = slot.source;
             let is_second_send = seen.is_send && known.is_send && seen.operation != known.operation;
             if known.message != seen.message || is_second_send {
-                return Err(index.violation([known, seen], ", and ", "two messages have the same offset"));
+                return Err(index.violation(
+                    [known, seen],
+                    ", and ",
+                    "two messages have the same offset",
+                ));
             }
             if seen.is_send {
                 slot.source = seen;
@@ -221,7 +244,8 @@ impl<'a> Index<'a> {
 
     /// `process 1 polled 13 at offset 2 of key "a"`.
     fn phrase(&self, seen: Observation) -> String {
-        let (message, key) = (quoted(self.history.value(seen.message)), quoted(self.history.key(seen.key)));
+        let (message, key) =
+            (quoted(self.history.value(seen.message)), quoted(self.history.key(seen.key)));
         let did = if seen.is_send { "sent" } else { "polled" };
         format!(
             "{} {did} {message} at offset {} of key {key}",
@@ -259,7 +283,11 @@ impl<'a> Index<'a> {
             let failed = self.sends.get(&message).and_then(|sends| sends.first().copied());
             let reason = match failed {
                 Some(send) => {
-                    format!("{}, but the send of it by {} failed", self.phrase(seen), who(self.history, send))
+                    format!(
+                        "{}, but the send of it by {} failed",
+                        self.phrase(seen),
+                        who(self.history, send)
+                    )
                 }
                 None => format!("{}, but no process sent it to that key", self.phrase(seen)),
             };
@@ -277,22 +305,30 @@ impl<'a> Index<'a> {
 
     /// Each process sends and polls at increasing offsets, and its polls skip none.
     fn offsets_increase(&self) -> Result<(), Evidence> {
-        // The last send and poll of each process and key. An epoch ends where a consumer may move to another offset.
+        // The last send and poll of each process and key. An epoch ends where a consumer may move
+        // to another offset.
         let mut last: Map<(Process, Key, bool), (Observation, usize)> = Map::default();
         // If the result of a poll is not recorded, its consumer may have moved on.
         let is_lost = |one: &Operation| one.outcome != Outcome::Failed && !has_result(one);
         let mut timeouts: Map<Process, Vec<u32>> = Map::default();
-        for (i, operation) in (0u32..).zip(&self.history.operations).filter(|(_, one)| is_lost(one)) {
+        for (i, operation) in (0u32..).zip(&self.history.operations).filter(|(_, one)| is_lost(one))
+        {
             timeouts.entry(operation.process).or_default().push(i);
         }
         for (number, (i, access)) in completed(self.history).enumerate() {
             let process = self.operation(i).process;
-            let timeouts = timeouts.get(&process).map_or(0, |all| all.partition_point(|&other| other < i));
-            let epoch =
-                if self.log.rebalances { number } else { self.assignments_before(i).len() + timeouts };
+            let timeouts =
+                timeouts.get(&process).map_or(0, |all| all.partition_point(|&other| other < i));
+            let epoch = if self.log.rebalances {
+                number
+            } else {
+                self.assignments_before(i).len() + timeouts
+            };
             for seen in self.log.observations(i, access) {
                 match last.insert((process, seen.key, seen.is_send), (seen, epoch)) {
-                    Some((before, then)) if seen.is_send || then == epoch => self.follows(before, seen)?,
+                    Some((before, then)) if seen.is_send || then == epoch => {
+                        self.follows(before, seen)?
+                    }
                     _ => {}
                 }
             }
@@ -302,7 +338,11 @@ impl<'a> Index<'a> {
 
     fn follows(&self, before: Observation, seen: Observation) -> Result<(), Evidence> {
         if seen.offset <= before.offset {
-            return Err(self.violation([before, seen], ", and then ", "the offsets do not increase"));
+            return Err(self.violation(
+                [before, seen],
+                ", and then ",
+                "the offsets do not increase",
+            ));
         }
         let mut between = self.slots[seen.key.0 as usize].range(before.offset + 1..seen.offset);
         let Some((_, skipped)) = between.next().filter(|_| !seen.is_send) else { return Ok(()) };
@@ -318,7 +358,8 @@ impl<'a> Index<'a> {
     /// No acknowledged message is missing from all polls although a consumer got past it.
     fn messages_were_polled(&self) -> Result<(), Evidence> {
         for slots in &self.slots {
-            let Some(lost) = slots.values().find(|slot| slot.first_poll.is_none()).map(|slot| slot.source)
+            let Some(lost) =
+                slots.values().find(|slot| slot.first_poll.is_none()).map(|slot| slot.source)
             else {
                 continue;
             };
@@ -333,19 +374,28 @@ impl<'a> Index<'a> {
         Ok(())
     }
 
-    /// The keys that a consumer was assigned after all sends, and for which its last poll returned nothing.
+    /// The keys that a consumer was assigned after all sends, and for which its last poll returned
+    /// nothing.
     fn exhausted_keys(&self) -> Map<Key, u32> {
         let sends = self.sends.values().flatten().map(|&i| self.operation(i));
-        let quiet = sends.map(|send| if send.is_unknown() { send.invoked } else { send.completed }).max();
+        let quiet =
+            sends.map(|send| if send.is_unknown() { send.invoked } else { send.completed }).max();
         let mut exhausted = Map::default();
-        for operations in self.history.by_process().iter().filter(|_| self.history.clock == Clock::Shared) {
-            let Some(&poll) = operations.last().filter(|&&i| has_result(self.operation(i))) else { continue };
+        for operations in
+            self.history.by_process().iter().filter(|_| self.history.clock == Clock::Shared)
+        {
+            let Some(&poll) = operations.last().filter(|&&i| has_result(self.operation(i))) else {
+                continue;
+            };
             let Some(assignment) = self.assignments_before(poll).last() else { continue };
             if Some(assignment.invoked) <= quiet {
                 continue;
             }
-            let returned =
-                self.history.accesses(poll).iter().flat_map(|access| self.log.observations(poll, access));
+            let returned = self
+                .history
+                .accesses(poll)
+                .iter()
+                .flat_map(|access| self.log.observations(poll, access));
             let returned: Map<Key, ()> = returned.map(|seen| (seen.key, ())).collect();
             let empty = assignment.keys.iter().filter(|key| !returned.contains_key(*key));
             exhausted.extend(empty.map(|key| (*key, poll)));
@@ -359,9 +409,14 @@ impl<'a> Index<'a> {
             // Of the offsets so far, the one whose send was invoked last.
             let mut latest: Option<(u32, Observation)> = None;
             for Slot { source, earliest, .. } in slots.values() {
-                let send =
-                    if source.is_send { Some(source.operation) } else { self.possible_sends(*source).next() };
-                if let Some(send) = send.filter(|send| latest.is_none_or(|(known, _)| known < *send)) {
+                let send = if source.is_send {
+                    Some(source.operation)
+                } else {
+                    self.possible_sends(*source).next()
+                };
+                if let Some(send) =
+                    send.filter(|send| latest.is_none_or(|(known, _)| known < *send))
+                {
                     latest = Some((send, *source));
                 }
                 let Some((send, lower)) = latest else { continue };

@@ -1,5 +1,6 @@
-//! Guarantees outside the ladder of consistency levels: read uncommitted, and the invariants that Jepsen and Maelstrom
-//! check for their workloads. An [`Assessment`](crate::assessment::Assessment) has the verdicts on those that apply.
+//! Guarantees outside the ladder of consistency levels: read uncommitted, and the invariants that
+//! Jepsen and Maelstrom check for their workloads. An [`Assessment`](crate::assessment::Assessment)
+//! has the verdicts on those that apply.
 
 pub(crate) mod balances;
 pub(crate) mod finding;
@@ -24,7 +25,9 @@ pub(crate) fn check(recording: &Recording, budget: &Budget<'_>) -> Vec<Guarantee
             run(Guarantee::Delivered, "offsets", &|history| log.delivered(history)),
         ],
         (Workload::Echo, _) => vec![run(Guarantee::Echo, "replies", &replies::echo)],
-        (Workload::UniqueIds, _) => vec![run(Guarantee::UniqueIds, "replies", &replies::unique_ids)],
+        (Workload::UniqueIds, _) => {
+            vec![run(Guarantee::UniqueIds, "replies", &replies::unique_ids)]
+        }
         (_, ModelKind::Bank) => vec![
             run(Guarantee::ConstantTotal, "totals", &|history| {
                 balances::constant_total(history, recording.total)

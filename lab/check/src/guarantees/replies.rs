@@ -10,7 +10,9 @@ use crate::verdict::{Evidence, Finding, Level, Verdict};
 /// Whether all generated IDs of a key differ.
 pub(super) fn unique_ids(history: &History) -> Verdict {
     let mut first_by = hashbrown::HashMap::<_, _, foldhash::fast::FixedState>::default();
-    for (i, operation) in (0u32..).zip(&history.operations).filter(|(_, operation)| operation.is_ok()) {
+    for (i, operation) in
+        (0u32..).zip(&history.operations).filter(|(_, operation)| operation.is_ok())
+    {
         let Call::Add(id) = operation.call else { continue };
         let Some(first) = first_by.insert((operation.key, id), i) else { continue };
         let (one, other, id) = (who(history, first), who(history, i), quoted(history.value(id)));
@@ -34,7 +36,10 @@ pub(super) fn echo(history: &History) -> Verdict {
                 Outcome::Unknown => "no reply",
             };
             let sent = quoted(history.value(sent));
-            Some(evidence([i], format!("{} asked for an echo of {sent} and got {result}", who(history, i))))
+            Some(evidence(
+                [i],
+                format!("{} asked for an echo of {sent} and got {result}", who(history, i)),
+            ))
         })
     };
     wrong_echo(history).or_else(unanswered).map_or(Verdict::holds(), Verdict::Violated)
@@ -44,16 +49,24 @@ pub(super) fn echo(history: &History) -> Verdict {
 pub(crate) fn echo_linearizable(history: &History) -> Finding {
     let verdict = without_success(history).or_else(|| wrong_echo(history).map(Verdict::Violated));
     let verdict = verdict.unwrap_or(Verdict::holds());
-    Finding { level: Level::Linearizable, verdict, algorithm: "replies".into(), elapsed: Duration::ZERO }
+    Finding {
+        level: Level::Linearizable,
+        verdict,
+        algorithm: "replies".into(),
+        elapsed: Duration::ZERO,
+    }
 }
 
 fn wrong_echo(history: &History) -> Option<Evidence> {
-    (0u32..).zip(&history.operations).find_map(|(i, operation)| match (&operation.call, operation.reply()) {
-        (Call::Write(sent), Some(Reply::Value(got))) if sent != got => {
-            let (sent, got) = (quoted(history.value(*sent)), quoted(history.value(*got)));
-            let reason = format!("{} asked for an echo of {sent} and got {got}", who(history, i));
-            Some(Evidence { sufficient: true, ..evidence([i], reason) })
+    (0u32..).zip(&history.operations).find_map(|(i, operation)| {
+        match (&operation.call, operation.reply()) {
+            (Call::Write(sent), Some(Reply::Value(got))) if sent != got => {
+                let (sent, got) = (quoted(history.value(*sent)), quoted(history.value(*got)));
+                let reason =
+                    format!("{} asked for an echo of {sent} and got {got}", who(history, i));
+                Some(Evidence { sufficient: true, ..evidence([i], reason) })
+            }
+            _ => None,
         }
-        _ => None,
     })
 }

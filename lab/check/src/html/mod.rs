@@ -1,13 +1,14 @@
 //! Renders a history and its report as one self-contained HTML page.
 //!
-//! Processes are rows and operations are bars, as in Herlihy and Wing's figures. The page has three views: the
-//! counter-example alone, with the steps of the contradiction as arrows; the whole history in time, with the
-//! offending operations marked; and, if a level holds and an order was found, the history in that order. The
-//! page contains data, style and script and works offline; it draws on a canvas, which handles a hundred
-//! thousand bars.
+//! Processes are rows and operations are bars, as in Herlihy and Wing's figures. The page has three
+//! views: the counter-example alone, with the steps of the contradiction as arrows; the whole
+//! history in time, with the offending operations marked; and, if a level holds and an order was
+//! found, the history in that order. The page contains data, style and script and works offline; it
+//! draws on a canvas, which handles a hundred thousand bars.
 //!
-//! The template is `page.html`, `page.css` and `page.js`; `render` inserts the data. Left out: editing, and
-//! histories beyond [`OPERATIONS_SHOWN_MAX`], of which a window around the first violation is shown.
+//! The template is `page.html`, `page.css` and `page.js`; `render` inserts the data. Left out:
+//! editing, and histories beyond [`OPERATIONS_SHOWN_MAX`], of which a window around the first
+//! violation is shown.
 
 mod render;
 
@@ -51,8 +52,10 @@ pub fn page(history: &History, report: &Report) -> String {
         bars: shown.positions().map(|i| bar(history, &history.operations[i as usize])).collect(),
         findings: report.findings.iter().map(|one| finding(history, &shown, one)).collect(),
     };
-    let warnings =
-        report.warnings.iter().map(|warning| format!("{} ({} times)", warning.message, warning.count));
+    let warnings = report
+        .warnings
+        .iter()
+        .map(|warning| format!("{} ({} times)", warning.message, warning.count));
     let staleness = report.staleness.as_ref().map(|staleness| {
         json!({
             "fresh": staleness.fresh,
@@ -133,7 +136,8 @@ fn evidences(report: &Report) -> impl Iterator<Item = &Evidence> {
     })
 }
 
-/// What a bar says: "x=1" for a read, "x:=1" for a write; in words if there is only one object. The page cuts long ones.
+/// What a bar says: "x=1" for a read, "x:=1" for a write; in words if there is only one object. The
+/// page cuts long ones.
 fn label(history: &History, operation: &Operation) -> String {
     let value = |value: &Value| words::quoted(history.value(*value));
     match (words::named(history, operation.key), &operation.call, operation.reply()) {
@@ -141,7 +145,9 @@ fn label(history: &History, operation: &Operation) -> String {
         (None, Call::Write(new), _) => format!("wrote {}", value(new)),
         (Some(key), Call::Read, Some(Reply::Value(read))) => format!("{key}={}", value(read)),
         (Some(key), Call::Write(new), _) => format!("{key}:={}", value(new)),
-        (Some(key), Call::Cas { expected, new }, _) => format!("{key}:{}→{}", value(expected), value(new)),
+        (Some(key), Call::Cas { expected, new }, _) => {
+            format!("{key}:{}→{}", value(expected), value(new))
+        }
         _ => words::did(history, operation),
     }
 }

@@ -61,7 +61,11 @@ impl ShownOperations {
             (from as u32..(from + count) as u32).chain(cited.iter().copied()).collect();
         positions.sort_unstable();
         positions.dedup();
-        let place = positions.iter().enumerate().map(|(place, &position)| (position, place as u32)).collect();
+        let place = positions
+            .iter()
+            .enumerate()
+            .map(|(place, &position)| (position, place as u32))
+            .collect();
         ShownOperations { positions, place }
     }
 
@@ -79,7 +83,8 @@ impl ShownOperations {
 
     /// An order is shown only if all of it is on the page.
     pub(crate) fn order(&self, positions: &[u32]) -> Option<Vec<u32>> {
-        Some(self.places(positions)).filter(|order| order.len() == positions.len() && !order.is_empty())
+        Some(self.places(positions))
+            .filter(|order| order.len() == positions.len() && !order.is_empty())
     }
 }
 
@@ -88,7 +93,8 @@ pub(crate) fn render(page: &Page<'_>, mut data: Json) -> String {
     for (field, value) in columns(page) {
         data[field] = value;
     }
-    // A value may hold anything, also "</script>"; in JSON text "<" may be written as an escape everywhere.
+    // A value may hold anything, also "</script>"; in JSON text "<" may be written as an escape
+    // everywhere.
     let data = data
         .to_string()
         .replace('<', "\\u003c")
@@ -121,9 +127,12 @@ fn columns(page: &Page<'_>) -> [(&'static str, Json); 16] {
     let states: Option<Vec<Option<u32>>> = (page.bars.iter().any(|bar| bar.state.is_some()))
         .then(|| page.bars.iter().map(|bar| Some(texts.number(bar.state.as_ref()?))).collect());
     // 4 more if it failed, 8 more if its outcome is unknown.
-    let kind = |bar: &Bar| bar.kind as u8 + 4 * u8::from(bar.failed) + 8 * u8::from(bar.completed == NEVER);
-    let took =
-        |bar: &Bar| if bar.completed == NEVER { -1 } else { bar.completed.saturating_sub(bar.invoked) };
+    let kind = |bar: &Bar| {
+        bar.kind as u8 + 4 * u8::from(bar.failed) + 8 * u8::from(bar.completed == NEVER)
+    };
+    let took = |bar: &Bar| {
+        if bar.completed == NEVER { -1 } else { bar.completed.saturating_sub(bar.invoked) }
+    };
     [
         ("name", json!(page.name)),
         ("model", json!(page.model)),

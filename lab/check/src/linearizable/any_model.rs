@@ -6,12 +6,13 @@ use crate::explain::{sentence, words};
 use crate::history::{Call, Datum, History, Key, ModelKind, Outcome, Reply, is_local};
 use crate::model::store::{Names, Origin, StoreModel};
 use crate::model::{
-    Bag, Bank, Counter, KeyValue, Model, Mutex, PriorityQueue, Queue, Register, Set, Stack, Transactions,
-    Versioned, bank_of,
+    Bag, Bank, Counter, KeyValue, Model, Mutex, PriorityQueue, Queue, Register, Set, Stack,
+    Transactions, Versioned, bank_of,
 };
 use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
 
-/// The verdict of the search alone, even if a faster algorithm applies; for comparison with the others.
+/// The verdict of the search alone, even if a faster algorithm applies; for comparison with the
+/// others.
 pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
     match history.model {
         ModelKind::Register => run(history, part, &Register { initial: history.initial }, budget),
@@ -48,8 +49,11 @@ fn run<M>(history: &History, part: &[u32], model: &M, budget: &Budget<'_>) -> Ve
 where
     M: Model<Call = Call, Reply = Reply>,
 {
-    let kept: Vec<u32> =
-        part.iter().copied().filter(|&i| history.operations[i as usize].outcome != Outcome::Failed).collect();
+    let kept: Vec<u32> = part
+        .iter()
+        .copied()
+        .filter(|&i| history.operations[i as usize].outcome != Outcome::Failed)
+        .collect();
     let entries: Vec<Entry<'_, M>> = kept
         .iter()
         .map(|&i| {
@@ -66,7 +70,9 @@ where
             // With look-ahead, the search can stop at a correct operation because of a later read.
             let reason = if matches!(history.model, ModelKind::Register | ModelKind::KeyValue) {
                 let stuck = words::the(history, &history.operations[stuck as usize]);
-                format!("no order of the operations explains all replies; the search stopped at {stuck}")
+                format!(
+                    "no order of the operations explains all replies; the search stopped at {stuck}"
+                )
             } else {
                 sentence::first_impossible(history, stuck)
             };

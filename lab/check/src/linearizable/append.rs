@@ -1,12 +1,12 @@
 //! Linearizability of a key with appended texts: a get contains the whole order of earlier appends.
 //!
-//! If no text that was put or appended is a prefix of another, every answer can be cut into the texts that made
-//! it in one way only. Then a put with the following appends and gets is one block in the sense of
-//! [`super::blocks`], with every position known. An append that no get contains can go to the end of any block:
-//! it is a block of its own. Several appends of the same text are distinguished by time: only one that was
-//! called before the first get with the text, and had not completed before the preceding text, matches. Left to
-//! the search: appends that time does not distinguish, texts that are prefixes of one another, deletions,
-//! compare-and-sets.
+//! If no text that was put or appended is a prefix of another, every answer can be cut into the
+//! texts that made it in one way only. Then a put with the following appends and gets is one block
+//! in the sense of [`super::blocks`], with every position known. An append that no get contains can
+//! go to the end of any block: it is a block of its own. Several appends of the same text are
+//! distinguished by time: only one that was called before the first get with the text, and had not
+//! completed before the preceding text, matches. Left to the search: appends that time does not
+//! distinguish, texts that are prefixes of one another, deletions, compare-and-sets.
 
 use hashbrown::HashMap;
 
@@ -31,7 +31,8 @@ struct Block<'a> {
     text: &'a str,
     /// The get with that text.
     shown_by: u32,
-    /// The operation that wrote each text of it, if known, and the earliest completion of a get with it.
+    /// The operation that wrote each text of it, if known, and the earliest completion of a get
+    /// with it.
     places: Vec<(Option<u32>, Time)>,
 }
 
@@ -49,7 +50,8 @@ fn impossible<T>(mut operations: Vec<u32>, reason: impl Into<String>) -> Result<
 
 /// Places the operations of one key in blocks.
 pub(super) fn place(history: &History, part: &[u32]) -> Placement {
-    match (Blocks { history, texts: Vec::new(), blocks: Vec::new(), members: Vec::new() }).run(part) {
+    match (Blocks { history, texts: Vec::new(), blocks: Vec::new(), members: Vec::new() }).run(part)
+    {
         Ok((members, blocks)) => Placement::Blocks { members, blocks },
         Err(Stop::Impossible(impossible)) => Placement::Impossible(impossible),
         Err(Stop::Declined(why)) => Placement::Declined(why),
@@ -82,7 +84,12 @@ impl<'a> Blocks<'a> {
             let block = match self.head(text, get)? {
                 None => 0,
                 Some(put) => *begun.entry(put).or_insert_with(|| {
-                    self.blocks.push(Block { put: Some(put), text: "", shown_by: get, places: Vec::new() });
+                    self.blocks.push(Block {
+                        put: Some(put),
+                        text: "",
+                        shown_by: get,
+                        places: Vec::new(),
+                    });
                     self.blocks.len() as u32 - 1
                 }),
             };
@@ -92,8 +99,8 @@ impl<'a> Blocks<'a> {
         self.put_down(part)
     }
 
-    /// Sorts operations into texts and gets, the shortest get first: then what a block reads so far is always the
-    /// longest text known of it.
+    /// Sorts operations into texts and gets, the shortest get first: then what a block reads so far
+    /// is always the longest text known of it.
     fn collect(&mut self, part: &[u32]) -> Result<Vec<(&'a str, u32)>, Stop> {
         let history = self.history;
         if !text_of(history.value(history.initial)).is_some_and(str::is_empty) {
@@ -105,17 +112,25 @@ impl<'a> Blocks<'a> {
             let operation = &history.operations[i as usize];
             match (&operation.call, &operation.outcome) {
                 (_, Outcome::Failed) => {}
-                (Call::Read, Outcome::Ok(Reply::Value(value))) => match text_of(history.value(*value)) {
-                    Some(text) => gets.push((text, i)),
-                    None => return Err(Stop::Declined("not all values are texts")),
-                },
-                (Call::Read, _) => {}
-                (Call::Write(value) | Call::Append(value), _) => match text_of(history.value(*value)) {
-                    Some(text) if !text.is_empty() => {
-                        made.push((text, i, matches!(operation.call, Call::Write(_))))
+                (Call::Read, Outcome::Ok(Reply::Value(value))) => {
+                    match text_of(history.value(*value)) {
+                        Some(text) => gets.push((text, i)),
+                        None => return Err(Stop::Declined("not all values are texts")),
                     }
-                    _ => return Err(Stop::Declined("not all values are texts, or one is empty")),
-                },
+                }
+                (Call::Read, _) => {}
+                (Call::Write(value) | Call::Append(value), _) => {
+                    match text_of(history.value(*value)) {
+                        Some(text) if !text.is_empty() => {
+                            made.push((text, i, matches!(operation.call, Call::Write(_))))
+                        }
+                        _ => {
+                            return Err(Stop::Declined(
+                                "not all values are texts, or one is empty",
+                            ));
+                        }
+                    }
+                }
                 _ => return Err(Stop::Declined("not only gets, puts and appends")),
             }
         }
@@ -125,7 +140,12 @@ impl<'a> Blocks<'a> {
                 if self.texts.last().is_some_and(|last| text.starts_with(last.text)) {
                     return Err(Stop::Declined("one text is a prefix of another"));
                 }
-                self.texts.push(Text { text, puts: Vec::new(), appends: Vec::new(), shown: Vec::new() });
+                self.texts.push(Text {
+                    text,
+                    puts: Vec::new(),
+                    appends: Vec::new(),
+                    shown: Vec::new(),
+                });
             }
             if let Some(last) = self.texts.last_mut() {
                 if put { last.puts.push(operation) } else { last.appends.push(operation) }
@@ -135,7 +155,8 @@ impl<'a> Blocks<'a> {
         Ok(gets)
     }
 
-    /// The only text that `rest` can begin with: none is a prefix of another, so it is the last one not above `rest`.
+    /// The only text that `rest` can begin with: none is a prefix of another, so it is the last one
+    /// not above `rest`.
     fn first_text(&self, rest: &str) -> Option<usize> {
         let at = self.texts.partition_point(|known| known.text <= rest).checked_sub(1)?;
         rest.starts_with(self.texts[at].text).then_some(at)
@@ -156,7 +177,9 @@ impl<'a> Blocks<'a> {
             ([], _) => Ok(None),
             ([put], true) => Ok(Some(*put)),
             ([put], false) if !self.may_come_first(&head.appends) => Ok(Some(*put)),
-            ([_], false) => Err(Stop::Declined("a text was put and appended at about the same time")),
+            ([_], false) => {
+                Err(Stop::Declined("a text was put and appended at about the same time"))
+            }
             _ => Err(Stop::Declined("a text was put twice")),
         }
     }
@@ -209,7 +232,8 @@ impl<'a> Blocks<'a> {
         known.places.append(&mut new);
         (known.text, known.shown_by) = (text, get);
         let count = known.places.len();
-        // What earlier gets show is shown by this one, too; `tell_apart` takes the earliest over all that come after.
+        // What earlier gets show is shown by this one, too; `tell_apart` takes the earliest over
+        // all that come after.
         if let Some((_, earliest)) = known.places.last_mut() {
             *earliest = completed.min(*earliest);
         }
@@ -249,8 +273,11 @@ impl<'a> Blocks<'a> {
             let (block, place) = self.texts[at].shown[i];
             let block = &self.blocks[block as usize];
             let (before, from) = block.places.split_at(place as usize);
-            let began =
-                before.iter().filter_map(|(who, _)| *who).map(|who| operations[who as usize].invoked).max();
+            let began = before
+                .iter()
+                .filter_map(|(who, _)| *who)
+                .map(|who| operations[who as usize].invoked)
+                .max();
             let seen = from.first().map_or(NEVER, |(_, completed)| *completed);
             let fits = |&&append: &&u32| {
                 let append = &operations[append as usize];
@@ -265,7 +292,8 @@ impl<'a> Blocks<'a> {
                     return impossible(known.chain([block.shown_by]).collect(), reason);
                 }
                 (Some(append), None) => {
-                    self.blocks[self.texts[at].shown[i].0 as usize].places[place as usize].0 = Some(append);
+                    self.blocks[self.texts[at].shown[i].0 as usize].places[place as usize].0 =
+                        Some(append);
                     let text = &mut self.texts[at];
                     text.appends.retain(|other| *other != append);
                     text.shown.swap_remove(i);
@@ -294,7 +322,9 @@ impl<'a> Blocks<'a> {
                 continue;
             }
             match shown.get(&i) {
-                Some(&(block, position)) => self.members.push(Member { operation: i, block, position }),
+                Some(&(block, position)) => {
+                    self.members.push(Member { operation: i, block, position })
+                }
                 None if operation.is_unknown() => {}
                 None => {
                     self.members.push(Member { operation: i, block: blocks, position: 0 });

@@ -1,8 +1,9 @@
-//! Strict serializability of transactions over many keys, by their dependencies: the values read determine the
-//! order.
+//! Strict serializability of transactions over many keys, by their dependencies: the values read
+//! determine the order.
 //!
-//! [`transactions`](crate::transactions) makes the decision; here its verdict is converted to the form of this
-//! level's other algorithms. If it cannot decide within its share of the budget, the search does.
+//! [`transactions`](crate::transactions) makes the decision; here its verdict is converted to the
+//! form of this level's other algorithms. If it cannot decide within its share of the budget, the
+//! search does.
 
 use super::blocks::Placement;
 use crate::budget::Budget;
@@ -34,8 +35,8 @@ pub(super) fn order(history: &History, part: &[u32]) -> Ordered {
     match Judge::new(history, &budget).level(Level::Linearizable) {
         Verdict::Holds(witness) => Ordered::Order(witness.order),
         Verdict::Violated(evidence) => Ordered::Cycle(evidence),
-        Verdict::Unknown(_) => {
-            Ordered::Other(Placement::Declined("the reads do not determine the order of some writes"))
-        }
+        Verdict::Unknown(_) => Ordered::Other(Placement::Declined(
+            "the reads do not determine the order of some writes",
+        )),
     }
 }

@@ -1,8 +1,9 @@
-//! Sets with adds and removes, but without reads of all members: each element is an object of its own.
+//! Sets with adds and removes, but without reads of all members: each element is an object of its
+//! own.
 //!
-//! "A history is linearizable exactly if it is for each object alone" (Herlihy and Wing, theorem 1). An add or
-//! remove affects one element, and its reply only depends on that element. So each is checked alone, by the
-//! search, with its few operations.
+//! "A history is linearizable exactly if it is for each object alone" (Herlihy and Wing, theorem
+//! 1). An add or remove affects one element, and its reply only depends on that element. So each is
+//! checked alone, by the search, with its few operations.
 
 use hashbrown::HashMap;
 
@@ -28,7 +29,13 @@ fn new_twice(history: &History, part: &[u32]) -> Option<Evidence> {
         words::who(history, of(other))
     );
     let key = Some(of(one).key);
-    Some(Evidence { operations: vec![one, other], reason, key, sufficient: true, cycle: Vec::new() })
+    Some(Evidence {
+        operations: vec![one, other],
+        reason,
+        key,
+        sufficient: true,
+        cycle: Vec::new(),
+    })
 }
 
 /// The verdict, where no read shows members.
@@ -39,7 +46,9 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
         let operation = &history.operations[i as usize];
         match (&operation.call, &operation.outcome) {
             (_, Outcome::Failed) => {}
-            (Call::Add(value) | Call::Remove(value), _) => elements.entry(*value).or_default().push(i),
+            (Call::Add(value) | Call::Remove(value), _) => {
+                elements.entry(*value).or_default().push(i)
+            }
             (Call::Read, Outcome::Ok(Reply::Done)) => looks.push(i),
             (Call::Read, Outcome::Unknown) => {}
             _ => return None,

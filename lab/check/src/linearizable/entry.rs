@@ -12,7 +12,8 @@ pub struct Entry<'a, M: Model> {
     pub reply: Option<&'a M::Reply>,
     /// When it was called.
     pub invoked: Time,
-    /// When it was answered; [`NEVER`](crate::history::NEVER) for an unknown outcome, which need not take effect at all.
+    /// When it was answered; [`NEVER`](crate::history::NEVER) for an unknown outcome, which need
+    /// not take effect at all.
     pub completed: Time,
 }
 
@@ -21,7 +22,8 @@ pub struct Entry<'a, M: Model> {
 pub enum Search {
     /// An order of entries (indexes) that explains the history.
     Linearization(Vec<u32>),
-    /// There is none. `stuck`: the completion that no order gets past; `open`: the entries open then, `stuck` included.
+    /// There is none. `stuck`: the completion that no order gets past; `open`: the entries open
+    /// then, `stuck` included.
     None {
         /// The entry whose completion could not be passed.
         stuck: u32,

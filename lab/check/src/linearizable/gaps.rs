@@ -1,8 +1,8 @@
 //! Collects what is known about unclaimed changes, to fill gaps in the revisions.
 //!
-//! A revision that no reply claims belongs to an operation of unknown outcome, or to an expired lease. Later
-//! replies and watch events may show what it changed, which narrows down the candidates, as does the order
-//! within a process.
+//! A revision that no reply claims belongs to an operation of unknown outcome, or to an expired
+//! lease. Later replies and watch events may show what it changed, which narrows down the
+//! candidates, as does the order within a process.
 
 use hashbrown::HashMap;
 
@@ -20,8 +20,8 @@ pub(super) struct SeenChange {
     pub(super) value: Option<Value>,
 }
 
-/// For each operation of unknown outcome the last revision that its process was answered with before it; `answered` has
-/// operations with their revisions.
+/// For each operation of unknown outcome the last revision that its process was answered with
+/// before it; `answered` has operations with their revisions.
 pub(super) fn floors(
     history: &History,
     answered: impl Iterator<Item = (u32, i64)>,
@@ -35,7 +35,8 @@ pub(super) fn floors(
     let mut highest = vec![0i64; history.processes.len()];
     let mut answered = by_position.into_iter().peekable();
     let floor = |&operation: &u32| {
-        while let Some((before, revision)) = answered.next_if(|(position, _)| *position < operation) {
+        while let Some((before, revision)) = answered.next_if(|(position, _)| *position < operation)
+        {
             let slot = &mut highest[history.operations[before as usize].process.0 as usize];
             *slot = (*slot).max(revision);
         }

@@ -1,8 +1,8 @@
-//! Grow-only sets: reads of all members are ordered by inclusion, and an element belongs before the first read
-//! with it.
+//! Grow-only sets: reads of all members are ordered by inclusion, and an element belongs before the
+//! first read with it.
 //!
-//! One block in the sense of [`super::blocks`]: adds and reads in turns. Left to the search: removals, an
-//! element added twice, and adds that reply whether the element was new.
+//! One block in the sense of [`super::blocks`]: adds and reads in turns. Left to the search:
+//! removals, an element added twice, and adds that reply whether the element was new.
 
 use hashbrown::HashMap;
 
@@ -13,7 +13,8 @@ use crate::history::{Call, History, Outcome, Reply, Value};
 /// Places the operations of one set.
 pub(super) fn place(history: &History, part: &[u32]) -> Placement {
     // Who added each element, and the rank of the first read that shows it.
-    let mut added: HashMap<Value, (u32, Option<u32>), foldhash::fast::FixedState> = HashMap::default();
+    let mut added: HashMap<Value, (u32, Option<u32>), foldhash::fast::FixedState> =
+        HashMap::default();
     let mut reads: Vec<(&[Value], u32)> = Vec::new();
     for &i in part {
         let operation = &history.operations[i as usize];
@@ -52,7 +53,9 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
         }
         shown += new;
         if shown != members.len() {
-            return Placement::Impossible(Impossible::among(last.into_iter().chain([read]).collect()));
+            return Placement::Impossible(Impossible::among(
+                last.into_iter().chain([read]).collect(),
+            ));
         }
         last = Some(read);
         placed.push(Member { operation: read, block: 0, position: 2 * rank + 1 });

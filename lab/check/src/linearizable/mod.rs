@@ -1,14 +1,15 @@
 //! Linearizability: chooses the fastest algorithm for a history.
 //!
-//! "A history is linearizable if each operation appears to take effect at one moment between its invocation and
-//! its completion" (Herlihy and Wing, TOPLAS 1990). The property is local: objects can be judged one by one
-//! (their theorem 1), so registers, keys, sets, counters, queues and mutexes are checked key by key, in
-//! parallel. For each key the cheapest applicable algorithm is used, and named:
-//! - `unique-values`, `append-order`, `growing-set`: near n log n, by [`blocks`], if replies determine the
-//!   write that they saw;
+//! "A history is linearizable if each operation appears to take effect at one moment between its
+//! invocation and its completion" (Herlihy and Wing, TOPLAS 1990). The property is local: objects
+//! can be judged one by one (their theorem 1), so registers, keys, sets, counters, queues and
+//! mutexes are checked key by key, in parallel. For each key the cheapest applicable algorithm is
+//! used, and named:
+//! - `unique-values`, `append-order`, `growing-set`: near n log n, by [`blocks`], if replies
+//!   determine the write that they saw;
 //! - `revision-order` for etcd's store, near n log n, if replies contain revisions ([`revisions`]);
-//! - `dependencies` for transactions over lists and registers, near n log n, if reads determine the order of
-//!   writes;
+//! - `dependencies` for transactions over lists and registers, near n log n, if reads determine the
+//!   order of writes;
 //! - `wing-gong-lowe`: the [`search`], for everything else; a long one continues on many threads
 //!   (`parallel.rs`).
 
@@ -51,7 +52,8 @@ pub fn check(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
 /// The same, with the verdict on each part, worst first.
 pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, Vec<PartVerdict>) {
     if history.clock == Clock::PerProcess {
-        let progress = "the history records no real time, only the order inside each process".to_string();
+        let progress =
+            "the history records no real time, only the order inside each process".to_string();
         return (
             Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress }),
             "none".into(),
@@ -66,7 +68,8 @@ pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, 
         vec![PartVerdict { key: None, operations: all.len(), verdict, algorithm }]
     };
     let algorithm = names(&parts);
-    // Violations first, then what is unknown; a linearization of the whole exists because the property is local.
+    // Violations first, then what is unknown; a linearization of the whole exists because the
+    // property is local.
     parts.sort_by_key(|part| match part.verdict {
         Verdict::Violated(_) => 0,
         Verdict::Unknown(_) => 1,

@@ -1,22 +1,25 @@
 //! Parallel search for a linearization.
 //!
-//! The [`search`](super::search) of most keys ends quickly. A longer one continues here with its present stack,
-//! on all threads. A job is a stack of open branches with the order that leads to them. Each thread takes a
-//! job, searches it as a single thread would, and while another thread is idle gives away every other open
-//! branch.
+//! The [`search`](super::search) of most keys ends quickly. A longer one continues here with its
+//! present stack, on all threads. A job is a stack of open branches with the order that leads to
+//! them. Each thread takes a job, searches it as a single thread would, and while another thread is
+//! idle gives away every other open branch.
 //!
-//! Threads share the visited configurations, in shards with a lock each, and the numbering of the states, of
-//! which each thread keeps a copy. Steps and memory are counted over all threads and shards together.
+//! Threads share the visited configurations, in shards with a lock each, and the numbering of the
+//! states, of which each thread keeps a copy. Steps and memory are counted over all threads and
+//! shards together.
 //!
-//! Why the verdict equals that of a single thread: the thread that first visits a configuration records it and
-//! has it on its stack, so each is expanded exactly once. If a branch succeeds there is a linearization. If all
-//! threads are idle and no job is left, every reachable configuration has been expanded, and there is none.
-//! What can be reached does not depend on the order of visits, so the completion that none gets past is the
-//! same one too. What may differ from run to run: which linearization is found, which longest order is shown,
-//! and, where a budget runs out, how far the search had come (so also whether it was decided just before).
+//! Why the verdict equals that of a single thread: the thread that first visits a configuration
+//! records it and has it on its stack, so each is expanded exactly once. If a branch succeeds there
+//! is a linearization. If all threads are idle and no job is left, every reachable configuration
+//! has been expanded, and there is none. What can be reached does not depend on the order of
+//! visits, so the completion that none gets past is the same one too. What may differ from run to
+//! run: which linearization is found, which longest order is shown, and, where a budget runs out,
+//! how far the search had come (so also whether it was decided just before).
 //!
-//! Lowe ("Testing for linearizability", 2017) and Horn and Kroening (FORTE 2015) search on one thread. The way
-//! of sharing work is the plain one of parallel depth-first search (Rao and Kumar, 1987): split the stack.
+//! Lowe ("Testing for linearizability", 2017) and Horn and Kroening (FORTE 2015) search on one
+//! thread. The way of sharing work is the plain one of parallel depth-first search (Rao and Kumar,
+//! 1987): split the stack.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -75,7 +78,19 @@ pub(super) fn resume<M: Model, const W: usize>(
     stack: Vec<Frame<W>>,
     budget: &Budget<'_>,
 ) -> Search {
-    let Searcher { model, entries, plan, states, seen, hasher, order, steps, furthest, longest, .. } = alone;
+    let Searcher {
+        model,
+        entries,
+        plan,
+        states,
+        seen,
+        hasher,
+        order,
+        steps,
+        furthest,
+        longest,
+        ..
+    } = alone;
     let pool = Pool {
         tables: SharedTables::new(states.into_interner()),
         own_memory: AtomicUsize::new(0),
@@ -149,8 +164,8 @@ impl<M: Model, const W: usize> Pool<M, W> {
         (searcher.furthest, searcher.longest)
     }
 
-    /// Adds up what all threads have spent, and ends the search if it is too much. `held` are the bytes this thread
-    /// held at its last look, `holds` those it holds now.
+    /// Adds up what all threads have spent, and ends the search if it is too much. `held` are the
+    /// bytes this thread held at its last look, `holds` those it holds now.
     fn look(
         &self,
         searcher: &Searcher<'_, M, W>,
@@ -166,7 +181,8 @@ impl<M: Model, const W: usize> Pool<M, W> {
         if let Some(limit) = budget.over(steps, memory) {
             self.end(End::Over(limit));
         }
-        let furthest = self.furthest.fetch_max(searcher.furthest, Ordering::Relaxed).max(searcher.furthest);
+        let furthest =
+            self.furthest.fetch_max(searcher.furthest, Ordering::Relaxed).max(searcher.furthest);
         budget.watcher.progress("search", u64::from(furthest), searcher.plan.returns.len() as u64);
     }
 
@@ -204,7 +220,8 @@ impl<M: Model, const W: usize> Pool<M, W> {
         self.wanted.store(queue.waiting > queue.jobs.len(), Ordering::Relaxed);
     }
 
-    /// Ends the search on all threads. A linearization counts even if a limit was reached at the same time.
+    /// Ends the search on all threads. A linearization counts even if a limit was reached at the
+    /// same time.
     fn end(&self, end: End) {
         let mut queue = lock(&self.queue);
         if queue.end.is_none() || matches!(end, End::Checked(_)) {

@@ -16,8 +16,8 @@ fn below(rng: &mut u64, n: u64) -> u64 {
     (*rng >> 11) % n
 }
 
-/// Overlapping calls, answered as the model does in some order inside their times; then some answers are exchanged,
-/// and some lost.
+/// Overlapping calls, answered as the model does in some order inside their times; then some
+/// answers are exchanged, and some lost.
 fn history<M: Model<Call = Call, Reply = Reply>>(
     rng: &mut u64,
     model: &M,
@@ -63,7 +63,8 @@ fn entries<'a, M: Model<Call = Call, Reply = Reply>>(operations: &'a [Drawn]) ->
     operations.iter().map(entry).collect()
 }
 
-/// The model gives these answers in this order, real time allows it, and no answered operation is left out.
+/// The model gives these answers in this order, real time allows it, and no answered operation is
+/// left out.
 fn assert_explains<M: Model>(model: &M, entries: &[Entry<'_, M>], order: &[u32]) {
     let mut state = model.initial();
     let mut latest = Time::MIN;
@@ -74,12 +75,19 @@ fn assert_explains<M: Model>(model: &M, entries: &[Entry<'_, M>], order: &[u32])
         assert!(entry.completed >= latest, "completed before one ahead of it was invoked");
         state = model.step(&state, entry.call, entry.reply).expect("the model answers so");
     }
-    let missing = (0..entries.len()).find(|&i| entries[i].completed != NEVER && !order.contains(&(i as u32)));
+    let missing =
+        (0..entries.len()).find(|&i| entries[i].completed != NEVER && !order.contains(&(i as u32)));
     assert_eq!(missing, None, "answered operations are all placed");
 }
 
 /// Searches alone and in parallel; whether there is a linearization.
-fn agree<M: Model>(model: &M, entries: &[Entry<'_, M>], alone: u64, threads: usize, story: &str) -> bool {
+fn agree<M: Model>(
+    model: &M,
+    entries: &[Entry<'_, M>],
+    alone: u64,
+    threads: usize,
+    story: &str,
+) -> bool {
     let budget = Budget { threads, ..Budget::default() };
     let one = search_alone_for(u64::MAX, model, entries, &Budget::default());
     let many = search_alone_for(alone, model, entries, &budget);
@@ -97,7 +105,8 @@ fn agree<M: Model>(model: &M, entries: &[Entry<'_, M>], alone: u64, threads: usi
     }
 }
 
-/// A few steps alone, then two to four threads, say what one thread says, on thousands of random histories.
+/// A few steps alone, then two to four threads, say what one thread says, on thousands of random
+/// histories.
 #[test]
 fn many_threads_say_what_one_says() {
     let register = Register { initial: Value(0) };
@@ -130,18 +139,25 @@ fn many_threads_say_what_one_says() {
     }
 }
 
-/// Writes of few values at once, many of unknown outcome; in the end a 9 is read, and it takes a 7 to become one.
+/// Writes of few values at once, many of unknown outcome; in the end a 9 is read, and it takes a 7
+/// to become one.
 fn hard(last: u32) -> Vec<Drawn> {
     let write = |value| Call::Write(Value(value));
     let mut operations = vec![(Call::Cas { expected: Value(7), new: Value(9) }, None, 0, NEVER)];
     operations.extend((0..6).map(|i| (write(1 + i % 2), None, 0, NEVER)));
     operations.extend((0..11).map(|i| (write(1 + i % 4), Some(Reply::Done), 0, 10)));
-    operations.push((Call::Cas { expected: Value(3), new: Value(last) }, Some(Reply::Flag(true)), 0, 10));
+    operations.push((
+        Call::Cas { expected: Value(3), new: Value(last) },
+        Some(Reply::Flag(true)),
+        0,
+        10,
+    ));
     operations.push((Call::Read, Some(Reply::Value(Value(9))), 20, 30));
     operations
 }
 
-/// A hard history gets the verdict that it gets alone, with the threshold that is in use and with none.
+/// A hard history gets the verdict that it gets alone, with the threshold that is in use and with
+/// none.
 #[test]
 fn a_hard_history_is_decided_both_ways() {
     let register = Register { initial: Value(0) };
@@ -154,7 +170,10 @@ fn a_hard_history_is_decided_both_ways() {
     let operations = hard(6);
     let budget = Budget { steps_max: STEPS_ALONE_MAX, ..Budget::default() };
     let few = search_alone_for(u64::MAX, &register, &entries(&operations), &budget);
-    assert!(matches!(few, Search::Exhausted { .. }), "it takes more steps than one thread does alone");
+    assert!(
+        matches!(few, Search::Exhausted { .. }),
+        "it takes more steps than one thread does alone"
+    );
 }
 
 /// Steps and memory are limits of all threads together, and the one that is over is named.
@@ -175,23 +194,36 @@ fn limits_hold_over_all_threads() {
     }
 }
 
-/// A hard key among easy ones gets the verdict that it gets on one thread, after the threads have shared the keys.
+/// A hard key among easy ones gets the verdict that it gets on one thread, after the threads have
+/// shared the keys.
 #[test]
 fn a_hard_key_waits_for_the_easy_ones() {
     for (last, holds) in [(6, false), (7, true)] {
         let mut builder = Builder::new("two keys", "none", ModelKind::Register);
         let values: Vec<Value> = (0..10).map(|i| builder.value(Datum::Int(i))).collect();
-        let (hard_key, easy_key) = (builder.key(Datum::text("hard")), builder.key(Datum::text("easy")));
+        let (hard_key, easy_key) =
+            (builder.key(Datum::text("hard")), builder.key(Datum::text("easy")));
         let renamed = |value: Value| values[value.0 as usize];
         let mut push = |key, call, reply: Option<Reply>, invoked, completed| {
             let process = builder.process(Datum::Int(0));
             let outcome = reply.map_or(Outcome::Unknown, Outcome::Ok);
-            builder.push(Operation { process, key, call, outcome, invoked, completed, id: 0, line: 0 });
+            builder.push(Operation {
+                process,
+                key,
+                call,
+                outcome,
+                invoked,
+                completed,
+                id: 0,
+                line: 0,
+            });
         };
         for (call, reply, invoked, completed) in hard(last) {
             let call = match call {
                 Call::Write(value) => Call::Write(renamed(value)),
-                Call::Cas { expected, new } => Call::Cas { expected: renamed(expected), new: renamed(new) },
+                Call::Cas { expected, new } => {
+                    Call::Cas { expected: renamed(expected), new: renamed(new) }
+                }
                 other => other,
             };
             let reply = reply.map(|reply| match reply {
@@ -204,7 +236,8 @@ fn a_hard_key_waits_for_the_easy_ones() {
             push(easy_key, Call::Write(values[1]), Some(Reply::Done), 100 + 2 * i, 101 + 2 * i);
         }
         let history = builder.finish();
-        let verdicts = [1, 2].map(|threads| check(&history, &Budget { threads, ..Budget::default() }).0);
+        let verdicts =
+            [1, 2].map(|threads| check(&history, &Budget { threads, ..Budget::default() }).0);
         assert_eq!(verdicts.map(|verdict| verdict.decided()), [Some(holds); 2]);
     }
 }

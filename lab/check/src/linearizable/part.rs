@@ -1,4 +1,5 @@
-//! Judges the operations of one key by the cheapest algorithm that applies, and turns a contradiction into evidence.
+//! Judges the operations of one key by the cheapest algorithm that applies, and turns a
+//! contradiction into evidence.
 
 use std::fmt;
 
@@ -55,16 +56,24 @@ pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verd
             placement => (placement, "growing-set"),
         },
         ModelKind::Etcd => {
-            if let Some(verdict) = revisions::check(history, part, revisions::Binds::RealTime, budget) {
+            if let Some(verdict) =
+                revisions::check(history, part, revisions::Binds::RealTime, budget)
+            {
                 return (verdict, named("revision-order"));
             }
             (Placement::Declined("replies carry no revisions"), "revision-order")
         }
-        ModelKind::ListAppend | ModelKind::TxnRegister => match dependencies::order(history, part) {
-            Ordered::Order(order) => return (Verdict::Holds(Witness { order }), named("dependencies")),
-            Ordered::Cycle(evidence) => return (Verdict::Violated(evidence), named("dependencies")),
-            Ordered::Other(placement) => (placement, "dependencies"),
-        },
+        ModelKind::ListAppend | ModelKind::TxnRegister => {
+            match dependencies::order(history, part) {
+                Ordered::Order(order) => {
+                    return (Verdict::Holds(Witness { order }), named("dependencies"));
+                }
+                Ordered::Cycle(evidence) => {
+                    return (Verdict::Violated(evidence), named("dependencies"));
+                }
+                Ordered::Other(placement) => (placement, "dependencies"),
+            }
+        }
         ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => {
             let placement = match containers::judge(history, part) {
                 Checked::Order(order) => {
@@ -113,8 +122,9 @@ fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) -> bo
         _ => of(i).value_read(),
     });
     let (seen, before): (Vec<Value>, usize) = (seen.collect(), operations.len());
-    operations
-        .extend(part.iter().filter(|&&i| of(i).value_written().is_some_and(|value| seen.contains(&value))));
+    operations.extend(
+        part.iter().filter(|&&i| of(i).value_written().is_some_and(|value| seen.contains(&value))),
+    );
     operations.sort_unstable();
     operations.dedup();
     operations.len() > before
@@ -133,7 +143,8 @@ fn told(history: &History, part: &[u32], mut operations: Vec<u32>, mut reason: S
     if reason.is_empty() || matches!(history.model, ModelKind::Register | ModelKind::Set) {
         reason = sentence::no_order(history, &operations);
     }
-    // A read of a set is impossible without the additions of all its members, which would prove nothing.
+    // A read of a set is impossible without the additions of all its members, which would prove
+    // nothing.
     let sufficient = history.model != ModelKind::Set && operations.len() <= SHOWN_ALONE_MAX && {
         let budget = Budget { steps_max: 100_000, ..Budget::default() };
         search_part(history, &operations, &budget).decided() == Some(false)
@@ -144,7 +155,9 @@ fn told(history: &History, part: &[u32], mut operations: Vec<u32>, mut reason: S
 /// A read of a set that shows the element of one add and not that of the other.
 fn shows_one(history: &History, part: &[u32], shown: u32, missing: u32) -> Option<u32> {
     let of = |i: u32| &history.operations[i as usize];
-    let (Call::Add(shown), Call::Add(missing)) = (&of(shown).call, &of(missing).call) else { return None };
+    let (Call::Add(shown), Call::Add(missing)) = (&of(shown).call, &of(missing).call) else {
+        return None;
+    };
     part.iter().copied().find(|&i| match of(i).reply() {
         Some(Reply::Values(members)) => members.contains(shown) && !members.contains(missing),
         _ => false,
@@ -156,7 +169,9 @@ fn explain(history: &History, part: &[u32], conflict: &Conflict) -> Evidence {
     let edge = |before: u32, after: u32, why: Why| Edge { before, after, why };
     let (operations, cycle, reason) = match *conflict {
         // A read with only one of two added elements shows how they are related.
-        Conflict::Within { earlier, later } if let Some(read) = shows_one(history, part, earlier, later) => {
+        Conflict::Within { earlier, later }
+            if let Some(read) = shows_one(history, part, earlier, later) =>
+        {
             (vec![earlier, later, read], Vec::new(), String::new())
         }
         Conflict::Within { earlier, later } => (
@@ -181,7 +196,8 @@ fn explain(history: &History, part: &[u32], conflict: &Conflict) -> Evidence {
         }
     };
     let evidence = told(history, part, operations, reason);
-    let cited = |edge: &Edge| [edge.before, edge.after].iter().all(|i| evidence.operations.contains(i));
+    let cited =
+        |edge: &Edge| [edge.before, edge.after].iter().all(|i| evidence.operations.contains(i));
     if evidence.cycle.is_empty() && cycle.iter().all(cited) {
         Evidence { cycle, ..evidence }
     } else {

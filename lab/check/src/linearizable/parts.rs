@@ -1,7 +1,8 @@
 //! Checks keys in parallel, and merges their linearizations into one of the whole.
 //!
-//! While the threads go through the keys, each key has one thread and its share of the memory. Undecided ones
-//! wait until the others are done; then each has all threads and all memory to itself ([`super::parallel`]).
+//! While the threads go through the keys, each key has one thread and its share of the memory.
+//! Undecided ones wait until the others are done; then each has all threads and all memory to
+//! itself ([`super::parallel`]).
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,7 +32,8 @@ pub struct PartVerdict {
 pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> {
     let keys = history.by_key();
     let busy = keys.iter().filter(|part| !part.is_empty()).count();
-    let threads = budget.threads.min(busy).min(history.operations.len() / OPERATIONS_PER_THREAD_MIN).max(1);
+    let threads =
+        budget.threads.min(busy).min(history.operations.len() / OPERATIONS_PER_THREAD_MIN).max(1);
     let share = match threads {
         1 => *budget,
         _ => Budget {
@@ -70,7 +72,9 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> 
     found.sort_by_key(|(at, _)| *at);
     if threads > 1 {
         for (at, part) in &mut found {
-            if let Verdict::Unknown(Exhausted { limit: Limit::Steps | Limit::Memory, .. }) = part.verdict {
+            if let Verdict::Unknown(Exhausted { limit: Limit::Steps | Limit::Memory, .. }) =
+                part.verdict
+            {
                 (part.verdict, part.algorithm) = check_part(history, &keys[*at], budget);
             }
         }
@@ -78,10 +82,12 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> 
     found.into_iter().map(|(_, verdict)| verdict).collect()
 }
 
-/// One linearization of the whole from one of each key (Herlihy and Wing's theorem 1, made constructive).
+/// One linearization of the whole from one of each key (Herlihy and Wing's theorem 1, made
+/// constructive).
 ///
-/// Each operation gets the earliest moment that its key's order allows: the latest invocation of it and those before it.
-/// That moment lies inside every operation's interval, so sorting by it respects real time and every key's order.
+/// Each operation gets the earliest moment that its key's order allows: the latest invocation of it
+/// and those before it. That moment lies inside every operation's interval, so sorting by it
+/// respects real time and every key's order.
 pub(super) fn merge(history: &History, parts: &[PartVerdict]) -> Witness {
     let orders: Vec<&[u32]> = parts
         .iter()
@@ -97,7 +103,8 @@ pub(super) fn merge(history: &History, parts: &[PartVerdict]) -> Witness {
     if let [order] = orders[..] {
         return Witness { order: order.to_vec() };
     }
-    let mut moments: Vec<(i64, u32)> = Vec::with_capacity(orders.iter().map(|order| order.len()).sum());
+    let mut moments: Vec<(i64, u32)> =
+        Vec::with_capacity(orders.iter().map(|order| order.len()).sum());
     for order in orders {
         let mut moment = i64::MIN;
         for &i in order {

@@ -1,8 +1,9 @@
 //! The preprocessed history for the [`search`](super::search).
 //!
-//! It contains the completions in their order, the open operations at each, a bit for each open operation
-//! (reused after its completion, so that a configuration is as wide as the largest number of open operations),
-//! equal operations under one number, and for the look-ahead the next read from each completion on.
+//! It contains the completions in their order, the open operations at each, a bit for each open
+//! operation (reused after its completion, so that a configuration is as wide as the largest number
+//! of open operations), equal operations under one number, and for the look-ahead the next read
+//! from each completion on.
 
 use std::hash::BuildHasher;
 
@@ -29,7 +30,8 @@ pub(super) struct Columns {
 pub(super) struct Plan {
     /// Entries that complete, by completion.
     pub(super) returns: Vec<u32>,
-    /// `open[starts[k]..starts[k + 1]]`: the entries open at completion k that complete at some time, soonest first.
+    /// `open[starts[k]..starts[k + 1]]`: the entries open at completion k that complete at some
+    /// time, soonest first.
     pub(super) starts: Vec<u32>,
     pub(super) open: Vec<u32>,
     pub(super) entries: Columns,
@@ -44,17 +46,23 @@ pub(super) struct Plan {
     pub(super) changes: Vec<u32>,
 }
 
-/// At most so many operations open at once (512 of them of unknown outcome would be an odd history, and hopeless).
+/// At most so many operations open at once (512 of them of unknown outcome would be an odd history,
+/// and hopeless).
 pub const OPEN_MAX: usize = 1024;
 
-/// Above so many entries the look ahead would cost more than it saves: it may look at every change for every read.
+/// Above so many entries the look ahead would cost more than it saves: it may look at every change
+/// for every read.
 const LOOK_AHEAD_ENTRIES_MAX: usize = 20_000;
 
 impl Plan {
     pub(super) fn new<M: Model>(model: &M, entries: &[Entry<'_, M>]) -> Plan {
-        debug_assert!(entries.is_sorted_by_key(|entry| entry.invoked), "entries come sorted by invocation");
+        debug_assert!(
+            entries.is_sorted_by_key(|entry| entry.invoked),
+            "entries come sorted by invocation"
+        );
         let (class, classes) = classes(entries);
-        let pure: Vec<bool> = entries.iter().map(|entry| model.reads_only(entry.call, entry.reply)).collect();
+        let pure: Vec<bool> =
+            entries.iter().map(|entry| model.reads_only(entry.call, entry.reply)).collect();
         let mut returns: Vec<u32> =
             (0..entries.len() as u32).filter(|&i| entries[i as usize].completed != NEVER).collect();
         returns.sort_by_key(|&i| entries[i as usize].completed);
@@ -62,7 +70,12 @@ impl Plan {
         let mut plan = Plan {
             starts: Vec::with_capacity(returns.len() + 1),
             open: Vec::new(),
-            entries: Columns { slot: vec![0; entries.len()], class, pure, level: vec![NONE; entries.len()] },
+            entries: Columns {
+                slot: vec![0; entries.len()],
+                class,
+                pure,
+                level: vec![NONE; entries.len()],
+            },
             classes,
             optional: Vec::new(),
             slots: 0,
@@ -75,14 +88,17 @@ impl Plan {
         }
         if entries.len() <= LOOK_AHEAD_ENTRIES_MAX {
             for (level, &entry) in returns.iter().enumerate().rev() {
-                let read = plan.entries.pure[entry as usize] && entries[entry as usize].reply.is_some();
+                let read =
+                    plan.entries.pure[entry as usize] && entries[entry as usize].reply.is_some();
                 plan.next_read[level] = if read { level as u32 } else { plan.next_read[level + 1] };
             }
-            plan.changes = (0..entries.len() as u32).filter(|&i| !plan.entries.pure[i as usize]).collect();
+            plan.changes =
+                (0..entries.len() as u32).filter(|&i| !plan.entries.pure[i as usize]).collect();
         }
         let mut free: Vec<u16> = Vec::new();
         let mut now_open: Vec<u32> = Vec::new();
-        let mut optional: HashMap<u32, Vec<(u32, u32)>, foldhash::fast::FixedState> = HashMap::default();
+        let mut optional: HashMap<u32, Vec<(u32, u32)>, foldhash::fast::FixedState> =
+            HashMap::default();
         let mut next = 0;
         for (level, &returning) in returns.iter().enumerate() {
             let completed = entries[returning as usize].completed;
@@ -157,7 +173,9 @@ fn classes<M: Model>(entries: &[Entry<'_, M>]) -> (Vec<u32>, usize) {
             if let Some(&(_, class)) = table.find(hashed, same) {
                 return class;
             }
-            table.insert_unique(hashed, (i as u32, count), |&(other, _)| hash(&entries[other as usize]));
+            table.insert_unique(hashed, (i as u32, count), |&(other, _)| {
+                hash(&entries[other as usize])
+            });
             count += 1;
             count - 1
         })

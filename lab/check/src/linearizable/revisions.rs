@@ -1,12 +1,13 @@
 //! Linearizability of etcd's store, by the revisions in its replies: near n log n.
 //!
-//! Every reply's header contains the store's revision, and every change has a revision of its own. So the order
-//! of changes is given, and reads belong between the change of their revision and the next one. It remains to
-//! replay the store in that order, to compare every reply, and to check real time. A revision that no reply
-//! claims belongs to an operation of unknown outcome (or to an expired lease): first candidates are those that
-//! later replies or watch events indicate, then all others are tried, within the budget. A serializable read is
-//! checked like any other: a stale result makes the history not linearizable. Reads of a past revision are
-//! compared with the contents then.
+//! Every reply's header contains the store's revision, and every change has a revision of its own.
+//! So the order of changes is given, and reads belong between the change of their revision and the
+//! next one. It remains to replay the store in that order, to compare every reply, and to check
+//! real time. A revision that no reply claims belongs to an operation of unknown outcome (or to an
+//! expired lease): first candidates are those that later replies or watch events indicate, then all
+//! others are tried, within the budget. A serializable read is checked like any other: a stale
+//! result makes the history not linearizable. Reads of a past revision are compared with the
+//! contents then.
 
 use super::gaps::{Candidate, Sightings, could_have, floors, sightings};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
@@ -56,7 +57,12 @@ pub enum Binds {
 }
 
 /// The verdict, or `None` if replies carry no revisions and the search must decide.
-pub fn check(history: &History, part: &[u32], binds: Binds, budget: &Budget<'_>) -> Option<Verdict> {
+pub fn check(
+    history: &History,
+    part: &[u32],
+    binds: Binds,
+    budget: &Budget<'_>,
+) -> Option<Verdict> {
     let mut ranked = Vec::with_capacity(part.len());
     let mut unknown = Vec::new();
     let mut old_reads = Vec::new();
@@ -72,7 +78,8 @@ pub fn check(history: &History, part: &[u32], binds: Binds, budget: &Budget<'_>)
                     reply.body,
                     ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision
                 ) {
-                    // A refusal carries no revision and changes nothing; only its absence from the order is lost.
+                    // A refusal carries no revision and changes nothing; only its absence from the
+                    // order is lost.
                     continue;
                 }
                 if reply.revision <= 0 {
@@ -82,7 +89,11 @@ pub fn check(history: &History, part: &[u32], binds: Binds, budget: &Budget<'_>)
                     }
                     return None;
                 }
-                ranked.push(Ranked { revision: reply.revision, part: part_of(request, reply), operation: i });
+                ranked.push(Ranked {
+                    revision: reply.revision,
+                    part: part_of(request, reply),
+                    operation: i,
+                });
             }
             Outcome::Ok(_) => return None,
         }
@@ -94,7 +105,8 @@ pub fn check(history: &History, part: &[u32], binds: Binds, budget: &Budget<'_>)
     Some(Replay::new(history, ranked, unknown, old_reads, binds).run(budget))
 }
 
-/// How the store began: fresh, unless the first revisions are higher than anything that this history can have made.
+/// How the store began: fresh, unless the first revisions are higher than anything that this
+/// history can have made.
 pub fn origin(history: &History) -> Origin {
     let mut first = i64::MAX;
     let mut unknown = 0;
@@ -102,7 +114,8 @@ pub fn origin(history: &History) -> Origin {
         let Call::Etcd(request) = &operation.call else { continue };
         match &operation.outcome {
             Outcome::Ok(AnyReply::Etcd(reply)) if reply.revision > 0 => {
-                first = first.min(reply.revision - i64::from(part_of(request, reply) == Part::Made));
+                first =
+                    first.min(reply.revision - i64::from(part_of(request, reply) == Part::Made));
             }
             Outcome::Unknown if changes(request) != Changes::Never => unknown += 1,
             _ => {}
@@ -122,7 +135,11 @@ fn part_of(request: &Request, reply: &Reply) -> Part {
                 Some(true) => &txn.then,
                 Some(false) => &txn.otherwise,
                 None => {
-                    return if changes(request) == Changes::Never { Part::Found } else { Part::MayHaveMade };
+                    return if changes(request) == Changes::Never {
+                        Part::Found
+                    } else {
+                        Part::MayHaveMade
+                    };
                 }
             };
             let mut part = Part::Found;
@@ -136,7 +153,9 @@ fn part_of(request: &Request, reply: &Reply) -> Part {
             }
             part
         }
-        (Request::Delete(_) | Request::Txn(_) | Request::LeaseRevoke { .. }, _) => Part::MayHaveMade,
+        (Request::Delete(_) | Request::Txn(_) | Request::LeaseRevoke { .. }, _) => {
+            Part::MayHaveMade
+        }
         _ => Part::Found,
     }
 }
@@ -186,7 +205,9 @@ impl<'a> Replay<'a> {
         }
         let past = !old_reads.is_empty()
             || ranked.iter().any(|at| match &history.operations[at.operation as usize].call {
-                Call::Etcd(request) => matches!(&**request, Request::Range(range) if range.revision > 0),
+                Call::Etcd(request) => {
+                    matches!(&**request, Request::Range(range) if range.revision > 0)
+                }
                 _ => false,
             });
         let is_useful = !unknown.is_empty() || !history.watches.is_empty();
@@ -343,8 +364,14 @@ impl<'a> Replay<'a> {
                     let other = maker.unwrap_or(operation);
                     let mut operations = vec![other.min(operation), other.max(operation)];
                     operations.dedup();
-                    let reason = format!("two operations each say that they made revision {revision}");
-                    return Err(Evidence { operations, reason, sufficient: true, ..Evidence::default() });
+                    let reason =
+                        format!("two operations each say that they made revision {revision}");
+                    return Err(Evidence {
+                        operations,
+                        reason,
+                        sufficient: true,
+                        ..Evidence::default()
+                    });
                 }
                 self.place(store, operation)?;
             }
@@ -362,8 +389,10 @@ impl<'a> Replay<'a> {
         if store.revision >= revision {
             return None;
         }
-        // Of those that may have made it, one that would from the revision before. Only when we stand there can we tell.
-        let candidates = self.ranked[start..end].iter().take_while(|at| at.part == Part::MayHaveMade);
+        // Of those that may have made it, one that would from the revision before. Only when we
+        // stand there can we tell.
+        let candidates =
+            self.ranked[start..end].iter().take_while(|at| at.part == Part::MayHaveMade);
         if store.revision == revision - 1 {
             let mut found = None;
             for at in candidates {
@@ -397,7 +426,8 @@ impl<'a> Replay<'a> {
                 && let Request::Range(range) = &**request
                 && range.revision > 0
                 && range.revision < store.revision
-                && let Some(AnyReply::Etcd(reply)) = self.history.operations[operation as usize].reply()
+                && let Some(AnyReply::Etcd(reply)) =
+                    self.history.operations[operation as usize].reply()
                 && let ReplyBody::Range(pairs) = &reply.body
             {
                 self.range_at(range.revision, range, pairs)
@@ -424,7 +454,9 @@ impl<'a> Replay<'a> {
             Slot::Absent | Slot::Unknown => None,
         };
         match single {
-            Some(key) => self.versions.push((key.0, store.revision, entry(store.slot(&self.names, key)))),
+            Some(key) => {
+                self.versions.push((key.0, store.revision, entry(store.slot(&self.names, key))))
+            }
             None => {
                 let changed: Vec<_> = store
                     .slots(&self.names)
@@ -435,12 +467,14 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Compares a read of the past with what was remembered; keys that were never changed are not judged.
+    /// Compares a read of the past with what was remembered; keys that were never changed are not
+    /// judged.
     fn range_at(&self, revision: i64, range: &Range, reply: &RangeReply) -> Result<(), Mismatch> {
         if range.end != RangeEnd::Single {
             return Ok(());
         }
-        let found = self.versions.iter().rev().find(|(key, at, _)| *key == range.key.0 && *at <= revision);
+        let found =
+            self.versions.iter().rev().find(|(key, at, _)| *key == range.key.0 && *at <= revision);
         match (found, reply.pairs.first()) {
             (Some((_, _, Some(entry))), Some(pair)) => agrees(entry, pair),
             (Some((_, at, Some(_))), None) => {
@@ -454,18 +488,27 @@ impl<'a> Replay<'a> {
     }
 
     fn evidence(&self, operation: u32, mismatch: Mismatch) -> Evidence {
-        // The last operations before it in the order, for context: they wrote what it should have seen.
-        let mut operations: Vec<u32> = self.order.iter().rev().take(1).copied().chain([operation]).collect();
+        // The last operations before it in the order, for context: they wrote what it should have
+        // seen.
+        let mut operations: Vec<u32> =
+            self.order.iter().rev().take(1).copied().chain([operation]).collect();
         operations.sort_unstable();
         operations.dedup();
         let at = &self.history.operations[operation as usize];
-        let reason =
-            format!("the reply to the operation of line {} (id {}) is wrong: {}", at.line, at.id, mismatch.0);
+        let reason = format!(
+            "the reply to the operation of line {} (id {}) is wrong: {}",
+            at.line, at.id, mismatch.0
+        );
         Evidence { operations, reason, ..Evidence::default() }
     }
 
     /// Makes one revision that no reply claims.
-    fn fill(&mut self, store: &mut Store, group: usize, choices: &mut Vec<Choice>) -> Result<(), Evidence> {
+    fn fill(
+        &mut self,
+        store: &mut Store,
+        group: usize,
+        choices: &mut Vec<Choice>,
+    ) -> Result<(), Evidence> {
         let revision = store.revision + 1;
         let (_, start, _) = self.groups[group];
         let bound = self.earliest[start];
@@ -521,7 +564,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// An operation of unknown outcome turns out to have made the revision that the store is at now.
+    /// An operation of unknown outcome turns out to have made the revision that the store is at
+    /// now.
     fn fills(&mut self, store: &Store, operation: u32) {
         self.used.push(operation);
         self.order.push(operation);
@@ -573,7 +617,9 @@ impl<'a> Replay<'a> {
     fn judge_old_reads(&mut self, origin: Origin) -> Option<Evidence> {
         for &operation in &self.old_reads {
             let at = &self.history.operations[operation as usize];
-            let (Call::Etcd(request), Some(AnyReply::Etcd(reply))) = (&at.call, at.reply()) else { continue };
+            let (Call::Etcd(request), Some(AnyReply::Etcd(reply))) = (&at.call, at.reply()) else {
+                continue;
+            };
             let (Request::Range(range), ReplyBody::Range(pairs)) = (&**request, &reply.body) else {
                 continue;
             };

@@ -1,27 +1,32 @@
-//! The search for a linearization, for any model: Wing and Gong's, as Lowe and Horn and Kroening improved it.
+//! The search for a linearization, for any model: Wing and Gong's, as Lowe and Horn and Kroening
+//! improved it.
 //!
-//! A configuration consists of the number of passed completions, the set of placed open operations, and the
-//! model's state. From it any open operation that the model allows may be placed next; once the operation with
-//! the next completion has been placed, that completion is passed. The history is linearizable exactly if all
-//! completions can be passed (Wing and Gong, JPDC 1993). A configuration met before is not entered again (Lowe,
-//! 2017): the open operations are a bit mask over reused slots rather than over the whole history, and states
-//! are interned, so that one takes some twenty bytes and not a bit for each operation.
+//! A configuration consists of the number of passed completions, the set of placed open operations,
+//! and the model's state. From it any open operation that the model allows may be placed next; once
+//! the operation with the next completion has been placed, that completion is passed. The history
+//! is linearizable exactly if all completions can be passed (Wing and Gong, JPDC 1993). A
+//! configuration met before is not entered again (Lowe, 2017): the open operations are a bit mask
+//! over reused slots rather than over the whole history, and states are interned, so that one takes
+//! some twenty bytes and not a bit for each operation.
 //!
 //! Four rules prune branches; each keeps at least one linearization if there is any:
-//! 1. an operation that only reads, and agrees with the state, is placed at once: moving it to the front
-//!    changes nothing;
-//! 2. operations of unknown outcome that ask the same are used in order of invocation: the earlier one can
-//!    stand for the later;
-//! 3. one of unknown outcome is not placed if the next operation leads to the same state without it;
+//! 1. an operation that only reads, and agrees with the state, is placed at once: moving it to the
+//!    front changes nothing;
+//! 2. operations of unknown outcome that ask the same are used in order of invocation: the earlier
+//!    one can stand for the later;
+//! 3. one of unknown outcome is not placed if the next operation leads to the same state without
+//!    it;
 //! 4. one of unknown outcome that only reads is never placed.
 //!
-//! And one looks ahead: a state that cannot come to agree with the next read to complete, unless by an
-//! operation that is already spent, is a dead end ([`Model::can_lead_to`], [`Model::resets_to`]).
+//! And one looks ahead: a state that cannot come to agree with the next read to complete, unless by
+//! an operation that is already spent, is a dead end ([`Model::can_lead_to`],
+//! [`Model::resets_to`]).
 //!
-//! `searcher.rs` has these rules. A search that is not over after 200,000 steps continues in `parallel.rs`, if there
-//! are threads for it.
+//! `searcher.rs` has these rules. A search that is not over after 200,000 steps continues in
+//! `parallel.rs`, if there are threads for it.
 //!
-//! Complexity: exponential in the number of operations open at once, linear in the length for a fixed number.
+//! Complexity: exponential in the number of operations open at once, linear in the length for a
+//! fixed number.
 
 use std::ops::ControlFlow;
 
@@ -40,7 +45,8 @@ pub fn search<M: Model>(model: &M, entries: &[Entry<'_, M>], budget: &Budget<'_>
     search_alone_for(STEPS_ALONE_MAX, model, entries, budget)
 }
 
-/// After so many steps on one thread the budget's other threads join in: less is over before they would have begun.
+/// After so many steps on one thread the budget's other threads join in: less is over before they
+/// would have begun.
 pub(super) const STEPS_ALONE_MAX: u64 = 200_000;
 
 /// The search, on one thread for `alone` steps and on as many as the budget allows from then on.

@@ -1,4 +1,5 @@
-//! One thread's part of the [`search`](super::search) for a linearization: configurations, and the rules that expand them.
+//! One thread's part of the [`search`](super::search) for a linearization: configurations, and the
+//! rules that expand them.
 
 use std::hash::BuildHasher;
 use std::mem::take;
@@ -127,8 +128,13 @@ impl<'a, M: Model, const W: usize> Searcher<'a, M, W> {
         Searcher { states, shared: Some(shared), ..Searcher::new(model, entries, plan) }
     }
 
-    /// Searches on this thread. If others should join in after `alone` steps, returns the stack to continue with.
-    pub(super) fn run(&mut self, alone: u64, budget: &Budget<'_>) -> ControlFlow<Search, Vec<Frame<W>>> {
+    /// Searches on this thread. If others should join in after `alone` steps, returns the stack to
+    /// continue with.
+    pub(super) fn run(
+        &mut self,
+        alone: u64,
+        budget: &Budget<'_>,
+    ) -> ControlFlow<Search, Vec<Frame<W>>> {
         let state = self.states.intern(self.model.initial());
         let mut first = Configuration { level: 0, state, before: NONE, placed: [0; W] };
         if let Settled::Done = self.settle(&mut first) {
@@ -151,7 +157,11 @@ impl<'a, M: Model, const W: usize> Searcher<'a, M, W> {
                         all: self.plan.returns.len(),
                     });
                 }
-                budget.watcher.progress("search", u64::from(self.furthest), self.plan.returns.len() as u64);
+                budget.watcher.progress(
+                    "search",
+                    u64::from(self.furthest),
+                    self.plan.returns.len() as u64,
+                );
             }
             if self.steps >= alone {
                 return ControlFlow::Continue(stack);
@@ -184,15 +194,17 @@ impl<'a, M: Model, const W: usize> Searcher<'a, M, W> {
         Advance::Open
     }
 
-    /// The configuration after placing the entry that branch number `branch` stands for, if it may be placed.
+    /// The configuration after placing the entry that branch number `branch` stands for, if it may
+    /// be placed.
     fn branch(&mut self, at: &Configuration<W>, branch: u32) -> Option<Configuration<W>> {
         let open = self.plan.open_at(at.level);
         let (entry, unknown) = match open.get(branch as usize) {
             Some(&entry) => (entry, false),
             None => {
                 let class = self.plan.optional.get(branch as usize - open.len())?;
-                let &(from, entry) =
-                    class.iter().find(|&&(_, entry)| !at.has(self.plan.entries.slot[entry as usize]))?;
+                let &(from, entry) = class
+                    .iter()
+                    .find(|&&(_, entry)| !at.has(self.plan.entries.slot[entry as usize]))?;
                 if from > at.level {
                     return None;
                 }
@@ -222,14 +234,17 @@ impl<'a, M: Model, const W: usize> Searcher<'a, M, W> {
         Some(next)
     }
 
-    /// Puts behind us every completion that can be, places what only reads (rule 1), and looks whether we have been here.
+    /// Puts behind us every completion that can be, places what only reads (rule 1), and looks
+    /// whether we have been here.
     fn settle(&mut self, at: &mut Configuration<W>) -> Settled {
         loop {
             if at.level > self.furthest {
                 self.furthest = at.level;
                 self.longest.clone_from(&self.order);
             }
-            let Some(&returning) = self.plan.returns.get(at.level as usize) else { return Settled::Done };
+            let Some(&returning) = self.plan.returns.get(at.level as usize) else {
+                return Settled::Done;
+            };
             let slot = self.plan.entries.slot[returning as usize];
             if at.has(slot) {
                 at.clear(slot);
@@ -244,7 +259,9 @@ impl<'a, M: Model, const W: usize> Searcher<'a, M, W> {
                 }
                 self.steps += 1;
                 let class = self.plan.entries.class[entry as usize];
-                if self.states.step(self.model, at.state, class, &self.entries[entry as usize]) == at.state {
+                if self.states.step(self.model, at.state, class, &self.entries[entry as usize])
+                    == at.state
+                {
                     at.set(slot);
                     at.before = NONE;
                     self.order.push(entry);

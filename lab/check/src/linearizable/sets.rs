@@ -1,13 +1,14 @@
 //! Sets whose elements are added and removed at most once, with reads of all members.
 //!
-//! With the reads in order, an element belongs into the gap before the first read that shows it, and leaves in
-//! the gap after the last. What is left is to find a moment for each read: not before it, or anything that it
-//! shows, was called, and before anything that it does not show yet was over; and not while an element that no
-//! read ever showed was surely there. Each read takes the first such moment after the one before, which leaves
-//! the most to the rest. (The greedy choice is the queue's for takes that found nothing: see `containers`.)
+//! With the reads in order, an element belongs into the gap before the first read that shows it,
+//! and leaves in the gap after the last. What is left is to find a moment for each read: not before
+//! it, or anything that it shows, was called, and before anything that it does not show yet was
+//! over; and not while an element that no read ever showed was surely there. Each read takes the
+//! first such moment after the one before, which leaves the most to the rest. (The greedy choice is
+//! the queue's for takes that found nothing: see `containers`.)
 //!
-//! Reads that overlap may have either order. What one shows and the other does not mostly tells; where it does
-//! not, and the order chosen leads to a contradiction, the search decides.
+//! Reads that overlap may have either order. What one shows and the other does not mostly tells;
+//! where it does not, and the order chosen leads to a contradiction, the search decides.
 
 use hashbrown::HashMap;
 
@@ -57,10 +58,9 @@ pub(super) fn judge(history: &History, part: &[u32]) -> Checked {
         }
     }
     // If it is there to the end, it was removed after that or to no effect.
-    if lives
-        .values()
-        .any(|life| life.unsure && life.last.wrapping_add(1) == reads.len() as u32 && life.shown > 0)
-    {
+    if lives.values().any(|life| {
+        life.unsure && life.last.wrapping_add(1) == reads.len() as u32 && life.shown > 0
+    }) {
         return Checked::Declined("an element was added and removed at the same time");
     }
     match order(history, &reads, &lives, &idle) {
@@ -180,23 +180,38 @@ fn before(history: &History, lives: &Lifetimes, one: u32, other: u32) -> Option<
         }
         of(life.added).precedes(of(without)).then_some(true)
     };
-    let first =
-        shown.iter().filter(|value| !in_other.contains(*value)).find_map(|value| with_first(value, other));
-    let second =
-        || others.iter().filter(|value| !in_one.contains(*value)).find_map(|value| with_first(value, one));
-    first.or_else(|| second().map(|with_first| !with_first)).or((in_one == in_other).then_some(true))
+    let first = shown
+        .iter()
+        .filter(|value| !in_other.contains(*value))
+        .find_map(|value| with_first(value, other));
+    let second = || {
+        others
+            .iter()
+            .filter(|value| !in_one.contains(*value))
+            .find_map(|value| with_first(value, one))
+    };
+    first
+        .or_else(|| second().map(|with_first| !with_first))
+        .or((in_one == in_other).then_some(true))
 }
 
 /// The operations that keep a read from being placed.
 type Conflict = Vec<u32>;
 
 /// An order of all operations with the reads as given.
-fn order(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32]) -> Result<Vec<u32>, Conflict> {
+fn order(
+    history: &History,
+    reads: &[u32],
+    lives: &Lifetimes,
+    idle: &[u32],
+) -> Result<Vec<u32>, Conflict> {
     let of = |i: u32| &history.operations[i as usize];
     let count = reads.len();
-    // For each read: the last call that it must come after, and the first completion that it must come before, and whose.
+    // For each read: the last call that it must come after, and the first completion that it must
+    // come before, and whose.
     let mut after: Vec<(Time, u32)> = reads.iter().map(|&read| (of(read).invoked, read)).collect();
-    let mut until: Vec<(Time, u32)> = reads.iter().map(|&read| (of(read).completed, read)).collect();
+    let mut until: Vec<(Time, u32)> =
+        reads.iter().map(|&read| (of(read).completed, read)).collect();
     let mut stays: Vec<(Time, Time)> = Vec::new();
     let mut hidden: Vec<&ElementSpan> = Vec::new();
     for life in lives.values() {
@@ -210,7 +225,8 @@ fn order(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32]) -> R
         }
         let (first, last) = (life.first as usize, life.last as usize);
         if life.shown as usize != last - first + 1 {
-            let missing = (first..last).find(|&place| !members(of(reads[place])).contains(&value_of(added)));
+            let missing =
+                (first..last).find(|&place| !members(of(reads[place])).contains(&value_of(added)));
             let missing = reads[missing.unwrap_or(first)];
             return Err(vec![life.added, reads[first], missing, reads[last]]);
         }
@@ -244,7 +260,9 @@ fn order(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32]) -> R
             // An element is told by both its operations.
             let named: Vec<Value> = operations.iter().map(|&i| value_of(of(i))).collect();
             let lives = named.iter().filter_map(|value| lives.get(value));
-            operations.extend(lives.flat_map(|life| [Some(life.added), life.removed].into_iter().flatten()));
+            operations.extend(
+                lives.flat_map(|life| [Some(life.added), life.removed].into_iter().flatten()),
+            );
             return Err(operations);
         }
         if moment > reached.0 {
@@ -286,18 +304,28 @@ fn conflict(
                 of(life.added).completed < until
                     && life.removed.is_none_or(|removed| of(removed).invoked > reached)
             });
-            let operations = all.flat_map(|life| [Some(life.added), life.removed].into_iter().flatten());
+            let operations =
+                all.flat_map(|life| [Some(life.added), life.removed].into_iter().flatten());
             operations.chain([read]).collect()
         }
     }
 }
 
 /// All operations, gap by gap, and in each by time.
-fn spelt(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32], moments: &[Time]) -> Vec<u32> {
+fn spelt(
+    history: &History,
+    reads: &[u32],
+    lives: &Lifetimes,
+    idle: &[u32],
+    moments: &[Time],
+) -> Vec<u32> {
     let of = |i: u32| &history.operations[i as usize];
     // (gap or read, time, operation): the gap before read p is 2p, the read itself 2p + 1.
-    let mut placed: Vec<(usize, Time, u32)> =
-        reads.iter().enumerate().map(|(place, &read)| (2 * place + 1, moments[place], read)).collect();
+    let mut placed: Vec<(usize, Time, u32)> = reads
+        .iter()
+        .enumerate()
+        .map(|(place, &read)| (2 * place + 1, moments[place], read))
+        .collect();
     let at_rest = |i: u32| {
         let invoked = of(i).invoked;
         (2 * moments.partition_point(|moment| *moment <= invoked), invoked, i)
@@ -314,8 +342,11 @@ fn spelt(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32], mome
         let (first, last) = if life.shown > 0 {
             (life.first as usize, life.last as usize + 1)
         } else {
-            // After the reads that came before it had surely been added, or before it had to be gone.
-            let point = removed.map_or(Time::MAX, |removed| removed.max(added.invoked)).min(added.completed);
+            // After the reads that came before it had surely been added, or before it had to be
+            // gone.
+            let point = removed
+                .map_or(Time::MAX, |removed| removed.max(added.invoked))
+                .min(added.completed);
             let gap = moments.partition_point(|moment| *moment <= point);
             (gap, gap)
         };
@@ -326,6 +357,8 @@ fn spelt(history: &History, reads: &[u32], lives: &Lifetimes, idle: &[u32], mome
             placed.push((2 * last, invoked.max(added.invoked), removed));
         }
     }
-    placed.sort_unstable_by_key(|&(gap, time, i)| (gap, time, matches!(of(i).call, Call::Remove(_)), i));
+    placed.sort_unstable_by_key(|&(gap, time, i)| {
+        (gap, time, matches!(of(i).call, Call::Remove(_)), i)
+    });
     placed.into_iter().map(|(_, _, i)| i).collect()
 }

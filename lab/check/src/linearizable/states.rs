@@ -1,7 +1,9 @@
-//! Numbers the states that a [`search`](super::search) reaches, and caches the transitions between them.
+//! Numbers the states that a [`search`](super::search) reaches, and caches the transitions between
+//! them.
 //!
-//! A configuration contains a state's number, independent of the size of the state, and an operation is tried
-//! from a state only once. The threads of one search agree on the numbers and cache transitions separately.
+//! A configuration contains a state's number, independent of the size of the state, and an
+//! operation is tried from a state only once. The threads of one search agree on the numbers and
+//! cache transitions separately.
 
 use std::hash::BuildHasher;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,7 +19,8 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Not computed yet.
 const UNSEEN: u32 = u32::MAX - 1;
 
-/// The lock's content, also when a thread has panicked: the panic is passed on when the threads are joined.
+/// The lock's content, also when a thread has panicked: the panic is passed on when the threads are
+/// joined.
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -42,7 +45,9 @@ impl<M: Model> Interner<M> {
     }
 
     fn find(&self, state: &M::State) -> Option<u32> {
-        self.index.find(self.hasher.hash_one(state), |&i| self.states[i as usize] == *state).copied()
+        self.index
+            .find(self.hasher.hash_one(state), |&i| self.states[i as usize] == *state)
+            .copied()
     }
 
     /// Gives the next number to a state that has none.
@@ -128,7 +133,8 @@ impl<'a, M: Model> States<'a, M> {
         &self.known.states[id as usize]
     }
 
-    /// The number of the state that an entry of this class leads to; `NONE` where it cannot be answered so.
+    /// The number of the state that an entry of this class leads to; `NONE` where it cannot be
+    /// answered so.
     pub(super) fn step(&mut self, model: &M, from: u32, class: u32, entry: &Entry<'_, M>) -> u32 {
         let cell = from as usize * self.width + class as usize;
         let known = match self.width {

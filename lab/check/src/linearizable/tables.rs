@@ -1,7 +1,8 @@
 //! Hash tables that grow in small steps, with an exact memory count.
 //!
-//! A full table is copied into one of twice the size, so for a moment it needs three times the memory. Data
-//! that must stay below a limit is therefore spread over many small tables, of which one grows at a time.
+//! A full table is copied into one of twice the size, so for a moment it needs three times the
+//! memory. Data that must stay below a limit is therefore spread over many small tables, of which
+//! one grows at a time.
 
 use std::hash::{BuildHasher, Hash};
 

@@ -1,10 +1,11 @@
-//! Registers with unique written values: every read determines the write that it saw, so blocks are found in
-//! one pass.
+//! Registers with unique written values: every read determines the write that it saw, so blocks are
+//! found in one pass.
 //!
-//! A value's block is its write and its reads. A compare-and-set that succeeded reads one value and writes
-//! another with nothing in between, so it chains two blocks into one (see [`super::blocks`]). A write of
-//! unknown outcome belongs to the history only if its value was read: omitting an unread write is always safe.
-//! Left to the search: values written twice, and completed comparisons that failed, which only exclude a value.
+//! A value's block is its write and its reads. A compare-and-set that succeeded reads one value and
+//! writes another with nothing in between, so it chains two blocks into one (see
+//! [`super::blocks`]). A write of unknown outcome belongs to the history only if its value was
+//! read: omitting an unread write is always safe. Left to the search: values written twice, and
+//! completed comparisons that failed, which only exclude a value.
 
 use hashbrown::HashMap;
 
@@ -93,12 +94,16 @@ fn sightings(history: &History, part: &[u32], values: &mut Values) -> Result<(),
     for &i in part {
         let operation = &history.operations[i as usize];
         match (&operation.call, &operation.outcome) {
-            (Call::Read, Outcome::Ok(Reply::Value(value))) => see(history, values, *value, i, &mut happened)?,
+            (Call::Read, Outcome::Ok(Reply::Value(value))) => {
+                see(history, values, *value, i, &mut happened)?
+            }
             (Call::Cas { .. }, Outcome::Ok(_)) => happened.push(i),
             _ => {}
         }
         while let Some(cas) = happened.pop() {
-            let Call::Cas { expected, .. } = history.operations[cas as usize].call else { continue };
+            let Call::Cas { expected, .. } = history.operations[cas as usize].call else {
+                continue;
+            };
             match values.get(&expected).and_then(|known| known.replacer) {
                 Some(other) if other == cas => continue,
                 Some(other) => return Err(Impossible::among(vec![other, cas])),
@@ -144,7 +149,12 @@ fn see(
 }
 
 /// The block of a value and its depth in the chain; `None` if the chain is a cycle.
-fn block_of(history: &History, values: &mut Values, value: Value, blocks: &mut u32) -> Option<(u32, u32)> {
+fn block_of(
+    history: &History,
+    values: &mut Values,
+    value: Value,
+    blocks: &mut u32,
+) -> Option<(u32, u32)> {
     let mut chain = Vec::new();
     let mut at = value;
     let (block, mut depth) = loop {

@@ -1,10 +1,10 @@
 //! Versioned registers: the versions give the order of writes.
 //!
-//! A write belongs at its version, a read after the write of its version, so all operations are one block in
-//! the sense of [`super::blocks`]. A version that no reply claims belongs to a write of unknown outcome: one
-//! with the value that was read at that version, if any, that was called before the version or a later one was
-//! seen. Those with a known value are filled first, each by the latest possible call, which leaves the early
-//! ones for the rest.
+//! A write belongs at its version, a read after the write of its version, so all operations are one
+//! block in the sense of [`super::blocks`]. A version that no reply claims belongs to a write of
+//! unknown outcome: one with the value that was read at that version, if any, that was called
+//! before the version or a later one was seen. Those with a known value are filled first, each by
+//! the latest possible call, which leaves the early ones for the rest.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,9 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
     for &i in part {
         let operation = of(i);
         let (version, value) = match (&operation.call, &operation.outcome) {
-            (_, Outcome::Failed) | (Call::Read, Outcome::Unknown | Outcome::Ok(Reply::Done)) => continue,
+            (_, Outcome::Failed) | (Call::Read, Outcome::Unknown | Outcome::Ok(Reply::Done)) => {
+                continue;
+            }
             (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
                 unknown.push(i);
                 continue;
@@ -49,9 +51,10 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
                 },
                 _ => return Placement::Declined("a read came without its version"),
             },
-            (Call::Write(value) | Call::Cas { new: value, .. }, Outcome::Ok(Reply::Number(version))) => {
-                (*version, *value)
-            }
+            (
+                Call::Write(value) | Call::Cas { new: value, .. },
+                Outcome::Ok(Reply::Number(version)),
+            ) => (*version, *value),
             _ => return Placement::Declined("not only reads and writes with their versions"),
         };
         let known = versions.entry(version).or_insert(new);
@@ -65,7 +68,8 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
         }
         match known.value {
             Some((said, who)) if said != value => {
-                let (one, other) = (words::short(history.value(said)), words::short(history.value(value)));
+                let (one, other) =
+                    (words::short(history.value(said)), words::short(history.value(value)));
                 let others = (who != u32::MAX).then_some(who);
                 return impossible(
                     others.into_iter().chain([i]).collect(),
@@ -79,7 +83,8 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
         members.push((i, version, u32::from(!writes)));
     }
     let last = versions.keys().next_back().copied().unwrap_or(0);
-    let claimed = versions.iter().filter(|(version, known)| **version == 0 || known.writer.is_some()).count();
+    let claimed =
+        versions.iter().filter(|(version, known)| **version == 0 || known.writer.is_some()).count();
     // Before anything is made for each of them: a version may be any number.
     let gaps = (last as u64).saturating_add(1).saturating_sub(claimed as u64);
     if gaps > unknown.len() as u64 {
@@ -101,7 +106,9 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
             let others = (who != u32::MAX).then_some(who);
             return impossible(
                 others.into_iter().chain([i]).collect(),
-                format!("version {version} replaced {expected}, but the version before it was {found}"),
+                format!(
+                    "version {version} replaced {expected}, but the version before it was {found}"
+                ),
             );
         }
     }
@@ -151,8 +158,9 @@ fn fill(
     }
     gaps.reverse();
     let compares = unknown.iter().any(|&i| matches!(of(i).call, Call::Cas { .. }));
-    let known =
-        |versions: &BTreeMap<i64, Version>, version: i64| versions[&version].value.map(|(value, _)| value);
+    let known = |versions: &BTreeMap<i64, Version>, version: i64| {
+        versions[&version].value.map(|(value, _)| value)
+    };
     let (told, rest): (Vec<Gap>, Vec<Gap>) =
         gaps.into_iter().partition(|(version, _)| known(versions, *version).is_some());
     for (version, seen) in told.into_iter().chain(rest) {
@@ -160,16 +168,20 @@ fn fill(
         let fits = |&i: &u32| match of(i).call {
             Call::Write(value) => wanted.is_none_or(|wanted| wanted == value),
             Call::Cas { expected, new } => {
-                wanted.is_none_or(|wanted| wanted == new) && before.is_none_or(|before| before == expected)
+                wanted.is_none_or(|wanted| wanted == new)
+                    && before.is_none_or(|before| before == expected)
             }
             _ => false,
         };
         // Ascending by call: the last that can have made it, or the first where any would do.
         let mut possible =
             (0..unknown.len()).filter(|&at| fits(&unknown[at]) && of(unknown[at]).invoked <= seen);
-        let Some(at) = (if wanted.is_some() { possible.next_back() } else { possible.next() }) else {
+        let Some(at) = (if wanted.is_some() { possible.next_back() } else { possible.next() })
+        else {
             if compares {
-                return Err(Placement::Declined("comparisons of unknown outcome may have made a version"));
+                return Err(Placement::Declined(
+                    "comparisons of unknown outcome may have made a version",
+                ));
             }
             let who = versions[&version].value.map(|(_, who)| who);
             let next = members.iter().filter(|(_, at, _)| *at >= version).map(|(i, ..)| *i);

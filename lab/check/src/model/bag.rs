@@ -1,5 +1,5 @@
-//! An unordered queue: each element comes out once, in any order (RabbitMQ, for one, requeues unacknowledged
-//! elements).
+//! An unordered queue: each element comes out once, in any order (RabbitMQ, for one, requeues
+//! unacknowledged elements).
 
 use super::{Model, is_read};
 use crate::history::{Call, Reply, Value};
@@ -8,7 +8,8 @@ use crate::history::{Call, Reply, Value};
 pub struct Bag;
 
 impl Model for Bag {
-    // Ascending, and how many takes of unknown outcome may have taken any of them: which ones shows when something is missing.
+    // Ascending, and how many takes of unknown outcome may have taken any of them: which ones shows
+    // when something is missing.
     super::of_calls!((Box<[Value]>, u32));
 
     fn initial(&self) -> Self::State {

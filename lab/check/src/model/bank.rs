@@ -1,5 +1,5 @@
-//! A bank: transfers between accounts, and reads of all balances. A transfer that would overdraw is refused by some
-//! banks and allowed by others; [`Overdraft`] says which.
+//! A bank: transfers between accounts, and reads of all balances. A transfer that would overdraw is
+//! refused by some banks and allowed by others; [`Overdraft`] says which.
 
 use super::Model;
 use crate::guarantees::balances;
@@ -80,7 +80,8 @@ impl Model for Bank {
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // The first read makes the balances known, but a read that agrees with the state leaves it: that is what is asked.
+        // The first read makes the balances known, but a read that agrees with the state leaves it:
+        // that is what is asked.
         matches!(call, Call::Read)
     }
 }
@@ -96,11 +97,16 @@ pub fn bank_of(history: &History) -> Result<Bank, Evidence> {
     let mut add = |account: Key| is_account[account.0 as usize] = true;
     for operation in &history.operations {
         match (&operation.call, operation.reply()) {
-            (Call::Transfer(transfer), _) => [transfer.from, transfer.to].into_iter().for_each(&mut add),
-            (_, Some(Reply::Balances(balances))) => balances.iter().for_each(|(account, _)| add(*account)),
+            (Call::Transfer(transfer), _) => {
+                [transfer.from, transfer.to].into_iter().for_each(&mut add)
+            }
+            (_, Some(Reply::Balances(balances))) => {
+                balances.iter().for_each(|(account, _)| add(*account))
+            }
             _ => {}
         }
     }
-    let accounts = (0..).map(Key).zip(is_account).filter(|(_, is_account)| *is_account).map(|(key, _)| key);
+    let accounts =
+        (0..).map(Key).zip(is_account).filter(|(_, is_account)| *is_account).map(|(key, _)| key);
     Ok(Bank { accounts: accounts.collect(), overdraft: Overdraft::Allowed })
 }

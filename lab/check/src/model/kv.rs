@@ -1,4 +1,5 @@
-//! A key of a key-value store whose values are texts: get, put, append. Absent is the empty text, as in Porcupine's model.
+//! A key of a key-value store whose values are texts: get, put, append. Absent is the empty text,
+//! as in Porcupine's model.
 
 use super::{Model, is_read};
 use crate::history::{Call, Datum, History, Reply, Value};

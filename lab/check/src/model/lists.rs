@@ -1,6 +1,8 @@
-//! Transactions over many keys: registers and lists that elements are appended to, as in Elle's rw-register and list-append.
+//! Transactions over many keys: registers and lists that elements are appended to, as in Elle's
+//! rw-register and list-append.
 //!
-//! All accesses of one transaction take effect at once and in order, so linearizable here means strictly serializable.
+//! All accesses of one transaction take effect at once and in order, so linearizable here means
+//! strictly serializable.
 
 use super::Model;
 use crate::history::{Access, AccessKind, Call, Key, Reply, Value};
@@ -27,7 +29,9 @@ impl Transactions {
         let next = match (&access.kind, content) {
             (AccessKind::Read(None) | AccessKind::ReadList(None), _) => return true,
             (AccessKind::Read(Some(read)), Some(Content::Register(value))) => return read == value,
-            (AccessKind::Read(Some(read)), None) => return *read == self.initial || *read == Value::NIL,
+            (AccessKind::Read(Some(read)), None) => {
+                return *read == self.initial || *read == Value::NIL;
+            }
             (AccessKind::ReadList(Some(read)), Some(Content::List(list))) => return read == list,
             (AccessKind::ReadList(Some(read)), None) => return read.is_empty(),
             (AccessKind::Write(value), _) => Content::Register(*value),
@@ -37,7 +41,8 @@ impl Transactions {
             (AccessKind::Append(value), None) => Content::List(Box::new([*value])),
             // A key is either a register or a list.
             (AccessKind::Read(Some(_)), Some(Content::List(_)))
-            | (AccessKind::ReadList(Some(_)) | AccessKind::Append(_), Some(Content::Register(_))) => {
+            | (AccessKind::ReadList(Some(_)) | AccessKind::Append(_), Some(Content::Register(_))) =>
+            {
                 return false;
             }
         };

@@ -1,9 +1,11 @@
 //! Models: what each operation may answer in each state, one operation at a time.
 //!
-//! A model is a sequential specification: a first state, and a step from a state over a call to the next state, or
-//! nowhere when the answer is not one that the object could give. The trait asks for as little as Porcupine's; a Rust
-//! user who adds one gives it to a [`Checker`](crate::custom::Checker), with calls and replies of their own, or for the
-//! verdict alone to [`search`](crate::linearizable::search::search). The models here speak [`Call`] and [`Reply`].
+//! A model is a sequential specification: a first state, and a step from a state over a call to the
+//! next state, or nowhere when the answer is not one that the object could give. The trait asks for
+//! as little as Porcupine's; a Rust user who adds one gives it to a
+//! [`Checker`](crate::custom::Checker), with calls and replies of their own, or for the verdict
+//! alone to [`search`](crate::linearizable::search::search). The models here speak [`Call`] and
+//! [`Reply`].
 //!
 //! ```
 //! use synod_check::budget::Budget;
@@ -79,8 +81,8 @@ pub trait Model: Sync {
     /// The state before anything happened.
     fn initial(&self) -> Self::State;
 
-    /// The state after `call` took effect in `state` and was answered `reply`; `None` if it cannot be answered so.
-    /// A `reply` of `None` is unknown, and agrees with everything.
+    /// The state after `call` took effect in `state` and was answered `reply`; `None` if it cannot
+    /// be answered so. A `reply` of `None` is unknown, and agrees with everything.
     fn step(
         &self,
         state: &Self::State,
@@ -88,21 +90,23 @@ pub trait Model: Sync {
         reply: Option<&Self::Reply>,
     ) -> Option<Self::State>;
 
-    /// Whether `state` can still come to agree with the answered `read` by steps that are not resets in the sense of
-    /// [`Model::resets_to`]. Saying yes too often costs time; saying no wrongly costs a right verdict.
+    /// Whether `state` can still come to agree with the answered `read` by steps that are not
+    /// resets in the sense of [`Model::resets_to`]. Saying yes too often costs time; saying no
+    /// wrongly costs a right verdict.
     fn can_lead_to(&self, state: &Self::State, read: &Self::Call, reply: &Self::Reply) -> bool {
         let _ = (state, read, reply);
         true
     }
 
-    /// Whether `call`, from any state, can lead to one from which the answered `read` can be reached.
+    /// Whether `call`, from any state, can lead to one from which the answered `read` can be
+    /// reached.
     fn resets_to(&self, call: &Self::Call, read: &Self::Call, reply: &Self::Reply) -> bool {
         let _ = (call, read, reply);
         true
     }
 
-    /// The memory that a state owns indirectly, such as in boxes. The search adds it up to stay within its
-    /// limit.
+    /// The memory that a state owns indirectly, such as in boxes. The search adds it up to stay
+    /// within its limit.
     fn held(state: &Self::State) -> usize {
         let _ = state;
         0
@@ -169,7 +173,9 @@ fn step_at_end(state: &[Value], call: &Call, reply: Option<&Reply>) -> Option<Bo
             None if *taken == Value::NIL => Some(Box::default()),
             _ => None,
         },
-        (Call::Dequeue, _) => Some(state.split_last().map_or_else(Box::default, |(_, rest)| rest.into())),
+        (Call::Dequeue, _) => {
+            Some(state.split_last().map_or_else(Box::default, |(_, rest)| rest.into()))
+        }
         (Call::Read, Some(Reply::Value(seen))) => {
             (state.last().copied().unwrap_or(Value::NIL) == *seen).then(|| state.into())
         }

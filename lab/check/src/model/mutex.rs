@@ -1,7 +1,7 @@
 //! A mutex with fencing: acquire may answer a token, and tokens grow with every acquisition.
 //!
-//! Any client may release it: a lock that allows this still guarantees mutual exclusion. A release of a free
-//! mutex is refused by the model.
+//! Any client may release it: a lock that allows this still guarantees mutual exclusion. A release
+//! of a free mutex is refused by the model.
 
 use super::Model;
 use crate::history::{Call, Reply};
@@ -33,7 +33,9 @@ impl Model for Mutex {
                 _ => Some(Lock::Held(*last)),
             },
             // Tried and told that it is taken.
-            (Lock::Held(_), Call::Acquire) => (reply == Some(&Reply::Flag(false))).then_some(*state),
+            (Lock::Held(_), Call::Acquire) => {
+                (reply == Some(&Reply::Flag(false))).then_some(*state)
+            }
             (Lock::Held(last), Call::Release) => Some(Lock::Free(*last)),
             // A read of a lock has no checked result.
             (_, Call::Read) => Some(*state),

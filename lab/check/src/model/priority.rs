@@ -1,4 +1,5 @@
-//! A priority queue: insert ([`Call::Enqueue`]) and take the least element ([`Call::Dequeue`], nil from an empty one).
+//! A priority queue: insert ([`Call::Enqueue`]) and take the least element ([`Call::Dequeue`], nil
+//! from an empty one).
 //!
 //! Numbers come before texts, each in their own order.
 
@@ -31,7 +32,12 @@ impl PriorityQueue {
 impl Model for PriorityQueue {
     super::of_elements!();
 
-    fn step(&self, state: &Box<[Value]>, call: &Call, reply: Option<&Reply>) -> Option<Box<[Value]>> {
+    fn step(
+        &self,
+        state: &Box<[Value]>,
+        call: &Call,
+        reply: Option<&Reply>,
+    ) -> Option<Box<[Value]>> {
         match (call, reply) {
             (Call::Enqueue(value), _) => {
                 let at = state.partition_point(|&other| self.rank(other) > self.rank(*value));

@@ -1,5 +1,5 @@
-//! A first-in-first-out queue: enqueue, dequeue (nil from an empty one), a drain that takes all at once, and a look at
-//! the head or at all of it.
+//! A first-in-first-out queue: enqueue, dequeue (nil from an empty one), a drain that takes all at
+//! once, and a look at the head or at all of it.
 
 use super::Model;
 use crate::history::{Call, Reply, Value};
@@ -10,7 +10,12 @@ pub struct Queue;
 impl Model for Queue {
     super::of_elements!();
 
-    fn step(&self, state: &Box<[Value]>, call: &Call, reply: Option<&Reply>) -> Option<Box<[Value]>> {
+    fn step(
+        &self,
+        state: &Box<[Value]>,
+        call: &Call,
+        reply: Option<&Reply>,
+    ) -> Option<Box<[Value]>> {
         match (call, reply) {
             (Call::Enqueue(value), _) => Some([&state[..], &[*value]].concat().into()),
             (Call::Dequeue, Some(Reply::Value(taken))) => match state.split_first() {

@@ -1,7 +1,8 @@
 //! A register: read, write, compare-and-set, delete (which writes nil).
 //!
-//! A failed comparison that was *answered* (`Flag(false)`) says that the value was another one; a failed operation is
-//! not in the history at all. A read that was answered without a value says nothing.
+//! A failed comparison that was *answered* (`Flag(false)`) says that the value was another one; a
+//! failed operation is not in the history at all. A read that was answered without a value says
+//! nothing.
 
 use super::Model;
 use crate::history::{Call, Reply, Value};
@@ -37,7 +38,9 @@ impl Model for Register {
 
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
-            (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => value == read,
+            (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {
+                value == read
+            }
             (Call::Delete, Reply::Value(read)) => *read == Value::NIL,
             (Call::Read, _) => false,
             _ => true,

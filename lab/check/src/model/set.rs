@@ -9,7 +9,12 @@ pub struct Set;
 impl Model for Set {
     super::of_elements!();
 
-    fn step(&self, state: &Box<[Value]>, call: &Call, reply: Option<&Reply>) -> Option<Box<[Value]>> {
+    fn step(
+        &self,
+        state: &Box<[Value]>,
+        call: &Call,
+        reply: Option<&Reply>,
+    ) -> Option<Box<[Value]>> {
         match (call, reply) {
             (Call::Read, Some(Reply::Values(read))) => {
                 let mut read = read.to_vec();
@@ -20,7 +25,8 @@ impl Model for Set {
             (Call::Add(value) | Call::Remove(value), reply) => {
                 let at = state.binary_search(value);
                 let changes = at.is_ok() == matches!(call, Call::Remove(_));
-                // A set that answers whether the element was new, or was there, says so with a flag.
+                // A set that answers whether the element was new, or was there, says so with a
+                // flag.
                 if matches!(reply, Some(Reply::Flag(said)) if *said != changes) {
                     return None;
                 }

@@ -1,11 +1,11 @@
 //! etcd's store: keys with versions under one revision, transactions, ranges, leases, compaction.
 //!
-//! "A store's revision is a 64-bit counter, incremented on each modification of the key space"; every reply
-//! carries it. A key remembers the revision that created it, the one that last wrote it, and how often it was
-//! written since. Fields that a recorded reply lacks (a number of -1, a missing body) are not checked. A lease
-//! without a recorded grant is assumed to exist; a revoked one does not. Contents that were there before the
-//! history began are [`Slot::Unknown`] and become known at the first read. Left out: auth, and the order of
-//! replies (the importers sort).
+//! "A store's revision is a 64-bit counter, incremented on each modification of the key space";
+//! every reply carries it. A key remembers the revision that created it, the one that last wrote
+//! it, and how often it was written since. Fields that a recorded reply lacks (a number of -1, a
+//! missing body) are not checked. A lease without a recorded grant is assumed to exist; a revoked
+//! one does not. Contents that were there before the history began are [`Slot::Unknown`] and become
+//! known at the first read. Left out: auth, and the order of replies (the importers sort).
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -112,7 +112,12 @@ impl Store {
             Origin::Fresh => (1, Slot::Absent),
             Origin::Unknown(revision) => (revision, Slot::Unknown),
         };
-        Store { revision, slots: vec![slot; names.key.len()], leases: BTreeMap::new(), compacted: 0 }
+        Store {
+            revision,
+            slots: vec![slot; names.key.len()],
+            leases: BTreeMap::new(),
+            compacted: 0,
+        }
     }
 
     /// Leases that are alive and hold keys: those that may expire and so change the revision.
@@ -130,14 +135,17 @@ impl Store {
         found
     }
 
-    /// Does what `request` asks and compares with `reply`, as far as it was recorded. After a mismatch the store is of no further use.
+    /// Does what `request` asks and compares with `reply`, as far as it was recorded. After a
+    /// mismatch the store is of no further use.
     pub fn apply(&mut self, names: &Names, request: &Request, reply: Option<&Reply>) -> Checked {
         let body = reply.map(|reply| &reply.body);
         match (request, body) {
             (Request::Range(range), body) => self.range_or_refuse(names, range, body)?,
             (Request::Put(put), Some(ReplyBody::LeaseRefused)) => {
                 if self.leases.get(&put.lease) == Some(&true) {
-                    return mismatch(|| format!("the lease {} was refused, but is there", put.lease));
+                    return mismatch(|| {
+                        format!("the lease {} was refused, but is there", put.lease)
+                    });
                 }
             }
             (Request::Put(put), _) => {
@@ -145,7 +153,8 @@ impl Store {
                 self.revision += 1;
             }
             (Request::Delete(range), body) => {
-                let said = if let Some(ReplyBody::Deleted(said)) = body { *said } else { UNRECORDED };
+                let said =
+                    if let Some(ReplyBody::Deleted(said)) = body { *said } else { UNRECORDED };
                 let removed = self.delete(names, range, said)?;
                 self.revision += i64::from(removed > 0);
             }
@@ -156,7 +165,9 @@ impl Store {
             (Request::Txn(txn), body) => self.txn(names, txn, body)?,
             (Request::LeaseGrant { id, .. }, Some(ReplyBody::LeaseRefused)) => {
                 if self.leases.get(id) == Some(&false) {
-                    return mismatch(|| format!("lease {id} was refused as existing, but had been revoked"));
+                    return mismatch(|| {
+                        format!("lease {id} was refused as existing, but had been revoked")
+                    });
                 }
             }
             (Request::LeaseGrant { id, .. }, _) => {
@@ -165,7 +176,9 @@ impl Store {
             (Request::LeaseRevoke { id }, Some(ReplyBody::LeaseRefused)) => {
                 // Revoked by someone else or expired: if any keys hang on it still, it was not.
                 if self.expirable().contains(id) {
-                    return mismatch(|| format!("lease {id} was refused as missing, but keys hang on it"));
+                    return mismatch(|| {
+                        format!("lease {id} was refused as missing, but keys hang on it")
+                    });
                 }
             }
             (Request::LeaseRevoke { id }, _) => self.revoke(*id),
@@ -173,7 +186,10 @@ impl Store {
             (Request::Compact { revision }, Some(ReplyBody::Compacted)) => {
                 if *revision > self.compacted && self.compacted != 0 {
                     return mismatch(|| {
-                        format!("compaction at {revision} refused, but only {} was compacted", self.compacted)
+                        format!(
+                            "compaction at {revision} refused, but only {} was compacted",
+                            self.compacted
+                        )
                     });
                 }
             }
@@ -182,9 +198,14 @@ impl Store {
         }
         match reply {
             // A refusal carries no header.
-            Some(reply) if reply.revision > 0 && reply.revision != self.revision => mismatch(|| {
-                format!("it says revision {}, but the store is at {}", reply.revision, self.revision)
-            }),
+            Some(reply) if reply.revision > 0 && reply.revision != self.revision => {
+                mismatch(|| {
+                    format!(
+                        "it says revision {}, but the store is at {}",
+                        reply.revision, self.revision
+                    )
+                })
+            }
             _ => Ok(()),
         }
     }
@@ -202,7 +223,12 @@ impl Store {
         self.revision += i64::from(removed);
     }
 
-    fn range_or_refuse(&mut self, names: &Names, range: &Range, body: Option<&ReplyBody>) -> Checked {
+    fn range_or_refuse(
+        &mut self,
+        names: &Names,
+        range: &Range,
+        body: Option<&ReplyBody>,
+    ) -> Checked {
         match body {
             Some(ReplyBody::FutureRevision) if range.revision <= self.revision => mismatch(|| {
                 format!(
@@ -210,11 +236,16 @@ impl Store {
                     range.revision, self.revision
                 )
             }),
-            Some(ReplyBody::Range(reply)) if range.revision == 0 || range.revision == self.revision => {
+            Some(ReplyBody::Range(reply))
+                if range.revision == 0 || range.revision == self.revision =>
+            {
                 self.range(names, range, reply)
             }
             Some(ReplyBody::Range(_)) if range.revision > self.revision => mismatch(|| {
-                format!("revision {} was answered, but the store is at {}", range.revision, self.revision)
+                format!(
+                    "revision {} was answered, but the store is at {}",
+                    range.revision, self.revision
+                )
             }),
             // Older revisions are judged by who remembers them.
             _ => Ok(()),
@@ -243,7 +274,9 @@ impl Store {
                         });
                     }
                 }
-                (Slot::Absent, Some(_)) => return mismatch(|| "a key is answered that was not there".into()),
+                (Slot::Absent, Some(_)) => {
+                    return mismatch(|| "a key is answered that was not there".into());
+                }
                 (Slot::Unknown, Some(pair)) => {
                     count += 1;
                     self.slots[rank] = Slot::Present(adopted(pair));
@@ -284,8 +317,13 @@ impl Store {
             Slot::Absent => (revision, 1),
             Slot::Unknown => (UNRECORDED, UNRECORDED),
         };
-        *slot =
-            Slot::Present(Entry { value: put.value, create, modified: revision, version, lease: put.lease });
+        *slot = Slot::Present(Entry {
+            value: put.value,
+            create,
+            modified: revision,
+            version,
+            lease: put.lease,
+        });
         Ok(())
     }
 
@@ -326,14 +364,17 @@ impl Store {
         let mut changed = false;
         for (i, operation) in branch.iter().enumerate() {
             match (operation, replies.get(i)) {
-                (TxnOp::Range(range), Some(TxnReply::Range(reply))) => self.range(names, range, reply)?,
+                (TxnOp::Range(range), Some(TxnReply::Range(reply))) => {
+                    self.range(names, range, reply)?
+                }
                 (TxnOp::Range(_), _) => {}
                 (TxnOp::Put(put), _) => {
                     self.put(names, put, revision, body.is_some())?;
                     changed = true;
                 }
                 (TxnOp::Delete(range), reply) => {
-                    let said = if let Some(TxnReply::Deleted(said)) = reply { *said } else { UNRECORDED };
+                    let said =
+                        if let Some(TxnReply::Deleted(said)) = reply { *said } else { UNRECORDED };
                     let removed = self.delete(names, range, said)?;
                     changed |= removed > 0;
                 }
@@ -419,10 +460,14 @@ pub fn agrees(entry: &Entry, pair: &KeyValue) -> Checked {
         });
     }
     if differs(entry.create, pair.create) {
-        return mismatch(|| format!("it says created at {}, but that was at {}", pair.create, entry.create));
+        return mismatch(|| {
+            format!("it says created at {}, but that was at {}", pair.create, entry.create)
+        });
     }
     if differs(entry.version, pair.version) {
-        return mismatch(|| format!("it says version {}, but it was {}", pair.version, entry.version));
+        return mismatch(|| {
+            format!("it says version {}, but it was {}", pair.version, entry.version)
+        });
     }
     if differs(entry.lease, pair.lease) {
         return mismatch(|| format!("it says lease {}, but it was {}", pair.lease, entry.lease));
@@ -481,7 +526,8 @@ pub enum Changes {
     Surely,
 }
 
-/// Whether a request, as it stands, changes the store. (A lease grant changes the store, but not its revision: perhaps.)
+/// Whether a request, as it stands, changes the store. (A lease grant changes the store, but not
+/// its revision: perhaps.)
 pub fn changes(request: &Request) -> Changes {
     match request {
         Request::Put(_) => Changes::Surely,
@@ -491,9 +537,10 @@ pub fn changes(request: &Request) -> Changes {
         {
             Changes::Never
         }
-        Request::Delete(_) | Request::Txn(_) | Request::LeaseGrant { .. } | Request::LeaseRevoke { .. } => {
-            Changes::Perhaps
-        }
+        Request::Delete(_)
+        | Request::Txn(_)
+        | Request::LeaseGrant { .. }
+        | Request::LeaseRevoke { .. } => Changes::Perhaps,
         Request::Compact { .. } => Changes::Perhaps,
     }
 }

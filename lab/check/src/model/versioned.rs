@@ -1,8 +1,8 @@
-//! A versioned register, which counts its writes: each reply contains the version that it wrote or read, as in
-//! Jepsen's tests of etcd.
+//! A versioned register, which counts its writes: each reply contains the version that it wrote or
+//! read, as in Jepsen's tests of etcd.
 //!
-//! The reply to a write or compare-and-set is [`Reply::Number`], its own version; that to a read is `[version
-//! value]`. A version of nil is unknown. A deletion resets the version, as in etcd.
+//! The reply to a write or compare-and-set is [`Reply::Number`], its own version; that to a read is
+//! `[version value]`. A version of nil is unknown. A deletion resets the version, as in etcd.
 
 use super::{Model, is_read};
 use crate::history::{Call, Datum, History, Reply, Value};
@@ -30,7 +30,12 @@ impl Model for Versioned<'_> {
         (0, Value::NIL)
     }
 
-    fn step(&self, state: &(i64, Value), call: &Call, reply: Option<&Reply>) -> Option<(i64, Value)> {
+    fn step(
+        &self,
+        state: &(i64, Value),
+        call: &Call,
+        reply: Option<&Reply>,
+    ) -> Option<(i64, Value)> {
         let (version, value) = *state;
         let written = |new: Value| match reply {
             Some(Reply::Number(said)) if *said != version + 1 => None,
@@ -44,8 +49,12 @@ impl Model for Versioned<'_> {
             }
             (Call::Read, _) => Some(*state),
             (Call::Write(new), _) => written(*new),
-            (Call::Cas { expected, .. }, Some(Reply::Flag(false))) => (*expected != value).then_some(*state),
-            (Call::Cas { expected, new }, Some(_)) => (*expected == value).then(|| written(*new)).flatten(),
+            (Call::Cas { expected, .. }, Some(Reply::Flag(false))) => {
+                (*expected != value).then_some(*state)
+            }
+            (Call::Cas { expected, new }, Some(_)) => {
+                (*expected == value).then(|| written(*new)).flatten()
+            }
             (Call::Cas { expected, new }, None) => {
                 if *expected == value {
                     written(*new)

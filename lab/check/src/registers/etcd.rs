@@ -1,16 +1,20 @@
-//! Converts a history of etcd's store to one register for each key, to check the levels below linearizability.
+//! Converts a history of etcd's store to one register for each key, to check the levels below
+//! linearizability.
 //!
-//! The causal checkers and the session guarantees need the write that each read saw. In etcd the reply contains
-//! it: a pair has the revision that wrote it, and for an absent key there is the revision in the reply's
-//! header. So a put writes its revision, a deletion writes a tombstone of its revision, and a read reads one or
-//! the other. A transaction is cut into its operations on single keys, a range into reads of the keys that it
-//! returned: violations remain violations, but atomicity is not checked, and [`Registers::cut`] reports that.
+//! The causal checkers and the session guarantees need the write that each read saw. In etcd the
+//! reply contains it: a pair has the revision that wrote it, and for an absent key there is the
+//! revision in the reply's header. So a put writes its revision, a deletion writes a tombstone of
+//! its revision, and a read reads one or the other. A transaction is cut into its operations on
+//! single keys, a range into reads of the keys that it returned: violations remain violations, but
+//! atomicity is not checked, and [`Registers::cut`] reports that.
 
 use hashbrown::HashMap;
 
 use super::plain::Registers;
 use crate::etcd::*;
-use crate::history::{Call, Clock, Datum, History, Key, NEVER, Operation, Outcome, Reply as AnyReply, Value};
+use crate::history::{
+    Call, Clock, Datum, History, Key, NEVER, Operation, Outcome, Reply as AnyReply, Value,
+};
 
 /// What is known of a key's past: each change with its revision, ascending.
 type KeyHistories = HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>;
@@ -23,7 +27,8 @@ pub(super) fn registers(history: &History) -> Registers {
     }
     let registers = cutter.registers;
     debug_assert!(
-        history.clock == Clock::PerProcess || registers.history.operations.is_sorted_by_key(|at| at.invoked)
+        history.clock == Clock::PerProcess
+            || registers.history.operations.is_sorted_by_key(|at| at.invoked)
     );
     registers
 }
@@ -37,32 +42,40 @@ fn past(history: &History) -> KeyHistories {
         }
     };
     for operation in &history.operations {
-        let (Call::Etcd(request), Some(AnyReply::Etcd(reply))) = (&operation.call, operation.reply()) else {
+        let (Call::Etcd(request), Some(AnyReply::Etcd(reply))) =
+            (&operation.call, operation.reply())
+        else {
             continue;
         };
         match (&**request, &reply.body) {
-            (Request::Put(put), ReplyBody::Nothing) => note(put.key, reply.revision, Change::Put(put.value)),
+            (Request::Put(put), ReplyBody::Nothing) => {
+                note(put.key, reply.revision, Change::Put(put.value))
+            }
             (Request::Delete(range), ReplyBody::Deleted(1)) if range.end == RangeEnd::Single => {
                 note(range.key, reply.revision, Change::Delete);
             }
             (Request::Range(_), ReplyBody::Range(range)) => {
-                range.pairs.iter().for_each(|pair| note(pair.key, pair.modified, Change::Put(pair.value)));
+                range
+                    .pairs
+                    .iter()
+                    .for_each(|pair| note(pair.key, pair.modified, Change::Put(pair.value)));
             }
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 for (i, op) in branch.iter().enumerate() {
                     match (op, replies.get(i)) {
-                        (TxnOp::Put(put), _) => note(put.key, reply.revision, Change::Put(put.value)),
+                        (TxnOp::Put(put), _) => {
+                            note(put.key, reply.revision, Change::Put(put.value))
+                        }
                         (TxnOp::Delete(range), Some(TxnReply::Deleted(1)))
                             if range.end == RangeEnd::Single =>
                         {
                             note(range.key, reply.revision, Change::Delete);
                         }
                         (TxnOp::Range(_), Some(TxnReply::Range(range))) => {
-                            range
-                                .pairs
-                                .iter()
-                                .for_each(|pair| note(pair.key, pair.modified, Change::Put(pair.value)));
+                            range.pairs.iter().for_each(|pair| {
+                                note(pair.key, pair.modified, Change::Put(pair.value))
+                            });
                         }
                         _ => {}
                     }
@@ -130,7 +143,10 @@ impl Cutter {
             }
             (
                 Request::Txn(txn),
-                Some(Reply { revision, body: ReplyBody::Txn { succeeded: Some(succeeded), replies } }),
+                Some(Reply {
+                    revision,
+                    body: ReplyBody::Txn { succeeded: Some(succeeded), replies },
+                }),
             ) => {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 self.registers.cut += usize::from(branch.len() > 1);
@@ -161,7 +177,8 @@ impl Cutter {
                 | Request::Compact { .. },
                 _,
             ) => {}
-            // Revocations delete keys that only the store knows; reads of their absence are left out below.
+            // Revocations delete keys that only the store knows; reads of their absence are left
+            // out below.
             _ => self.registers.cut += 1,
         }
     }
@@ -175,7 +192,8 @@ impl Cutter {
         self.emit(i, from, put.key, Call::Write(value), Outcome::Ok(AnyReply::Done));
     }
 
-    /// A put that may have happened: if a pair with its value was read, that pair's revision says when.
+    /// A put that may have happened: if a pair with its value was read, that pair's revision says
+    /// when.
     fn unknown_put(&mut self, i: u32, from: &Operation, put: &Put) {
         let seen = self
             .past
@@ -190,7 +208,14 @@ impl Cutter {
         self.emit(i, from, put.key, Call::Write(value), Outcome::Unknown);
     }
 
-    fn range(&mut self, i: u32, from: &Operation, range: &Range, reply: &RangeReply, revision: i64) {
+    fn range(
+        &mut self,
+        i: u32,
+        from: &Operation,
+        range: &Range,
+        reply: &RangeReply,
+        revision: i64,
+    ) {
         // A read at an old revision says nothing about the present.
         if range.revision > 0 {
             return;
@@ -223,7 +248,8 @@ impl Cutter {
     /// The key was not there at this revision: never written, or since its last deletion.
     fn absent(&mut self, i: u32, from: &Operation, key: Key, revision: i64) {
         let past = self.past.get(&key).map_or(&[][..], Vec::as_slice);
-        let last = past.partition_point(|(at, _)| *at <= revision).checked_sub(1).map(|at| past[at]);
+        let last =
+            past.partition_point(|(at, _)| *at <= revision).checked_sub(1).map(|at| past[at]);
         let value = match last {
             _ if revision <= 0 => None,
             None => Some(Value::NIL),

@@ -8,17 +8,23 @@ pub struct Registers {
     pub history: History,
     /// For each operation the position of its origin.
     pub origin: Vec<u32>,
-    /// How many operations were cut or left out: with any, what holds for the registers need not hold for the store.
+    /// How many operations were cut or left out: with any, what holds for the registers need not
+    /// hold for the store.
     pub cut: usize,
 }
 
 impl Registers {
     /// The registers of a history, without operations yet.
     pub(super) fn none_of(history: &History) -> Registers {
-        let mut registers = History::empty(history.name.clone(), history.format, ModelKind::Register);
+        let mut registers =
+            History::empty(history.name.clone(), history.format, ModelKind::Register);
         registers.keys = history.keys.clone();
         registers.processes = history.processes.clone();
         registers.clock = history.clock;
-        Registers { history: registers, origin: Vec::with_capacity(history.operations.len()), cut: 0 }
+        Registers {
+            history: registers,
+            origin: Vec::with_capacity(history.operations.len()),
+            cut: 0,
+        }
     }
 }

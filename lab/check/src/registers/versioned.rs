@@ -1,8 +1,8 @@
 //! Converts versioned registers to plain ones, to check the levels below linearizability.
 //!
-//! Each version is a value of its own, so a reply determines the write that it saw. A write of unknown outcome
-//! gets the version at which its value was read, if no other write can have made it; if several can, the reads
-//! of that version are left out, and counted as such.
+//! Each version is a value of its own, so a reply determines the write that it saw. A write of
+//! unknown outcome gets the version at which its value was read, if no other write can have made
+//! it; if several can, the reads of that version are left out, and counted as such.
 
 use hashbrown::HashMap;
 

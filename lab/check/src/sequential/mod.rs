@@ -1,15 +1,17 @@
 //! Sequential consistency: one order of all operations that agrees with each process's own.
 //!
-//! "The result of any execution is the same as if the operations of all the processors were executed in some
-//! sequential order, and the operations of each individual processor appear in this sequence in the order
-//! specified by its program" (Lamport, 1979). Checking one history is NP-complete even with unique values
-//! (Gibbons and Korach, 1997), so, as in "Gradual consistency checking" (Zennou, Bouajjani, Enea, Erradi,
-//! CAV'19), cheap methods come first, and mostly decide:
+//! "The result of any execution is the same as if the operations of all the processors were
+//! executed in some sequential order, and the operations of each individual processor appear in
+//! this sequence in the order specified by its program" (Lamport, 1979). Checking one history is
+//! NP-complete even with unique values (Gibbons and Korach, 1997), so, as in "Gradual consistency
+//! checking" (Zennou, Bouajjani, Enea, Erradi, CAV'19), cheap methods come first, and mostly
+//! decide:
 //!
-//! 1. the patterns of weak causality and convergence, which every sequentially consistent history is free of;
+//! 1. the patterns of weak causality and convergence, which every sequentially consistent history
+//!    is free of;
 //! 2. saturation: all orders between writes that follow from what was read; a cycle refutes;
-//! 3. `witness`: the order of each key's writes as the saturated graph, or the clock, suggests it, tried in
-//!    linear time;
+//! 3. `witness`: the order of each key's writes as the saturated graph, or the clock, suggests it,
+//!    tried in linear time;
 //! 4. `search`: an execution of the sessions with backtracking, within the budget.
 //!
 //! Real time is only used for the suggestion in 3.
@@ -88,8 +90,8 @@ pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
     }
 }
 
-/// A textbook's exercise often writes a value twice, and is small enough to try all orders. Recorded histories are left
-/// out: they may have many small keys, and unknown outcomes.
+/// A textbook's exercise often writes a value twice, and is small enough to try all orders.
+/// Recorded histories are left out: they may have many small keys, and unknown outcomes.
 fn of_exercise(history: &History) -> Option<Verdict> {
     if !history.is_exercise() {
         return None;
@@ -98,31 +100,41 @@ fn of_exercise(history: &History) -> Option<Verdict> {
         true => Verdict::holds(),
         false => Verdict::Violated(Evidence {
             operations: (0..history.operations.len() as u32).collect(),
-            reason: "every order of the operations was tried and none explains the reads".to_string(),
+            reason: "every order of the operations was tried and none explains the reads"
+                .to_string(),
             sufficient: true,
             ..Evidence::default()
         }),
     })
 }
 
-/// Whether a history violates sequential consistency. For tests and for shrinking: no evidence is prepared.
+/// Whether a history violates sequential consistency. For tests and for shrinking: no evidence is
+/// prepared.
 pub fn violates(reads_from: &ReadsFrom, budget: &Budget) -> Result<bool, Exhausted> {
     Ok(matches!(judge(reads_from, None, budget)?, Judgement::Broken(..)))
 }
 
 /// When each operation was called, if one clock says so.
 fn suggested_ranks(history: &History, reads_from: &ReadsFrom) -> Option<Vec<u64>> {
-    let called =
-        |op: Op| history.operations[reads_from.origin(op) as usize].invoked.cast_unsigned() ^ (1 << 63);
+    let called = |op: Op| {
+        history.operations[reads_from.origin(op) as usize].invoked.cast_unsigned() ^ (1 << 63)
+    };
     (history.clock == Clock::Shared).then(|| reads_from.ops().map(called).collect())
 }
 
-fn judge(reads_from: &ReadsFrom, clock: Option<&[u64]>, budget: &Budget) -> Result<Judgement, Exhausted> {
+fn judge(
+    reads_from: &ReadsFrom,
+    clock: Option<&[u64]>,
+    budget: &Budget,
+) -> Result<Judgement, Exhausted> {
     if let Some(read) = reads_from.thin_air() {
-        let found = BadPattern::single("ThinAirRead: a read returned a value that nobody wrote", read);
+        let found =
+            BadPattern::single("ThinAirRead: a read returned a value that nobody wrote", read);
         return Ok(Judgement::Broken(found, "reads-from"));
     }
-    if let Some(order) = clock.and_then(|rank| witness::by_rank(reads_from, &Readers::of(reads_from), rank)) {
+    if let Some(order) =
+        clock.and_then(|rank| witness::by_rank(reads_from, &Readers::of(reads_from), rank))
+    {
         return Ok(Judgement::Order(order, "the order of calls, verified"));
     }
     let analysis = Analysis::of(reads_from, budget)?;
@@ -138,7 +150,8 @@ fn judge(reads_from: &ReadsFrom, clock: Option<&[u64]>, budget: &Budget) -> Resu
         "the reads force a cycle: no single order explains them all",
         "a read of the initial value must come after a write that the reads force before it",
     ];
-    if let Some(found) = unfold(&saturation, &analysis.readers, reads_from, View::Everything, &ending, names)
+    if let Some(found) =
+        unfold(&saturation, &analysis.readers, reads_from, View::Everything, &ending, names)
     {
         return Ok(Judgement::Broken(found, "saturation"));
     }
@@ -153,8 +166,10 @@ fn judge(reads_from: &ReadsFrom, clock: Option<&[u64]>, budget: &Budget) -> Resu
     match search::search(reads_from, &analysis.readers, &saturation.extra, &rank, budget)? {
         search::Ending::Order(order) => Ok(Judgement::Order(order, "saturation, then search")),
         search::Ending::Impossible => {
-            let mut found =
-                BadPattern::of("every order of the writes was tried and none explains the reads", Vec::new());
+            let mut found = BadPattern::of(
+                "every order of the writes was tried and none explains the reads",
+                Vec::new(),
+            );
             found.add(&reads_from.ops().collect::<Vec<Op>>());
             Ok(Judgement::Broken(found, "saturation, then search"))
         }
@@ -167,7 +182,8 @@ mod tests {
     use crate::causal::order::Extra;
     use crate::generate::{Random, tiny};
 
-    /// The search alone, without saturation before it, agrees with the definition: so what it learns is true.
+    /// The search alone, without saturation before it, agrees with the definition: so what it
+    /// learns is true.
     #[test]
     fn the_search_alone_is_right() {
         let histories = if cfg!(debug_assertions) { 3_000 } else { 100_000 };
@@ -180,10 +196,12 @@ mod tests {
             let readers = Readers::of(&reads_from);
             let extra = Extra::new(reads_from.len());
             // Any preference will do; a bad one makes the search learn more.
-            let rank: Vec<u64> =
-                reads_from.ops().map(|op| u64::from(op).wrapping_mul(0x9e37_79b9 + seed) % 64).collect();
-            let ending =
-                search::search(&reads_from, &readers, &extra, &rank, &Budget::default()).expect("tiny");
+            let rank: Vec<u64> = reads_from
+                .ops()
+                .map(|op| u64::from(op).wrapping_mul(0x9e37_79b9 + seed) % 64)
+                .collect();
+            let ending = search::search(&reads_from, &readers, &extra, &rank, &Budget::default())
+                .expect("tiny");
             let found = matches!(ending, search::Ending::Order(_));
             assert_eq!(Some(found), brute::holds(&history, Level::Sequential), "seed {seed}");
         }

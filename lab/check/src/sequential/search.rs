@@ -1,19 +1,21 @@
-//! The search for a sequential order that saturation leaves open: execution with conflict-driven learning.
+//! The search for a sequential order that saturation leaves open: execution with conflict-driven
+//! learning.
 //!
-//! The search executes the sessions against one memory. Forced steps are executed at once: a read of the
-//! present value, a write that is never read, a compare-and-set that is the last to need the present value.
-//! None of these restricts the others, so only writes that are read are choices, and they may only overwrite a
-//! value without pending readers. Choices are made in the order of the saturated graph, so that a history that
-//! agrees with it needs no backtracking.
+//! The search executes the sessions against one memory. Forced steps are executed at once: a read
+//! of the present value, a write that is never read, a compare-and-set that is the last to need the
+//! present value. None of these restricts the others, so only writes that are read are choices, and
+//! they may only overwrite a value without pending readers. Choices are made in the order of the
+//! saturated graph, so that a history that agrees with it needs no backtracking.
 //!
-//! In a deadlock each session waits for another, and some of them form a cycle. A wait is either forced, or
-//! caused by a choice: a write `v` went first, and its pending readers keep `w` from the same key. So the cycle
-//! proves that some choices "v before w" cannot all hold: a *no-good*, independent of all other choices. It is
-//! recorded; the execution backtracks to before the latest of those choices; and from then on a write that
-//! would complete a no-good is not chosen, but waits for its `w`, because of the no-good's other choices. A
-//! cycle without any choice proves that there is no order. This is conflict-driven clause learning, as in the
-//! solvers that CAV'19 hands the rest to, with the waiting graph as the explanation of conflicts. It
-//! terminates, because every no-good is new and there are finitely many.
+//! In a deadlock each session waits for another, and some of them form a cycle. A wait is either
+//! forced, or caused by a choice: a write `v` went first, and its pending readers keep `w` from the
+//! same key. So the cycle proves that some choices "v before w" cannot all hold: a *no-good*,
+//! independent of all other choices. It is recorded; the execution backtracks to before the latest
+//! of those choices; and from then on a write that would complete a no-good is not chosen, but
+//! waits for its `w`, because of the no-good's other choices. A cycle without any choice proves
+//! that there is no order. This is conflict-driven clause learning, as in the solvers that CAV'19
+//! hands the rest to, with the waiting graph as the explanation of conflicts. It terminates,
+//! because every no-good is new and there are finitely many.
 
 use std::collections::VecDeque;
 
@@ -115,7 +117,8 @@ pub(crate) fn search(
         } else {
             let contradiction = search.contradiction();
             // Back to before the latest of the choices that cannot all stand.
-            let Some(latest) = contradiction.iter().map(|pair| search.place[pair.first as usize]).max()
+            let Some(latest) =
+                contradiction.iter().map(|pair| search.place[pair.first as usize]).max()
             else {
                 return Ok(Ending::Impossible);
             };
@@ -127,10 +130,16 @@ pub(crate) fn search(
 }
 
 impl<'a> Search<'a> {
-    fn new(reads_from: &'a ReadsFrom, readers: &'a Readers, extra: &'a Extra, rank: &'a [u64]) -> Search<'a> {
+    fn new(
+        reads_from: &'a ReadsFrom,
+        readers: &'a Readers,
+        extra: &'a Extra,
+        rank: &'a [u64],
+    ) -> Search<'a> {
         let mut unread = vec![0; reads_from.len()];
         let mut unread_initial = vec![0; reads_from.keys()];
-        let mut initial_readers: HashMap<u32, Vec<Op>, foldhash::fast::FixedState> = HashMap::default();
+        let mut initial_readers: HashMap<u32, Vec<Op>, foldhash::fast::FixedState> =
+            HashMap::default();
         for op in reads_from.ops() {
             match reads_from.source(op) {
                 Source::Write(write) => unread[write as usize] += 1,
@@ -146,7 +155,9 @@ impl<'a> Search<'a> {
             readers,
             extra,
             rank,
-            at: (0..reads_from.sessions()).map(|session| reads_from.session(session).start).collect(),
+            at: (0..reads_from.sessions())
+                .map(|session| reads_from.session(session).start)
+                .collect(),
             current: vec![NONE; reads_from.keys()],
             unread,
             unread_initial,
@@ -201,7 +212,8 @@ impl<'a> Search<'a> {
         let own = u32::from(self.reads_from.reads(op));
         self.missing[op as usize] == 0
             && self.holds_source(op)
-            && (!self.reads_from.writes(op) || self.unread_of_current(self.reads_from.key(op)) == own)
+            && (!self.reads_from.writes(op)
+                || self.unread_of_current(self.reads_from.key(op)) == own)
     }
 
     /// Whether doing this at once takes nothing away from the others.
@@ -234,7 +246,8 @@ impl<'a> Search<'a> {
         self.place[pair.first as usize] < self.place[pair.second as usize]
     }
 
-    /// The no-good that this write would complete if it went now, and the write that it must wait for instead.
+    /// The no-good that this write would complete if it went now, and the write that it must wait
+    /// for instead.
     fn forbidden(&self, write: Op) -> Option<(&[Pair], Op)> {
         let known = self.no_goods_of.get(&write)?;
         known.iter().find_map(|&number| {
@@ -317,7 +330,8 @@ impl<'a> Search<'a> {
         self.wake_all();
     }
 
-    /// The choices of a waiting cycle with few of them. Every session that is not finished waits, so there is a cycle.
+    /// The choices of a waiting cycle with few of them. Every session that is not finished waits,
+    /// so there is a cycle.
     fn contradiction(&self) -> Vec<Pair> {
         let waits: Vec<Vec<Wait>> = (0..self.at.len()).map(|session| self.waits(session)).collect();
         let mut best: Option<Vec<Pair>> = None;
@@ -369,7 +383,8 @@ impl<'a> Search<'a> {
             return Vec::new();
         }
         let mut first = self.current[self.reads_from.key(op) as usize];
-        // A compare-and-set follows what it read at once: the choice was about the plain write at the root.
+        // A compare-and-set follows what it read at once: the choice was about the plain write at
+        // the root.
         while first != NONE && self.reads_from.reads(first) {
             first = self.reads_from.source_write(first).unwrap_or(NONE);
         }

@@ -1,10 +1,10 @@
 //! Extends an order of each key's writes to one order of all operations.
 //!
-//! A history is sequentially consistent exactly when the writes of each key can be put in an order `ww` such
-//! that program order, reads-from, `ww`, and from each read to the next write of its key, have no cycle
-//! together; any topological order of that graph is then the order that Lamport asks for. Once `ww` is proposed
-//! this takes linear time, so it is tried with orders that are likely to be right (that of the saturated graph,
-//! that of the clock) before any search.
+//! A history is sequentially consistent exactly when the writes of each key can be put in an order
+//! `ww` such that program order, reads-from, `ww`, and from each read to the next write of its key,
+//! have no cycle together; any topological order of that graph is then the order that Lamport asks
+//! for. Once `ww` is proposed this takes linear time, so it is tried with orders that are likely to
+//! be right (that of the saturated graph, that of the clock) before any search.
 
 use crate::causal::order::{Derived, Extra, Readers, View, topological};
 use crate::reads_from::{Op, ReadsFrom, Source};

@@ -146,7 +146,8 @@ pub(super) struct Step {
     pub(super) why: Why,
     /// The key that it is about, if it is about one.
     pub(super) key: Option<Key>,
-    /// Whether it is an order of writes that follows from the level's rules, not from reads or real time.
+    /// Whether it is an order of writes that follows from the level's rules, not from reads or real
+    /// time.
     pub(super) inferred: bool,
 }
 

@@ -45,7 +45,8 @@ pub fn brief(history: &History, report: &Report) -> String {
     match next(report) {
         Some(Finding { level, verdict: Verdict::Violated(evidence), .. }) => {
             let (title, why) = (level.title_in(history.model), headline(history, *level, evidence));
-            let all = report.decided(Level::Linearizable) == Some(false) && *level != Level::Linearizable;
+            let all =
+                report.decided(Level::Linearizable) == Some(false) && *level != Level::Linearizable;
             match (all, holds.is_empty()) {
                 (true, true) => format!("not linearizable, and not even {title}: {why}"),
                 (true, false) => format!("not linearizable; {holds}, not {title}: {why}"),
@@ -64,8 +65,8 @@ pub fn brief(history: &History, report: &Report) -> String {
     }
 }
 
-/// A level's title with the branch that leads to it: it follows from the nearest one above that stands further left.
-/// Read atomic and read committed follow from all above them.
+/// A level's title with the branch that leads to it: it follows from the nearest one above that
+/// stands further left. Read atomic and read committed follow from all above them.
 pub fn branch(level: Level, history: &History) -> String {
     let lines = match level {
         Level::Sequential => "└ ",

@@ -1,8 +1,9 @@
-//! Causality among transactions, by vector clocks over sessions, and the order of writes that follows from it.
+//! Causality among transactions, by vector clocks over sessions, and the order of writes that
+//! follows from it.
 //!
-//! A clock contains the number of known transactions of each session. It is kept only while a direct successor
-//! still needs it, so memory is the number of sessions times the number of open transactions. Of a session's
-//! writes known to a reader, only the newest matters.
+//! A clock contains the number of known transactions of each session. It is kept only while a
+//! direct successor still needs it, so memory is the number of sessions times the number of open
+//! transactions. Of a session's writes known to a reader, only the newest matters.
 
 use std::collections::VecDeque;
 
@@ -26,7 +27,8 @@ pub(super) struct Causes<'a> {
     order: Vec<u32>,
 }
 
-/// The writers of each key by session: `(place in the session, writer)`, and the range of each session.
+/// The writers of each key by session: `(place in the session, writer)`, and the range of each
+/// session.
 struct Writers {
     all: Rows<(u32, u32, u32)>,
     sessions: Rows<(u32, u32, u32)>,
@@ -41,8 +43,10 @@ impl<'a> Causes<'a> {
     ) -> Result<Causes<'a>, SearchOutcome> {
         let after = Rows::new(moments as usize, pairs.iter().copied());
         let before = earlier_of(moments, pairs);
-        let mut waiting: Vec<u32> = (0..moments).map(|moment| before.row(moment).len() as u32).collect();
-        let mut order: Vec<u32> = (0..moments).filter(|&moment| waiting[moment as usize] == 0).collect();
+        let mut waiting: Vec<u32> =
+            (0..moments).map(|moment| before.row(moment).len() as u32).collect();
+        let mut order: Vec<u32> =
+            (0..moments).filter(|&moment| waiting[moment as usize] == 0).collect();
         let mut at = 0;
         while let Some(&moment) = order.get(at) {
             at += 1;
@@ -54,16 +58,19 @@ impl<'a> Causes<'a> {
             }
         }
         if order.len() < moments as usize {
-            let left: Vec<u32> = (0..moments).filter(|&moment| waiting[moment as usize] > 0).collect();
+            let left: Vec<u32> =
+                (0..moments).filter(|&moment| waiting[moment as usize] > 0).collect();
             let count = facts.len() as u32;
-            let mut cycle = short_cycle::shortest(moments, pairs, &left, |moment| u32::from(moment < count));
+            let mut cycle =
+                short_cycle::shortest(moments, pairs, &left, |moment| u32::from(moment < count));
             cycle.retain(|moment| *moment < count);
             return Err(SearchOutcome::Contradiction(cycle));
         }
         Ok(Causes { facts, before, after, order })
     }
 
-    /// Adds for each read what its reader knew and did not read: that is older. `shown`: the helpers of the lists that each transaction read.
+    /// Adds for each read what its reader knew and did not read: that is older. `shown`: the
+    /// helpers of the lists that each transaction read.
     pub(super) fn check(
         &self,
         history: &History,
@@ -77,7 +84,8 @@ impl<'a> Causes<'a> {
         let writers = Writers::of(facts, &chain);
         let moments = self.order.len();
         let mut clocks: Vec<Vec<u32>> = vec![Vec::new(); moments];
-        let mut needed: Vec<u32> = (0..moments as u32).map(|at| self.after.row(at).len() as u32).collect();
+        let mut needed: Vec<u32> =
+            (0..moments as u32).map(|at| self.after.row(at).len() as u32).collect();
         let mut spare: Vec<Vec<u32>> = Vec::new();
         let mut made = 0;
         for (done, &moment) in self.order.iter().enumerate() {
@@ -106,7 +114,9 @@ impl<'a> Causes<'a> {
                     };
                     for writer in writers.known(read.key, &clock, seen) {
                         match read.from {
-                            INITIAL => return Err(SearchOutcome::Contradiction(self.way(writer, moment))),
+                            INITIAL => {
+                                return Err(SearchOutcome::Contradiction(self.way(writer, moment)));
+                            }
                             from => pairs.add(writer, from, moment),
                         }
                     }
@@ -135,7 +145,8 @@ impl<'a> Causes<'a> {
     }
 }
 
-/// The session of each transaction and its place in it, and how many there are. One of unknown outcome has a session of its own.
+/// The session of each transaction and its place in it, and how many there are. One of unknown
+/// outcome has a session of its own.
 fn chains(history: &History, facts: &Facts) -> (Vec<(u32, u32)>, usize) {
     let mut length = vec![0u32; history.processes.len()];
     let of = |transaction: usize| {
@@ -172,8 +183,14 @@ impl Writers {
         Writers { all, sessions }
     }
 
-    /// The newest writer of a key in each session that a clock knows, where `seen` does not know it.
-    fn known<'a>(&'a self, key: u32, clock: &'a [u32], seen: &'a [u32]) -> impl Iterator<Item = u32> + 'a {
+    /// The newest writer of a key in each session that a clock knows, where `seen` does not know
+    /// it.
+    fn known<'a>(
+        &'a self,
+        key: u32,
+        clock: &'a [u32],
+        seen: &'a [u32],
+    ) -> impl Iterator<Item = u32> + 'a {
         let all = self.all.row(key);
         self.sessions.row(key).iter().filter_map(move |&(session, begin, end)| {
             let writes = &all[begin as usize..end as usize];

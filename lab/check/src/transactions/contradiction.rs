@@ -1,7 +1,8 @@
-//! Describes replies of transactions that contradict each other without a cycle: an aborted read, a value that
-//! was never written, two lists that are not prefixes of each other.
+//! Describes replies of transactions that contradict each other without a cycle: an aborted read, a
+//! value that was never written, two lists that are not prefixes of each other.
 //!
-//! A transaction may read and write a key several times, so each sentence first finds the access that is wrong.
+//! A transaction may read and write a key several times, so each sentence first finds the access
+//! that is wrong.
 
 use super::anomaly::{Anomaly, Contradiction};
 use super::phrases::{KeyRead, Phrases};
@@ -44,14 +45,18 @@ impl Case<'_> {
     fn find(&self, wrong: impl Fn(&KeyRead<'_>, Value) -> bool) -> Option<(String, Value)> {
         self.reads.iter().filter(|read| read.is_list || read.own.is_empty()).find_map(|read| {
             let at = read.values.iter().position(|value| wrong(read, *value))?;
-            Some((format!("{} read {}", self.name, self.phrases.read_around(read, at)), read.values[at]))
+            Some((
+                format!("{} read {}", self.name, self.phrases.read_around(read, at)),
+                read.values[at],
+            ))
         })
     }
 
     fn aborted(&self) -> Option<String> {
         let written = self.phrases.written(self.other, self.key);
         let committed = self.values_written(|outcome| *outcome != Outcome::Failed);
-        let (read, value) = self.find(|_, value| written.contains(&value) && !committed.contains(&value))?;
+        let (read, value) =
+            self.find(|_, value| written.contains(&value) && !committed.contains(&value))?;
         Some(format!("{read}, but {} failed", self.phrases.write_by(self.other, self.key, value)))
     }
 
@@ -62,7 +67,11 @@ impl Case<'_> {
             self.find(|read, value| written.contains(&value) && !read.values.contains(&last))?;
         let wrote = |value| self.phrases.wrote(self.other, self.key, value);
         let writer = self.phrases.name(self.other);
-        Some(format!("{read}, but {writer} {} and then {} in one transaction", wrote(value), wrote(last)))
+        Some(format!(
+            "{read}, but {writer} {} and then {} in one transaction",
+            wrote(value),
+            wrote(last)
+        ))
     }
 
     /// The values that transactions with certain outcomes wrote to the key.
@@ -71,8 +80,8 @@ impl Case<'_> {
         counts: fn(&Outcome) -> bool,
     ) -> hashbrown::HashSet<Value, foldhash::fast::FixedState> {
         let history = self.phrases.history;
-        let all =
-            (0..history.operations.len() as u32).filter(|&i| counts(&history.operations[i as usize].outcome));
+        let all = (0..history.operations.len() as u32)
+            .filter(|&i| counts(&history.operations[i as usize].outcome));
         let of_key = all.flat_map(|i| history.accesses(i)).filter(|access| access.key == self.key);
         let values = of_key.filter_map(|access| match access.kind {
             AccessKind::Write(value) | AccessKind::Append(value) => Some(value),
@@ -85,10 +94,14 @@ impl Case<'_> {
         let history = self.phrases.history;
         let written = self.values_written(|_| true);
         let (read, value) = self.find(|read, value| {
-            !written.contains(&value) && (read.is_list || (value != history.initial && value != Value::NIL))
+            !written.contains(&value)
+                && (read.is_list || (value != history.initial && value != Value::NIL))
         })?;
         Some(match self.reads.iter().any(|read| read.is_list) {
-            true => format!("{read} with {}, which no transaction appended", words::value(history, value)),
+            true => format!(
+                "{read} with {}, which no transaction appended",
+                words::value(history, value)
+            ),
             false => format!("{read}, which no transaction wrote"),
         })
     }
@@ -96,7 +109,8 @@ impl Case<'_> {
     fn internal(&self) -> Option<String> {
         let is_list = self.phrases.appends(self.reader, self.key);
         self.reads.iter().find_map(|read| {
-            let expected = if is_list { &read.own[..] } else { std::slice::from_ref(read.own.last()?) };
+            let expected =
+                if is_list { &read.own[..] } else { std::slice::from_ref(read.own.last()?) };
             let lacking = expected.iter().find(|value| !read.values.contains(value))?;
             let wrote = self.phrases.wrote(self.reader, self.key, *lacking);
             Some(format!("{} {wrote} and then read {}", self.name, self.phrases.read(read)))
@@ -113,7 +127,11 @@ impl Case<'_> {
     fn unrepeatable(&self) -> Option<String> {
         let reads = self.phrases.external_reads(self.reader, self.key);
         let of_others = |read: &KeyRead<'_>| {
-            read.values.iter().rfind(|value| !read.own.contains(value)).copied().unwrap_or(Value::NIL)
+            read.values
+                .iter()
+                .rfind(|value| !read.own.contains(value))
+                .copied()
+                .unwrap_or(Value::NIL)
         };
         let first = reads.first()?;
         let second = reads.iter().find(|read| of_others(read) != of_others(first))?;
@@ -128,7 +146,8 @@ impl Case<'_> {
     fn duplicate(&self) -> Option<String> {
         let written = self.phrases.written(self.other, self.key);
         let (read, value) = self.find(|read, value| {
-            written.contains(&value) && read.values.iter().filter(|other| **other == value).count() > 1
+            written.contains(&value)
+                && read.values.iter().filter(|other| **other == value).count() > 1
         })?;
         let (writer, wrote) =
             (self.phrases.name(self.other), self.phrases.wrote(self.other, self.key, value));
@@ -140,9 +159,15 @@ impl Case<'_> {
         let others = self.phrases.reads(self.other, self.key);
         let pairs = self.reads.iter().flat_map(|one| others.iter().map(move |other| (one, other)));
         pairs.filter(|(one, other)| one.is_list && other.is_list).find_map(|(one, other)| {
-            let at = one.values.iter().zip(other.values).position(|(mine, theirs)| mine != theirs)?;
-            let (one, other) = (self.phrases.read_around(one, at), self.phrases.read_around(other, at));
-            Some(format!("{} read {one}, but {} read {other}", self.name, self.phrases.name(self.other)))
+            let at =
+                one.values.iter().zip(other.values).position(|(mine, theirs)| mine != theirs)?;
+            let (one, other) =
+                (self.phrases.read_around(one, at), self.phrases.read_around(other, at));
+            Some(format!(
+                "{} read {one}, but {} read {other}",
+                self.name,
+                self.phrases.name(self.other)
+            ))
         })
     }
 }

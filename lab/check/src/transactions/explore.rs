@@ -36,9 +36,16 @@ pub(super) fn breaks(history: &History, level: Level) -> bool {
     }
 }
 
-/// Judges a level, and where several writes explain a read that a contradiction needs, tries each of them.
-pub(super) fn explore(history: &History, facts: &Facts, level: Level, budget: &Budget<'_>) -> Outcome {
-    let mut left = EXPLANATIONS_MAX.min(EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1)).max(2);
+/// Judges a level, and where several writes explain a read that a contradiction needs, tries each
+/// of them.
+pub(super) fn explore(
+    history: &History,
+    facts: &Facts,
+    level: Level,
+    budget: &Budget<'_>,
+) -> Outcome {
+    let mut left =
+        EXPLANATIONS_MAX.min(EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1)).max(2);
     explore_from(history, facts, level, budget, &mut Chosen::default(), &mut left)
 }
 
@@ -72,7 +79,9 @@ fn explore_from(
     let open = |choice: &&Choice| {
         positions.binary_search(&choice.read.0).is_ok() && !chosen.contains_key(&choice.read)
     };
-    let Some(choice) = facts.choices.iter().find(open).cloned() else { return Outcome::Violated(positions) };
+    let Some(choice) = facts.choices.iter().find(open).cloned() else {
+        return Outcome::Violated(positions);
+    };
     let mut unknown = None;
     for writer in choice.writers {
         let Some(less) = left.checked_sub(1) else {

@@ -1,17 +1,17 @@
-//! Extracts what the replies of transactions prove: which of them happened, the write that each read saw, and
-//! the order of appends.
+//! Extracts what the replies of transactions prove: which of them happened, the write that each
+//! read saw, and the order of appends.
 //!
-//! - A completed transaction happened; a failed one did not; one of unknown outcome did exactly if something
-//!   that it wrote was read. (There is no evidence for the others, and without them every level is easier to
-//!   satisfy.)
-//! - A read saw the write of its value. If several wrote that value, or one wrote the initial value, it may
-//!   have seen any of them: that is a [`Choice`], which the caller makes.
-//! - A list contains the order of its appends, up to the longest read; for a register the order of writes is
-//!   unknown.
+//! - A completed transaction happened; a failed one did not; one of unknown outcome did exactly if
+//!   something that it wrote was read. (There is no evidence for the others, and without them every
+//!   level is easier to satisfy.)
+//! - A read saw the write of its value. If several wrote that value, or one wrote the initial
+//!   value, it may have seen any of them: that is a [`Choice`], which the caller makes.
+//! - A list contains the order of its appends, up to the longest read; for a register the order of
+//!   writes is unknown.
 //!
 //! A read that no choice can explain is a [`Contradiction`] and violates every level: an aborted or
-//! intermediate read (Adya's G1a and G1b), a value that was never written, lists that are not prefixes of one
-//! another, a transaction that does not see its own writes.
+//! intermediate read (Adya's G1a and G1b), a value that was never written, lists that are not
+//! prefixes of one another, a transaction that does not see its own writes.
 
 use hashbrown::HashMap;
 
@@ -37,7 +37,8 @@ pub(super) struct AppendOrder {
     pub(super) key: u32,
     /// The transaction of each element.
     pub(super) order: Vec<u32>,
-    /// `(transaction, length)`: how much of the order each read saw, its own appends at the end left out.
+    /// `(transaction, length)`: how much of the order each read saw, its own appends at the end
+    /// left out.
     pub(super) reads: Vec<(u32, u32)>,
     /// The transaction that read the longest list.
     pub(super) longest_by: u32,
@@ -55,8 +56,8 @@ pub(super) struct Choice {
 /// The writers chosen for reads that several writes explain, by reader, key and value.
 pub(super) type Chosen = HashMap<(u32, u32, Value), u32, foldhash::fast::FixedState>;
 
-/// The extracted facts. Transactions are numbered again, in the history's order, without those that did not
-/// happen.
+/// The extracted facts. Transactions are numbered again, in the history's order, without those that
+/// did not happen.
 #[derive(Debug)]
 pub(super) struct Facts {
     /// The position of each transaction in the history.
@@ -110,7 +111,8 @@ struct Reader<'a> {
 }
 
 impl Facts {
-    /// Goes through a history, with writers chosen for reads that several writes explain; where none is chosen the latest is taken.
+    /// Goes through a history, with writers chosen for reads that several writes explain; where
+    /// none is chosen the latest is taken.
     pub(super) fn of(history: &History, chosen: &Chosen) -> Result<Facts, FactsError> {
         let written = Written::of(history)?;
         let keys = history.keys.len();
@@ -125,7 +127,9 @@ impl Facts {
             choices: Vec::new(),
             written,
         };
-        for i in (0..history.operations.len() as u32).filter(|&i| history.operations[i as usize].is_ok()) {
+        for i in
+            (0..history.operations.len() as u32).filter(|&i| history.operations[i as usize].is_ok())
+        {
             reader.transaction(i)?;
         }
         reader.finish()
@@ -139,7 +143,8 @@ impl Facts {
     pub(super) fn only_lists(&self) -> bool {
         let mut list = vec![false; self.keys];
         self.lists.iter().for_each(|known| list[known.key as usize] = true);
-        (0..self.len() as u32).all(|reader| self.reads.row(reader).iter().all(|read| list[read.key as usize]))
+        (0..self.len() as u32)
+            .all(|reader| self.reads.row(reader).iter().all(|read| list[read.key as usize]))
     }
 
     pub(super) fn wrote(&self, transaction: u32, key: u32) -> bool {
@@ -154,7 +159,8 @@ impl<'a> Reader<'a> {
         for access in history.accesses(i) {
             let key = access.key.0;
             if self.own[key as usize].stamp != i {
-                self.own[key as usize] = OwnWrites { stamp: i, value: Value::NIL, appended: 0, seen: None };
+                self.own[key as usize] =
+                    OwnWrites { stamp: i, value: Value::NIL, appended: 0, seen: None };
             }
             let own = &mut self.own[key as usize];
             match &access.kind {
@@ -165,13 +171,21 @@ impl<'a> Reader<'a> {
                 AccessKind::Append(_) => own.appended += 1,
                 AccessKind::Read(None) | AccessKind::ReadList(None) => {}
                 // An empty list is nothing, too.
-                AccessKind::Read(Some(Value::NIL)) if self.written.is_list(key) => self.list(i, key, &[])?,
-                AccessKind::ReadList(Some(list)) if self.written.is_list(key) => self.list(i, key, list)?,
-                AccessKind::ReadList(Some(list)) if list.is_empty() => self.register(i, key, Value::NIL)?,
+                AccessKind::Read(Some(Value::NIL)) if self.written.is_list(key) => {
+                    self.list(i, key, &[])?
+                }
+                AccessKind::ReadList(Some(list)) if self.written.is_list(key) => {
+                    self.list(i, key, list)?
+                }
+                AccessKind::ReadList(Some(list)) if list.is_empty() => {
+                    self.register(i, key, Value::NIL)?
+                }
                 AccessKind::Read(Some(value)) if !self.written.is_list(key) => {
                     self.register(i, key, *value)?;
                 }
-                _ => return Err(FactsError::Unclear("one key is read as a list and as a register")),
+                _ => {
+                    return Err(FactsError::Unclear("one key is read as a list and as a register"));
+                }
             }
         }
         Ok(())
@@ -247,7 +261,8 @@ impl<'a> Reader<'a> {
         if list.len() > known.list.len() {
             (known.list, known.by) = (list, i);
         }
-        // What the transaction itself appended so far stands at the end, or anywhere if others came between.
+        // What the transaction itself appended so far stands at the end, or anywhere if others came
+        // between.
         let mine = |value: &Value| self.written.of_value(key, *value).any(|write| write.by == i);
         let appended = self.own[key as usize].appended as usize;
         let (mut length, mut own) = (list.len(), 0);
@@ -275,15 +290,20 @@ impl<'a> Reader<'a> {
 
     /// Who appended the last element that a read saw of others.
     fn writer(&self, i: u32, key: u32, value: Value) -> Result<u32, FactsError> {
-        let mut writes = self.written.of_value(key, value).filter(|write| write.fate != WriteStatus::Failed);
+        let mut writes =
+            self.written.of_value(key, value).filter(|write| write.fate != WriteStatus::Failed);
         match (writes.next(), writes.next()) {
             (Some(_), Some(_)) => Err(FactsError::Unclear("an element was appended twice")),
             (Some(write), None) if write.fate == WriteStatus::Final => Ok(write.by),
-            (Some(write), None) => Err(Contradiction::new(Anomaly::Intermediate, &[i, write.by], key).into()),
+            (Some(write), None) => {
+                Err(Contradiction::new(Anomaly::Intermediate, &[i, write.by], key).into())
+            }
             (None, _) => {
                 let failed = self.written.of_value(key, value).next();
-                let anomaly = if failed.is_some() { Anomaly::Aborted } else { Anomaly::NeverWritten };
-                Err(Contradiction::new(anomaly, &[i, failed.map_or(i, |write| write.by)], key).into())
+                let anomaly =
+                    if failed.is_some() { Anomaly::Aborted } else { Anomaly::NeverWritten };
+                Err(Contradiction::new(anomaly, &[i, failed.map_or(i, |write| write.by)], key)
+                    .into())
             }
         }
     }
@@ -294,20 +314,25 @@ impl<'a> Reader<'a> {
         let mut order = Vec::with_capacity(known.list.len());
         let mut seen: HashMap<Value, (), foldhash::fast::FixedState> = HashMap::default();
         for value in known.list {
-            let mut writes =
-                self.written.of_value(key, *value).filter(|write| write.fate != WriteStatus::Failed);
+            let mut writes = self
+                .written
+                .of_value(key, *value)
+                .filter(|write| write.fate != WriteStatus::Failed);
             let (first, second) = (writes.next(), writes.next());
             if second.is_some() {
                 return Err(FactsError::Unclear("an element was appended twice"));
             }
             let Some(write) = first else {
                 let failed = self.written.of_value(key, *value).next();
-                let anomaly = if failed.is_some() { Anomaly::Aborted } else { Anomaly::NeverWritten };
+                let anomaly =
+                    if failed.is_some() { Anomaly::Aborted } else { Anomaly::NeverWritten };
                 let by = failed.map_or(known.by, |write| write.by);
                 return Err(Contradiction::new(anomaly, &[known.by, by], key).into());
             };
             if seen.insert(*value, ()).is_some() {
-                return Err(Contradiction::new(Anomaly::Duplicate, &[known.by, write.by], key).into());
+                return Err(
+                    Contradiction::new(Anomaly::Duplicate, &[known.by, write.by], key).into()
+                );
             }
             order.push(write.by);
         }
@@ -323,12 +348,16 @@ impl<'a> Reader<'a> {
             }
         }
         // Numbers for the transactions that happened.
-        let mut number: Vec<u32> =
-            history.operations.iter().map(|operation| if operation.is_ok() { 0 } else { NONE }).collect();
+        let mut number: Vec<u32> = history
+            .operations
+            .iter()
+            .map(|operation| if operation.is_ok() { 0 } else { NONE })
+            .collect();
         let from = self.reads.iter().map(|(_, read)| read.from).filter(|from| *from != INITIAL);
         from.chain(orders.iter().flat_map(|(_, order)| order.iter().copied()))
             .for_each(|i| number[i as usize] = 0);
-        let position: Vec<u32> = (0..number.len() as u32).filter(|&i| number[i as usize] != NONE).collect();
+        let position: Vec<u32> =
+            (0..number.len() as u32).filter(|&i| number[i as usize] != NONE).collect();
         position.iter().enumerate().for_each(|(at, &i)| number[i as usize] = at as u32);
         let numbered = |i: u32| if i == INITIAL { INITIAL } else { number[i as usize] };
 
@@ -340,7 +369,8 @@ impl<'a> Reader<'a> {
         let mut last = vec![NONE; history.keys.len()];
         for (at, &i) in position.iter().enumerate() {
             for access in history.accesses(i) {
-                let (AccessKind::Write(_) | AccessKind::Append(_), Key(key)) = (&access.kind, access.key)
+                let (AccessKind::Write(_) | AccessKind::Append(_), Key(key)) =
+                    (&access.kind, access.key)
                 else {
                     continue;
                 };

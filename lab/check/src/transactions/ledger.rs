@@ -1,9 +1,10 @@
 //! Finds a linearization of a bank whose transfers time out.
 //!
-//! A transfer that timed out stays open forever, so the general search grows exponentially with their number. This
-//! search orders only the reads. The difference between two consecutive reads must be the sum of the transfers between
-//! them: those that real time forces there, some concurrent ones, and as few timed-out ones as possible
-//! ([`super::timeouts`]). It is a beam search, so it can prove that an order exists, but not that none does.
+//! A transfer that timed out stays open forever, so the general search grows exponentially with
+//! their number. This search orders only the reads. The difference between two consecutive reads
+//! must be the sum of the transfers between them: those that real time forces there, some
+//! concurrent ones, and as few timed-out ones as possible ([`super::timeouts`]). It is a beam
+//! search, so it can prove that an order exists, but not that none does.
 
 use std::rc::Rc;
 
@@ -11,7 +12,8 @@ use super::timeouts::{Effort, Pool, Usage};
 use crate::budget::Budget;
 use crate::history::{Call, History, Key, NEVER, Operation, Reply, Time};
 
-/// The search starts greedy. At each dead end it goes back, and passes that place with the next of these beams.
+/// The search starts greedy. At each dead end it goes back, and passes that place with the next of
+/// these beams.
 const BEAMS: [Beam; 6] = [
     Beam { width: 1, back: 0, depth: 3, slack: 0, wanted: 1 },
     Beam { width: 4, back: 1, depth: 16, slack: 0, wanted: 1 },
@@ -26,7 +28,8 @@ struct Beam {
     width: usize,
     /// How many checkpoints it goes back.
     back: usize,
-    /// How many timed-out transfers it may place between two reads, and how many more than necessary.
+    /// How many timed-out transfers it may place between two reads, and how many more than
+    /// necessary.
     depth: usize,
     slack: usize,
     /// How many choices of timed-out transfers it tries for one difference.
@@ -35,7 +38,8 @@ struct Beam {
 
 const READS_PER_CHECKPOINT: usize = 16;
 
-/// The first reads keep a wide beam, because nothing shows which concurrent transfers precede the very first.
+/// The first reads keep a wide beam, because nothing shows which concurrent transfers precede the
+/// very first.
 const FIRST_READS: usize = 12;
 const FIRST_WIDTH: usize = 1024;
 
@@ -60,7 +64,8 @@ pub(super) fn linearize(history: &History, budget: &Budget<'_>) -> Option<Vec<u3
         (0u32..).zip(&history.operations).filter(|(_, op)| op.is_ok()).map(|(i, _)| i).collect();
     let steps_max = budget.steps_max.min(20_000_000 + 1_200 * completed.len() as u64);
     let effort = Effort::new(Budget { steps_max, ..*budget });
-    let mut search = Search { history, completed, pool: Pool::of(history), effort, trail: Vec::new() };
+    let mut search =
+        Search { history, completed, pool: Pool::of(history), effort, trail: Vec::new() };
     search.run()
 }
 
@@ -101,7 +106,8 @@ struct Search<'a, 'b> {
 struct Gap<'a> {
     prefix: &'a Prefix,
     read: u32,
-    /// The transfers that may precede or follow the read, each with the accounts that no later one of them touches.
+    /// The transfers that may precede or follow the read, each with the accounts that no later one
+    /// of them touches.
     concurrent: Vec<(u32, [Option<Key>; 2])>,
     /// For each account: the part of its change that the chosen transfers do not explain.
     residual: Vec<i64>,
@@ -114,7 +120,8 @@ struct Gap<'a> {
 /// The constraints on a partial choice of concurrent transfers.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// Real time requires that no operation up to the read is invoked after a later operation has completed.
+    /// Real time requires that no operation up to the read is invoked after a later operation has
+    /// completed.
     last_invocation: Time,
     first_completion: Time,
     /// How many accounts are certain to be left with a positive and with a negative residual.
@@ -135,7 +142,9 @@ impl<'a> Search<'a, '_> {
             if placed % READS_PER_CHECKPOINT == 0 {
                 checkpoints.truncate(placed / READS_PER_CHECKPOINT);
                 checkpoints.push(beam.clone());
-                self.effort.hold(beam.iter().map(|one| 128 + 4 * (one.open.len() + one.usage.len())).sum());
+                self.effort.hold(
+                    beam.iter().map(|one| 128 + 4 * (one.open.len() + one.usage.len())).sum(),
+                );
             }
             if placed > dead_end + READS_PER_CHECKPOINT {
                 attempt = 0;
@@ -147,7 +156,8 @@ impl<'a> Search<'a, '_> {
                 let back = BEAMS.get(attempt).filter(|_| !self.effort.is_over())?.back;
                 let checkpoint = (placed / READS_PER_CHECKPOINT).saturating_sub(back);
                 dead_end = dead_end.max(placed);
-                (placed, beam) = (checkpoint * READS_PER_CHECKPOINT, checkpoints[checkpoint].clone());
+                (placed, beam) =
+                    (checkpoint * READS_PER_CHECKPOINT, checkpoints[checkpoint].clone());
                 continue;
             };
             (placed, beam) = (placed + 1, longer);
@@ -165,7 +175,8 @@ impl<'a> Search<'a, '_> {
         Some(segments.into_iter().rev().flatten().copied().collect())
     }
 
-    /// The first completion of an open read: no operation that is invoked later can precede the next read.
+    /// The first completion of an open read: no operation that is invoked later can precede the
+    /// next read.
     fn horizon(&self, prefix: &Prefix) -> Time {
         let reads = prefix.open.iter().map(|&i| self.at(i)).filter(|read| balances(read).is_some());
         reads.map(|read| read.completed).min().unwrap_or(NEVER)
@@ -173,7 +184,8 @@ impl<'a> Search<'a, '_> {
 
     fn open_more(&self, prefix: &mut Prefix) {
         let mut horizon = self.horizon(prefix);
-        while let Some(&next) = self.completed.get(prefix.opened).filter(|&&i| self.at(i).invoked <= horizon)
+        while let Some(&next) =
+            self.completed.get(prefix.opened).filter(|&&i| self.at(i).invoked <= horizon)
         {
             prefix.open.push(next);
             prefix.opened += 1;
@@ -200,20 +212,23 @@ impl<'a> Search<'a, '_> {
                 slack = less;
             }
         }
-        // Of equally cheap prefixes, those that placed fewer transfers are less likely to have skipped a read.
-        // Of two equal transfers, the one that completes later is better left open.
+        // Of equally cheap prefixes, those that placed fewer transfers are less likely to have
+        // skipped a read. Of two equal transfers, the one that completes later is better left open.
         longer.sort_by_cached_key(|prefix: &Prefix| {
-            let time_left: i128 = prefix.open.iter().map(|&i| i128::from(self.at(i).completed)).sum();
+            let time_left: i128 =
+                prefix.open.iter().map(|&i| i128::from(self.at(i).completed)).sum();
             (prefix.cost, prefix.opened - prefix.open.len(), -time_left)
         });
         let mut kept: Vec<Prefix> = Vec::new();
         for prefix in longer {
             self.effort.spend(kept.len());
-            let twins =
-                kept.iter().filter(|other| (other.opened, &other.open) == (prefix.opened, &prefix.open));
+            let twins = kept
+                .iter()
+                .filter(|other| (other.opened, &other.open) == (prefix.opened, &prefix.open));
             // Prefixes that differ only in their timed-out transfers must not fill the beam.
-            let is_new =
-                twins.enumerate().all(|(count, other)| count + 1 < width / 3 && other.usage != prefix.usage);
+            let is_new = twins
+                .enumerate()
+                .all(|(count, other)| count + 1 < width / 3 && other.usage != prefix.usage);
             if is_new {
                 kept.push(prefix);
             }
@@ -225,13 +240,21 @@ impl<'a> Search<'a, '_> {
     }
 
     /// Adds the extensions of a prefix by one read that use `allowance` timed-out transfers.
-    fn extend(&mut self, prefix: &Prefix, allowance: usize, wanted: usize, longer: &mut Vec<Prefix>) {
+    fn extend(
+        &mut self,
+        prefix: &Prefix,
+        allowance: usize,
+        wanted: usize,
+        longer: &mut Vec<Prefix>,
+    ) {
         let horizon = self.horizon(prefix);
         let open = || prefix.open.iter().copied();
         let first_completion = open().map(|i| self.at(i).completed).min().unwrap_or(NEVER);
         let current = prefix.last_read.and_then(|last| balances(self.at(last)));
-        let repeats = |&i: &u32| self.at(i).invoked <= first_completion && balances(self.at(i)) == current;
-        // Placing a read of the current balances rules out no order of the rest, so no other need be tried.
+        let repeats =
+            |&i: &u32| self.at(i).invoked <= first_completion && balances(self.at(i)) == current;
+        // Placing a read of the current balances rules out no order of the rest, so no other need
+        // be tried.
         if let Some(read) = current.and_then(|_| open().find(repeats)) {
             if allowance == 0 {
                 longer.push(self.extended(prefix, read, &[], &[]));
@@ -245,14 +268,24 @@ impl<'a> Search<'a, '_> {
             }
             self.effort.spend(prefix.open.len() + self.history.keys.len());
             let residual = vec![0; self.history.keys.len()];
-            let mut gap =
-                Gap { prefix, read, concurrent: Vec::new(), residual, chosen: Vec::new(), allowance, wanted };
-            for (i, sign) in prefix.last_read.map(|last| (last, -1)).into_iter().chain([(read, 1)]) {
+            let mut gap = Gap {
+                prefix,
+                read,
+                concurrent: Vec::new(),
+                residual,
+                chosen: Vec::new(),
+                allowance,
+                wanted,
+            };
+            for (i, sign) in prefix.last_read.map(|last| (last, -1)).into_iter().chain([(read, 1)])
+            {
                 for (account, balance) in balances(self.at(i)).unwrap_or_default() {
                     gap.residual[account.0 as usize] += sign * balance;
                 }
             }
-            for i in open().filter(|&i| balances(self.at(i)).is_none() && self.at(i).invoked <= horizon) {
+            for i in
+                open().filter(|&i| balances(self.at(i)).is_none() && self.at(i).invoked <= horizon)
+            {
                 if self.at(i).completed < invoked {
                     self.apply(&mut gap, i, 1);
                     gap.chosen.push(i);
@@ -262,7 +295,8 @@ impl<'a> Search<'a, '_> {
             }
             if gap.concurrent.len() <= CONCURRENT_MAX {
                 let unexplained = self.plan(&mut gap);
-                let bounds = Bounds { last_invocation: invoked, first_completion: horizon, unexplained };
+                let bounds =
+                    Bounds { last_invocation: invoked, first_completion: horizon, unexplained };
                 self.choose(&mut gap, 0, bounds, longer);
             }
         }
@@ -281,15 +315,15 @@ impl<'a> Search<'a, '_> {
         }
     }
 
-    /// Orders the concurrent transfers so that the residuals of accounts become final early. Returns the number of
-    /// positive and negative residuals that none of them can change.
+    /// Orders the concurrent transfers so that the residuals of accounts become final early.
+    /// Returns the number of positive and negative residuals that none of them can change.
     fn plan(&self, gap: &mut Gap<'_>) -> [usize; 2] {
         gap.concurrent.sort_by_key(|(i, _)| self.accounts(*i).map(|[from, to]| from.min(to)));
         let mut touched = vec![false; gap.residual.len()];
         for (i, settles) in gap.concurrent.iter_mut().rev() {
             let Some(accounts) = self.accounts(*i) else { continue };
-            *settles =
-                accounts.map(|key| (!std::mem::replace(&mut touched[key.0 as usize], true)).then_some(key));
+            *settles = accounts
+                .map(|key| (!std::mem::replace(&mut touched[key.0 as usize], true)).then_some(key));
         }
         let untouched = || gap.residual.iter().zip(&touched).filter(|(_, touched)| !**touched);
         [
@@ -307,7 +341,8 @@ impl<'a> Search<'a, '_> {
             false => bounds.unexplained.iter().any(|count| *count > gap.allowance),
         };
         self.effort.spend(1);
-        if is_hopeless || bounds.last_invocation > bounds.first_completion || self.effort.is_over() {
+        if is_hopeless || bounds.last_invocation > bounds.first_completion || self.effort.is_over()
+        {
             return;
         }
         let Some(&(i, settles)) = gap.concurrent.get(next) else {
@@ -324,7 +359,9 @@ impl<'a> Search<'a, '_> {
                     &mut self.effort,
                 );
                 longer.extend(
-                    found.iter().map(|timed_out| self.extended(gap.prefix, gap.read, &gap.chosen, timed_out)),
+                    found.iter().map(|timed_out| {
+                        self.extended(gap.prefix, gap.read, &gap.chosen, timed_out)
+                    }),
                 );
             }
             return;
@@ -335,26 +372,44 @@ impl<'a> Search<'a, '_> {
             }
             bounds
         };
-        let after = Bounds { first_completion: bounds.first_completion.min(self.at(i).completed), ..bounds };
+        let after = Bounds {
+            first_completion: bounds.first_completion.min(self.at(i).completed),
+            ..bounds
+        };
         self.choose(gap, next + 1, settled(gap, after), longer);
         self.apply(gap, i, 1);
         gap.chosen.push(i);
-        let before = Bounds { last_invocation: bounds.last_invocation.max(self.at(i).invoked), ..bounds };
+        let before =
+            Bounds { last_invocation: bounds.last_invocation.max(self.at(i).invoked), ..bounds };
         self.choose(gap, next + 1, settled(gap, before), longer);
         gap.chosen.pop();
         self.apply(gap, i, -1);
     }
 
     /// The prefix after the chosen transfers, the timed-out ones of these classes, and the read.
-    fn extended(&mut self, prefix: &Prefix, read: u32, chosen: &[u32], classes: &[usize]) -> Prefix {
+    fn extended(
+        &mut self,
+        prefix: &Prefix,
+        read: u32,
+        chosen: &[u32],
+        classes: &[usize],
+    ) -> Prefix {
         let (mut usage, mut segment) = (prefix.usage.clone(), chosen.to_vec());
         self.effort.spend(16 + prefix.open.len());
-        segment.extend(classes.iter().map(|&class| self.pool.take(Rc::make_mut(&mut usage), class)));
+        segment
+            .extend(classes.iter().map(|&class| self.pool.take(Rc::make_mut(&mut usage), class)));
         // Positions are in the order of invocation, which respects real time.
         segment.sort_unstable();
         let is_open = |i: &u32| *i != read && segment.binary_search(i).is_err();
         let open = prefix.open.iter().copied().filter(is_open).collect();
         segment.push(read);
-        Prefix { open, last_read: Some(read), usage, cost: prefix.cost + classes.len(), segment, ..*prefix }
+        Prefix {
+            open,
+            last_read: Some(read),
+            usage,
+            cost: prefix.cost + classes.len(),
+            segment,
+            ..*prefix
+        }
     }
 }

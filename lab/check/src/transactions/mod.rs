@@ -1,19 +1,21 @@
 //! Isolation levels of transactions over many keys, and the anomalies that violate them.
 //!
-//! It checks the levels of [`Level::TRANSACTIONS`], which are defined there. All of them require an order that
-//! explains the reads, and such an order exists exactly if the required precedences have no cycle. The modules:
-//! - `facts` (with `written`): what the replies prove; `precedence`: the resulting precedences at a level
+//! It checks the levels of [`Level::TRANSACTIONS`], which are defined there. All of them require an
+//! order that explains the reads, and such an order exists exactly if the required precedences have
+//! no cycle. The modules:
+//! - `facts` (with `written`): what the replies prove; `precedence`: the resulting precedences at a
+//!   level
 //! - `explore`: judges one level, with every explanation of the reads
 //! - `weak` (with `causes`): read committed, read atomic and causal, which need no search
-//! - `search` (with `timely`, `schedule`, `order` and `short_cycle`): snapshot isolation and serializability, for
-//!   which the order of writes may have to be searched
-//! - `piece`: the smallest part that still violates a level; `relations` and `anomaly`: its cycle and name;
-//!   `words`, `contradiction`, `phrases` and `brief`: its explanation
+//! - `search` (with `timely`, `schedule`, `order` and `short_cycle`): snapshot isolation and
+//!   serializability, for which the order of writes may have to be searched
+//! - `piece`: the smallest part that still violates a level; `relations` and `anomaly`: its cycle
+//!   and name; `words`, `contradiction`, `phrases` and `brief`: its explanation
 //! - `uncommitted`: read uncommitted; `single`: transactions of one access
 //! - `bank` (with `reach`, `ledger` and `timeouts`): accounts, whose transfers contain no reads
 //!
-//! A list-append history contains its order of writes, so only unread appends need a search. Transactions name
-//! the items that they touch; predicates are left out.
+//! A list-append history contains its order of writes, so only unread appends need a search.
+//! Transactions name the items that they touch; predicates are left out.
 
 pub(crate) mod anomaly;
 pub(crate) mod bank;
@@ -91,11 +93,14 @@ impl<'a, 'b> Judge<'a, 'b> {
     /// The verdict on one of [`Level::TRANSACTIONS`].
     pub fn level(&mut self, level: Level) -> Verdict {
         if level == Level::Linearizable && self.history.clock == Clock::PerProcess {
-            let progress = "the history records no real time, only the order inside each process".to_string();
+            let progress =
+                "the history records no real time, only the order inside each process".to_string();
             return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
         }
         match &self.facts {
-            Err(FactsError::Contradiction(found)) => return Verdict::Violated(self.contradiction(found)),
+            Err(FactsError::Contradiction(found)) => {
+                return Verdict::Violated(self.contradiction(found));
+            }
             Err(FactsError::Unclear(why)) => {
                 let limit = Limit::AmbiguousReads;
                 return Verdict::Unknown(Exhausted { limit, progress: (*why).to_string() });
@@ -130,10 +135,16 @@ impl<'a, 'b> Judge<'a, 'b> {
     /// A piece that breaks the level, cut down and put into words.
     fn evidence(&mut self, piece: Piece, level: Level) -> Evidence {
         let sufficient = breaks(&piece.history, level);
-        let piece = if sufficient { piece.smallest(&mut |part| breaks(part, level)) } else { piece };
+        let piece =
+            if sufficient { piece.smallest(&mut |part| breaks(part, level)) } else { piece };
         let told = |found: &Contradiction| {
-            let operations: Vec<u32> = found.operations.iter().map(|i| piece.origin[*i as usize]).collect();
-            let found = Contradiction { operations, key: piece.keys[found.key.0 as usize], ..found.clone() };
+            let operations: Vec<u32> =
+                found.operations.iter().map(|i| piece.origin[*i as usize]).collect();
+            let found = Contradiction {
+                operations,
+                key: piece.keys[found.key.0 as usize],
+                ..found.clone()
+            };
             self.contradiction(&found).reason
         };
         let mut cycle = Vec::new();
@@ -142,10 +153,12 @@ impl<'a, 'b> Judge<'a, 'b> {
             Ok(Facts { unrepeatable: Some(found), .. }) if level != Level::ReadCommitted => {
                 Some(told(&found))
             }
-            Ok(facts) => relations::describe(&piece, self.history, &facts, level).map(|(reason, edges)| {
-                cycle = edges;
-                reason
-            }),
+            Ok(facts) => {
+                relations::describe(&piece, self.history, &facts, level).map(|(reason, edges)| {
+                    cycle = edges;
+                    reason
+                })
+            }
             Err(FactsError::Unclear(_)) => None,
         };
         let reason = reason.unwrap_or_else(|| sentence::no_order(self.history, &piece.origin));

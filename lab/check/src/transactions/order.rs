@@ -1,9 +1,9 @@
 //! A topological order that is maintained while edges are added.
 //!
-//! The incremental topological order of Pearce and Kelly (2006): a new edge that agrees with the order costs
-//! nothing; another one moves only the nodes between its ends. An edge that would close a cycle is refused,
-//! with a shortest cycle. Edges are removed in the reverse order of their addition, which leaves the order
-//! valid.
+//! The incremental topological order of Pearce and Kelly (2006): a new edge that agrees with the
+//! order costs nothing; another one moves only the nodes between its ends. An edge that would close
+//! a cycle is refused, with a shortest cycle. Edges are removed in the reverse order of their
+//! addition, which leaves the order valid.
 
 use super::rows::Rows;
 
@@ -81,8 +81,8 @@ pub(super) struct BlockingPath {
 }
 
 impl Order {
-    /// An order along the pairs, as `schedule` makes it from what comes after and before each moment; or what lies on
-    /// their cycles.
+    /// An order along the pairs, as `schedule` makes it from what comes after and before each
+    /// moment; or what lies on their cycles.
     pub(super) fn new(
         moments: u32,
         edges: &[(u32, u32)],
@@ -187,7 +187,9 @@ impl Order {
             at += 1;
             self.steps += 1;
             for earlier in self.pairs.before(moment) {
-                if self.place[earlier as usize] >= limit && self.met[earlier as usize] != self.search {
+                if self.place[earlier as usize] >= limit
+                    && self.met[earlier as usize] != self.search
+                {
                     self.met[earlier as usize] = self.search;
                     found.push(earlier);
                 }
@@ -196,11 +198,13 @@ impl Order {
         found
     }
 
-    /// Puts everything of `before` in front of everything of `after`, in the places that they have together.
+    /// Puts everything of `before` in front of everything of `after`, in the places that they have
+    /// together.
     fn exchange(&mut self, mut before: Vec<u32>, mut after: Vec<u32>) {
         before.sort_unstable_by_key(|moment| self.place[*moment as usize]);
         after.sort_unstable_by_key(|moment| self.place[*moment as usize]);
-        let mut places: Vec<u32> = before.iter().chain(&after).map(|moment| self.place(*moment)).collect();
+        let mut places: Vec<u32> =
+            before.iter().chain(&after).map(|moment| self.place(*moment)).collect();
         places.sort_unstable();
         for (moment, place) in before.into_iter().chain(after).zip(places) {
             self.place[moment as usize] = place;
@@ -213,7 +217,8 @@ impl Order {
 pub(super) fn any_order(out: &Rows<u32>, into: &Rows<u32>) -> Vec<u32> {
     let moments = out.len() as u32;
     let mut waiting: Vec<u32> = (0..moments).map(|moment| into.row(moment).len() as u32).collect();
-    let mut ready: Vec<u32> = (0..moments).filter(|&moment| waiting[moment as usize] == 0).collect();
+    let mut ready: Vec<u32> =
+        (0..moments).filter(|&moment| waiting[moment as usize] == 0).collect();
     let mut place = vec![NONE; moments as usize];
     let mut next = 0;
     while let Some(&moment) = ready.get(next) {
@@ -232,12 +237,14 @@ pub(super) fn any_order(out: &Rows<u32>, into: &Rows<u32>) -> Vec<u32> {
 /// The moments that were not placed, without those that only lie behind a cycle.
 fn on_cycles(out: &Rows<u32>, into: &Rows<u32>, place: &[u32]) -> Vec<u32> {
     let mut left: Vec<bool> = place.iter().map(|place| *place == NONE).collect();
-    let of =
-        |moment: u32, left: &[bool]| out.row(moment).iter().filter(|later| left[**later as usize]).count();
+    let of = |moment: u32, left: &[bool]| {
+        out.row(moment).iter().filter(|later| left[**later as usize]).count()
+    };
     let mut waiting: Vec<u32> = (0..place.len() as u32)
         .map(|moment| if left[moment as usize] { of(moment, &left) as u32 } else { NONE })
         .collect();
-    let mut ready: Vec<u32> = (0..place.len() as u32).filter(|&m| waiting[m as usize] == 0).collect();
+    let mut ready: Vec<u32> =
+        (0..place.len() as u32).filter(|&m| waiting[m as usize] == 0).collect();
     while let Some(moment) = ready.pop() {
         left[moment as usize] = false;
         for &earlier in into.row(moment).iter().filter(|earlier| left[**earlier as usize]) {

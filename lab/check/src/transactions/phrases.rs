@@ -1,4 +1,5 @@
-//! Names transactions and their accesses: "process 4 (line 7)", "x=[1 2]", "process 2's append of 3 to x".
+//! Names transactions and their accesses: "process 4 (line 7)", "x=[1 2]", "process 2's append of 3
+//! to x".
 
 use crate::explain::words;
 use crate::history::{AccessKind, History, Key, Value};
@@ -18,7 +19,8 @@ pub(super) struct KeyRead<'a> {
 /// Names the transactions of one sentence.
 pub(super) struct Phrases<'a> {
     pub(super) history: &'a History,
-    /// The positions of the transactions in the sentence: several of one process each need their line.
+    /// The positions of the transactions in the sentence: several of one process each need their
+    /// line.
     pub(super) among: Vec<u32>,
 }
 
@@ -27,7 +29,8 @@ impl<'a> Phrases<'a> {
     pub(super) fn name(&self, i: u32) -> String {
         let of = |i: u32| &self.history.operations[i as usize];
         let operation = of(i);
-        let alone = self.among.iter().all(|other| *other == i || of(*other).process != operation.process);
+        let alone =
+            self.among.iter().all(|other| *other == i || of(*other).process != operation.process);
         let process = words::who(self.history, operation);
         match operation.line {
             _ if alone => process,
@@ -69,7 +72,8 @@ impl<'a> Phrases<'a> {
         reads
     }
 
-    /// The reads that show what other transactions wrote: a register hides that after the first own write.
+    /// The reads that show what other transactions wrote: a register hides that after the first own
+    /// write.
     pub(super) fn external_reads(&self, i: u32, key: Key) -> Vec<KeyRead<'a>> {
         let mut reads = self.reads(i, key);
         reads.retain(|read| read.is_list || read.own.is_empty());
@@ -86,7 +90,8 @@ impl<'a> Phrases<'a> {
         let end = (position + 2).max(ELEMENTS_MAX).min(read.values.len());
         let start = end.saturating_sub(ELEMENTS_MAX);
         let mut shown: Vec<String> = (start > 0).then(|| "…".to_string()).into_iter().collect();
-        shown.extend(read.values[start..end].iter().map(|value| words::value(self.history, *value)));
+        shown
+            .extend(read.values[start..end].iter().map(|value| words::value(self.history, *value)));
         shown.extend((end < read.values.len()).then(|| "…".to_string()));
         let (key, shown) = (words::key(self.history, read.key), shown.join(" "));
         if read.is_list { format!("{key}=[{shown}]") } else { format!("{key}={shown}") }

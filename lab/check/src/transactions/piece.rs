@@ -1,14 +1,16 @@
 //! Reduces a history of transactions to the smallest part that still violates a level.
 //!
-//! A violating part proves that the whole violates, if each read keeps its value or is ignored: an order of the
-//! whole, without the removed transactions, is an order of the part. So a read is ignored if its
-//! writer (or any of several possible ones) was removed, and elements of removed transactions are removed from
-//! lists.
+//! A violating part proves that the whole violates, if each read keeps its value or is ignored: an
+//! order of the whole, without the removed transactions, is an order of the part. So a read is
+//! ignored if its writer (or any of several possible ones) was removed, and elements of removed
+//! transactions are removed from lists.
 
 use hashbrown::{HashMap, HashSet};
 
 use super::facts::{Facts, INITIAL};
-use crate::history::{Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Value};
+use crate::history::{
+    Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Value,
+};
 
 /// How many accesses all trials together may look at.
 const WORK_MAX: usize = 2_000_000;
@@ -38,7 +40,8 @@ pub(super) struct Piece {
 }
 
 impl Piece {
-    /// The transactions `keep` of a history (ascending), by themselves; with those that may also have written what they read.
+    /// The transactions `keep` of a history (ascending), by themselves; with those that may also
+    /// have written what they read.
     pub(super) fn of(history: &History, keep: &[u32]) -> Piece {
         let mut keep = keep.to_vec();
         for _ in 0..ROUNDS_MAX {
@@ -67,7 +70,9 @@ impl Piece {
             let mut read = |value: &Value| _ = written.insert((access.key, *value), 0);
             match &access.kind {
                 AccessKind::Read(value) => value.iter().for_each(&mut read),
-                AccessKind::ReadList(list) => list.iter().flat_map(|list| list.iter()).for_each(&mut read),
+                AccessKind::ReadList(list) => {
+                    list.iter().flat_map(|list| list.iter()).for_each(&mut read)
+                }
                 AccessKind::Write(_) | AccessKind::Append(_) => {}
             }
         }
@@ -92,7 +97,8 @@ impl Piece {
         let explained = |(key, value): &(Key, Value)| {
             *value == history.initial || *value == Value::NIL || inside.contains(&(*key, *value))
         };
-        let others = outside.iter().filter(|(_, written)| explained(written)).map(|(i, _)| *i).collect();
+        let others =
+            outside.iter().filter(|(_, written)| explained(written)).map(|(i, _)| *i).collect();
         silence(&mut piece.operations, &written);
         let keys = rename(&mut piece);
         (Piece { history: piece, origin: keep.to_vec(), keys }, others)
@@ -118,9 +124,9 @@ impl Piece {
         )
     }
 
-    /// Removes transactions, many at once, for as long as the rest violates. The result depends on what is tried
-    /// first, so a large one is reduced from the other end as well. The remaining transactions keep all their
-    /// accesses, which the name of the anomaly depends on.
+    /// Removes transactions, many at once, for as long as the rest violates. The result depends on
+    /// what is tried first, so a large one is reduced from the other end as well. The remaining
+    /// transactions keep all their accesses, which the name of the anomaly depends on.
     pub(super) fn smallest(self, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
         let forward = self.again().cut_down(End::First, violates);
         if forward.origin.len() <= FEW {
@@ -131,13 +137,18 @@ impl Piece {
     }
 
     fn again(&self) -> Piece {
-        Piece { history: self.history.clone(), origin: self.origin.clone(), keys: self.keys.clone() }
+        Piece {
+            history: self.history.clone(),
+            origin: self.origin.clone(),
+            keys: self.keys.clone(),
+        }
     }
 
     fn cut_down(mut self, end: End, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
         let mut work = 0;
         let mut trial = |piece: &Piece| {
-            work += piece.history.operations.iter().map(|operation| 4 + size(operation)).sum::<usize>();
+            work +=
+                piece.history.operations.iter().map(|operation| 4 + size(operation)).sum::<usize>();
             work <= WORK_MAX && violates(&piece.history)
         };
         let mut chunk = self.origin.len().div_ceil(2).max(1);
@@ -201,13 +212,19 @@ fn silence(operations: &mut [Operation], before: &Count) {
         for access in accesses.iter_mut() {
             let key = access.key;
             match &mut access.kind {
-                AccessKind::Read(value) if value.is_some_and(|value| gone.contains(&(key, value))) => {
+                AccessKind::Read(value)
+                    if value.is_some_and(|value| gone.contains(&(key, value))) =>
+                {
                     *value = None
                 }
                 AccessKind::ReadList(Some(list))
                     if list.iter().any(|value| gone.contains(&(key, *value))) =>
                 {
-                    *list = list.iter().copied().filter(|value| !gone.contains(&(key, *value))).collect();
+                    *list = list
+                        .iter()
+                        .copied()
+                        .filter(|value| !gone.contains(&(key, *value)))
+                        .collect();
                 }
                 _ => {}
             }
@@ -242,8 +259,8 @@ fn rename(piece: &mut History) -> Vec<Key> {
     old
 }
 
-/// The positions of some transactions, and of those that the proof needs: the writers of their reads, the
-/// readers of unknown outcomes, and the reads that show the order of a list.
+/// The positions of some transactions, and of those that the proof needs: the writers of their
+/// reads, the readers of unknown outcomes, and the reads that show the order of a list.
 pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
     let mut all: HashSet<u32, foldhash::fast::FixedState> = transactions.iter().copied().collect();
     let mut positions: Vec<u32> = Vec::new();
@@ -253,12 +270,15 @@ pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
             let choices = facts.choices.iter().filter(|choice| {
                 choice.read.0 == facts.position[transaction as usize] && choice.read.1 == read.key
             });
-            positions
-                .extend(choices.flat_map(|choice| choice.writers.iter().copied()).filter(|i| *i != INITIAL));
+            positions.extend(
+                choices.flat_map(|choice| choice.writers.iter().copied()).filter(|i| *i != INITIAL),
+            );
         }
     }
     for list in &facts.lists {
-        if !list.order.is_empty() && transactions.iter().any(|writer| facts.wrote(*writer, list.key)) {
+        if !list.order.is_empty()
+            && transactions.iter().any(|writer| facts.wrote(*writer, list.key))
+        {
             all.insert(list.longest_by);
         }
     }

@@ -1,13 +1,14 @@
 //! The precedence graph of transactions at a level, as far as it follows without choices.
 //!
-//! Serializability gives each transaction one moment. Snapshot isolation gives it two, the snapshot that it
-//! reads and its commit: a dependency (what was read or overwritten) leads from a commit to a snapshot, an
-//! anti-dependency (what was read before it was overwritten) from a snapshot to a commit. A cycle of these
-//! moments is a cycle of dependencies in which no two anti-dependencies are adjacent, which is what snapshot
-//! isolation forbids (Cerone and Gotsman 2016). So one search serves both.
+//! Serializability gives each transaction one moment. Snapshot isolation gives it two, the snapshot
+//! that it reads and its commit: a dependency (what was read or overwritten) leads from a commit to
+//! a snapshot, an anti-dependency (what was read before it was overwritten) from a snapshot to a
+//! commit. A cycle of these moments is a cycle of dependencies in which no two anti-dependencies
+//! are adjacent, which is what snapshot isolation forbids (Cerone and Gotsman 2016). So one search
+//! serves both.
 //!
-//! Where many precede many, or for real time, a helper node in between reduces the number of edges from the
-//! product to the sum.
+//! Where many precede many, or for real time, a helper node in between reduces the number of edges
+//! from the product to the sum.
 
 use super::facts::{Facts, INITIAL};
 use super::rows::Rows;
@@ -38,7 +39,8 @@ pub(super) enum Shape {
 pub(super) type ReadsOfKey = Rows<(u32, u32)>;
 
 impl PrecedenceGraph {
-    /// Everything that the facts force at a level; and real time among the transactions that are marked `timely`, if any are.
+    /// Everything that the facts force at a level; and real time among the transactions that are
+    /// marked `timely`, if any are.
     pub(super) fn of(
         history: &History,
         facts: &Facts,
@@ -115,7 +117,8 @@ impl PrecedenceGraph {
         self.moments - 1
     }
 
-    /// Appends in the order that was read, those that were never seen after them, and each read between what it saw and what it did not.
+    /// Appends in the order that was read, those that were never seen after them, and each read
+    /// between what it saw and what it did not.
     fn lists(&mut self, facts: &Facts, writers: &Rows<u32>) {
         let mut shown = vec![u32::MAX; facts.len()];
         for list in &facts.lists {
@@ -139,12 +142,14 @@ impl PrecedenceGraph {
             if let Some(&newest) = list.order.last() {
                 unseen.iter().for_each(|writer| self.depends(newest, *writer));
             }
-            let hidden = |reader: u32| shown[reader as usize] != list.key && facts.wrote(reader, list.key);
+            let hidden =
+                |reader: u32| shown[reader as usize] != list.key && facts.wrote(reader, list.key);
             self.all_unseen(&last, &unseen, &hidden);
         }
     }
 
-    /// Who read the initial value comes before all writers; who read a value comes before the one who read it too and replaced it.
+    /// Who read the initial value comes before all writers; who read a value comes before the one
+    /// who read it too and replaced it.
     fn registers(&mut self, facts: &Facts, reads: &ReadsOfKey, writers: &Rows<u32>) {
         for key in 0..facts.keys as u32 {
             for group in reads.row(key).chunk_by(|one, other| one.0 == other.0) {
@@ -153,8 +158,10 @@ impl PrecedenceGraph {
                     self.all_unseen(&readers, writers.row(key), &|reader| facts.wrote(reader, key));
                     continue;
                 }
-                let mut replaced =
-                    group.iter().map(|(_, reader)| *reader).filter(|reader| facts.wrote(*reader, key));
+                let mut replaced = group
+                    .iter()
+                    .map(|(_, reader)| *reader)
+                    .filter(|reader| facts.wrote(*reader, key));
                 let (first, second) = (replaced.next(), replaced.next());
                 if let Some(first) = first {
                     group.iter().for_each(|(_, reader)| self.unseen(*reader, first));
@@ -175,7 +182,8 @@ impl PrecedenceGraph {
         let mut direct = 0;
         for &reader in readers {
             if self.shape == Shape::Serial && both(reader) {
-                // Through the helper it would precede itself. Two such readers precede one another, and that is enough.
+                // Through the helper it would precede itself. Two such readers precede one another,
+                // and that is enough.
                 direct += 1;
                 if direct <= 2 {
                     writers.iter().for_each(|writer| self.unseen(reader, *writer));
@@ -189,19 +197,24 @@ impl PrecedenceGraph {
         }
     }
 
-    /// Moments in a chain: a completion leads to its moment, the last moment before a call leads to it.
+    /// Moments in a chain: a completion leads to its moment, the last moment before a call leads to
+    /// it.
     fn real_time(&mut self, history: &History, facts: &Facts, timely: &[bool]) {
-        let at = |transaction: u32| &history.operations[facts.position[transaction as usize] as usize];
+        let at =
+            |transaction: u32| &history.operations[facts.position[transaction as usize] as usize];
         let mut completed: Vec<(i64, u32)> = (0..self.transactions)
             .filter(|transaction| timely[*transaction as usize])
             .map(|transaction| (at(transaction).completed, transaction))
             .filter(|(completed, _)| *completed != NEVER)
             .collect();
         completed.sort_unstable();
-        // Transactions come in the order of their calls, so one pass meets them and the completions in the order of time.
+        // Transactions come in the order of their calls, so one pass meets them and the completions
+        // in the order of time.
         let mut next = 0;
         let mut moment = None;
-        for transaction in (0..self.transactions).filter(|transaction| timely[*transaction as usize]) {
+        for transaction in
+            (0..self.transactions).filter(|transaction| timely[*transaction as usize])
+        {
             let invoked = at(transaction).invoked;
             let before = next;
             while next < completed.len() && completed[next].0 < invoked {
@@ -210,8 +223,9 @@ impl PrecedenceGraph {
             if next > before {
                 let now = self.helper();
                 self.edges.extend(moment.map(|earlier| (earlier, now)));
-                let over =
-                    completed[before..next].iter().map(|(_, transaction)| (self.commit(*transaction), now));
+                let over = completed[before..next]
+                    .iter()
+                    .map(|(_, transaction)| (self.commit(*transaction), now));
                 self.edges.extend(over.collect::<Vec<(u32, u32)>>());
                 moment = Some(now);
             }
@@ -221,8 +235,8 @@ impl PrecedenceGraph {
     }
 }
 
-/// Each pair of neighbours in a session. A transaction of unknown outcome may take effect after later ones of its session, so only what
-/// was before it binds it.
+/// Each pair of neighbours in a session. A transaction of unknown outcome may take effect after
+/// later ones of its session, so only what was before it binds it.
 pub(super) fn sessions(history: &History, facts: &Facts, next: &mut dyn FnMut(u32, u32)) {
     let mut last = vec![u32::MAX; history.processes.len()];
     for (transaction, &i) in facts.position.iter().enumerate() {

@@ -1,13 +1,15 @@
 //! The dependencies among a few transactions, and the cycle that violates a level.
 //!
-//! The replies say which transaction saw which (wr), and for lists whose append is older (ww). Which write a read
-//! missed (rw) depends on the order of versions, which registers do not reveal. That order is built from the
-//! most to the least certain: what was read; real time, so that a load of the rows comes before their updates;
-//! then one inference at a time, by the rules of the weakest level first. The search stops at the first cycle,
-//! because anything follows from a contradiction.
+//! The replies say which transaction saw which (wr), and for lists whose append is older (ww).
+//! Which write a read missed (rw) depends on the order of versions, which registers do not reveal.
+//! That order is built from the most to the least certain: what was read; real time, so that a load
+//! of the rows comes before their updates; then one inference at a time, by the rules of the
+//! weakest level first. The search stops at the first cycle, because anything follows from a
+//! contradiction.
 //!
-//! A cycle is preferred if the transactions violate the level that its anomaly implies: there is no lost update
-//! among transactions that satisfy snapshot isolation. Any other cycle needs real time, and its sentence says so.
+//! A cycle is preferred if the transactions violate the level that its anomaly implies: there is no
+//! lost update among transactions that satisfy snapshot isolation. Any other cycle needs real time,
+//! and its sentence says so.
 
 use std::cell::OnceCell;
 
@@ -83,9 +85,11 @@ struct Relations<'a> {
     level: Level,
     attempt: Attempt,
     committed: &'a [Time],
-    /// Whether a cycle is accepted although the transactions satisfy the level that its anomaly implies.
+    /// Whether a cycle is accepted although the transactions satisfy the level that its anomaly
+    /// implies.
     any_name: bool,
-    /// Whether an order was inferred that only serializability requires: that may cause such a cycle, not time.
+    /// Whether an order was inferred that only serializability requires: that may cause such a
+    /// cycle, not time.
     serial: bool,
     count: u32,
     /// For each pair the reasons, at most one of each kind.
@@ -106,7 +110,8 @@ struct Cycle {
     needs_time: bool,
 }
 
-/// The sentence for the cycle with which a piece violates a level, and its steps as positions in the `whole` history.
+/// The sentence for the cycle with which a piece violates a level, and its steps as positions in
+/// the `whole` history.
 pub(super) fn describe(
     piece: &Piece,
     whole: &History,
@@ -121,12 +126,15 @@ pub(super) fn describe(
         step.key = step.key.map(|key| piece.keys[key.0 as usize]);
     }
     let notes = [(needs_time, words::AS_WRITTEN), (!facts.choices.is_empty(), words::AMBIGUOUS)];
-    let note: String = notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
-    let edges = steps.iter().map(|step| Edge { before: step.before, after: step.after, why: step.why });
+    let note: String =
+        notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
+    let edges =
+        steps.iter().map(|step| Edge { before: step.before, after: step.after, why: step.why });
     Some((words::describe(whole, &steps, &note)?, edges.collect()))
 }
 
-/// When a transaction had certainly taken effect: at its reply, or after a timeout when it had been read.
+/// When a transaction had certainly taken effect: at its reply, or after a timeout when it had been
+/// read.
 fn committed_by(history: &History, i: u32) -> Time {
     let mut by = history.operations[i as usize].completed;
     if !history.operations[i as usize].is_unknown() {
@@ -151,15 +159,16 @@ fn committed_by(history: &History, i: u32) -> Time {
     by
 }
 
-/// The shortest cycle that the level forbids. `committed`: by when each operation had certainly taken effect.
+/// The shortest cycle that the level forbids. `committed`: by when each operation had certainly
+/// taken effect.
 fn cycle(history: &History, facts: &Facts, level: Level, committed: &[Time]) -> Option<Cycle> {
     let count = facts.len();
     if count > TRANSACTIONS_MAX {
         return None;
     }
     let is_list = |key: u32| facts.lists.iter().any(|list| list.key == key);
-    let reads =
-        (0..count as u32).flat_map(|reader| facts.reads.row(reader).iter().map(move |read| (reader, *read)));
+    let reads = (0..count as u32)
+        .flat_map(|reader| facts.reads.row(reader).iter().map(move |read| (reader, *read)));
     let register_reads: Vec<(u32, Read)> = reads.filter(|(_, read)| !is_list(read.key)).collect();
     let violates = Default::default();
     let mut steps_left = ALL_STEPS_MAX;
@@ -205,7 +214,8 @@ impl Relations<'_> {
         None
     }
 
-    /// A cycle that deserves its name, or else one that needs the order in which the versions were written.
+    /// A cycle that deserves its name, or else one that needs the order in which the versions were
+    /// written.
     fn best(&mut self, steps_left: &mut u32) -> Option<Cycle> {
         let choices: &[bool] = if self.serial { &[false] } else { &[false, true] };
         choices.iter().find_map(|&needs_time| {
@@ -254,9 +264,13 @@ impl Relations<'_> {
         for list in &self.facts.lists {
             let on = |before, after, why| Step::new(before, after, why, Some(Key(list.key)));
             let mut order = list.order.clone();
-            order.extend(self.writers(list.key).into_iter().filter(|writer| !list.order.contains(writer)));
+            order.extend(
+                self.writers(list.key).into_iter().filter(|writer| !list.order.contains(writer)),
+            );
             for (at, &before) in list.order.iter().enumerate() {
-                order[at + 1..].iter().for_each(|&after| self.add(on(before, after, Why::WriteOrder)));
+                order[at + 1..]
+                    .iter()
+                    .for_each(|&after| self.add(on(before, after, Why::WriteOrder)));
             }
             for &(reader, length) in &list.reads {
                 let (seen, unseen) = order.split_at(length as usize);
@@ -282,7 +296,8 @@ impl Relations<'_> {
         pairs
     }
 
-    /// The pairs of which the first had ended, at a time given by its position, before the second was called.
+    /// The pairs of which the first had ended, at a time given by its position, before the second
+    /// was called.
     fn real_time_pairs(&self, end: impl Fn(usize) -> Time) -> Vec<(u32, u32)> {
         let at = |transaction: u32| self.facts.position[transaction as usize] as usize;
         self.pairs()
@@ -324,7 +339,8 @@ impl Relations<'_> {
                 self.add(Step { inferred: inferences > 0, ..step });
             }
         }
-        for (reader, read) in self.register_reads.clone().into_iter().filter(|(_, read)| read.from != INITIAL)
+        for (reader, read) in
+            self.register_reads.clone().into_iter().filter(|(_, read)| read.from != INITIAL)
         {
             for writer in self.writers(read.key) {
                 if self.older.has(read.from, writer) {
@@ -334,7 +350,8 @@ impl Relations<'_> {
         }
     }
 
-    /// What precedes what under the rules of a level. Transaction `t` starts at `2 * t` and commits at `2 * t + 1`.
+    /// What precedes what under the rules of a level. Transaction `t` starts at `2 * t` and commits
+    /// at `2 * t + 1`.
     fn reach(&self, rules: Level) -> Matrix {
         let mut reach = Matrix::new(2 * self.count as usize);
         for transaction in 0..self.count {
@@ -347,7 +364,9 @@ impl Relations<'_> {
             let (start, commit) = (2 * step.before, 2 * step.before + 1);
             match (rules, step.why) {
                 (Level::ReadAtomic, Why::ReadsFrom) => reach.set(commit, 2 * step.after),
-                (Level::Causal, Why::ReadsFrom | Why::Session) => reach.link(commit, 2 * step.after),
+                (Level::Causal, Why::ReadsFrom | Why::Session) => {
+                    reach.link(commit, 2 * step.after)
+                }
                 (Level::ReadAtomic | Level::Causal, _) => {}
                 (_, Why::Overwrites) => reach.link(start, 2 * step.after + 1),
                 _ => reach.link(commit, 2 * step.after),
@@ -356,7 +375,8 @@ impl Relations<'_> {
         reach
     }
 
-    /// Two writes of one key that have no order yet, in the order that the rules of some level require.
+    /// Two writes of one key that have no order yet, in the order that the rules of some level
+    /// require.
     fn infer(&self) -> Option<(Level, (u32, u32))> {
         let rules: &[Level] = match self.level {
             Level::ReadCommitted => &[],
@@ -369,13 +389,20 @@ impl Relations<'_> {
             let reach = self.reach(rules);
             let mut pairs: Vec<(u32, u32)> = Vec::new();
             // A write that was visible to a read is older than the one that the read returned.
-            for &(reader, read) in self.register_reads.iter().filter(|(_, read)| read.from != INITIAL) {
-                let visible = |&writer: &u32| writer != reader && reach.has(2 * writer + 1, 2 * reader);
+            for &(reader, read) in
+                self.register_reads.iter().filter(|(_, read)| read.from != INITIAL)
+            {
+                let visible =
+                    |&writer: &u32| writer != reader && reach.has(2 * writer + 1, 2 * reader);
                 pairs.extend(
-                    self.writers(read.key).into_iter().filter(visible).map(|older| (older, read.from)),
+                    self.writers(read.key)
+                        .into_iter()
+                        .filter(visible)
+                        .map(|older| (older, read.from)),
                 );
             }
-            // A writer that started before another writer of the key committed cannot have come after it.
+            // A writer that started before another writer of the key committed cannot have come
+            // after it.
             if matches!(rules, Level::SnapshotIsolation | Level::Serializable) {
                 pairs.extend(self.pairs().filter(|&(one, other)| {
                     reach.has(2 * one, 2 * other + 1) && self.common_key(one, other).is_some()
@@ -385,7 +412,10 @@ impl Relations<'_> {
                 one != other && !self.older.has(one, other) && !self.older.has(other, one)
             };
             // If both orders follow, the order of the calls is the more likely one.
-            Some((rules, pairs.into_iter().filter(open).min_by_key(|(older, newer)| older > newer)?))
+            Some((
+                rules,
+                pairs.into_iter().filter(open).min_by_key(|(older, newer)| older > newer)?,
+            ))
         })
     }
 
@@ -395,12 +425,15 @@ impl Relations<'_> {
             return None;
         }
         let back = |step: &Step| Step { before: step.after, after: step.before, ..*step };
-        let both =
-            self.missed.iter().filter(|step| step.before < step.after && self.missed.contains(&back(step)));
+        let both = self
+            .missed
+            .iter()
+            .filter(|step| step.before < step.after && self.missed.contains(&back(step)));
         both.map(|step| vec![*step, back(step)]).find(|cycle| self.deserves_name(cycle))
     }
 
-    /// The shortest cycle that the level forbids; of several, the one that needs the least to be understood.
+    /// The shortest cycle that the level forbids; of several, the one that needs the least to be
+    /// understood.
     fn shortest(&self, steps_left: &mut u32) -> Option<Vec<Step>> {
         (2..=self.count as usize).find_map(|length| {
             let allowed = STEPS_MAX.min(*steps_left);
@@ -440,7 +473,9 @@ impl Relations<'_> {
         let missed = |at: usize| cycle[at % cycle.len()].why == Why::Overwrites;
         match (self.level, count(Why::Overwrites)) {
             (_, 0) => true,
-            (Level::SnapshotIsolation, _) => !(0..cycle.len()).any(|at| missed(at) && missed(at + 1)),
+            (Level::SnapshotIsolation, _) => {
+                !(0..cycle.len()).any(|at| missed(at) && missed(at + 1))
+            }
             (Level::ReadAtomic, 1) => cycle.len() == 2 && count(Why::ReadsFrom) == 1,
             (Level::Causal, 1) => count(Why::WriteOrder) == 0,
             (Level::ReadCommitted | Level::ReadAtomic | Level::Causal, _) => false,
@@ -470,7 +505,8 @@ struct Search {
     best: Option<Vec<Step>>,
 }
 
-/// How much a cycle asks of its reader: inferences, then time, then anti-dependencies, then orders of writes.
+/// How much a cycle asks of its reader: inferences, then time, then anti-dependencies, then orders
+/// of writes.
 fn effort(cycle: &[Step]) -> [usize; 4] {
     let count = |wanted: fn(&Step) -> bool| cycle.iter().filter(|step| wanted(step)).count();
     [

@@ -1,8 +1,8 @@
-//! Rows of different lengths in one allocation: the accesses of each transaction, the successors of each node,
-//! the writers of each key.
+//! Rows of different lengths in one allocation: the accesses of each transaction, the successors of
+//! each node, the writers of each key.
 //!
-//! A million transactions have a few accesses each; a vector for each of them would need more memory than its
-//! content.
+//! A million transactions have a few accesses each; a vector for each of them would need more
+//! memory than its content.
 
 /// Rows of different lengths in one allocation.
 #[derive(Debug, Default)]
@@ -18,7 +18,9 @@ impl<T: Copy> Rows<T> {
         pairs.clone().for_each(|(row, _)| starts[row as usize + 1] += 1);
         (1..starts.len()).for_each(|at| starts[at] += starts[at - 1]);
         let count = starts[rows] as usize;
-        let Some((_, first)) = pairs.clone().next() else { return Rows { starts, all: Vec::new() } };
+        let Some((_, first)) = pairs.clone().next() else {
+            return Rows { starts, all: Vec::new() };
+        };
         let mut all = vec![first; count];
         let mut next = starts.clone();
         for (row, content) in pairs {

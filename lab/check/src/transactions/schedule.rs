@@ -1,10 +1,10 @@
 //! Finds a first order that already explains most reads, so that little is left to repair.
 //!
-//! Moments are placed one by one, earliest first, along the required precedences, as if the store were
-//! executed: a transaction reads while its values are current, and no value is replaced before its pending
-//! reads; under snapshot isolation no transaction starts to write a key that another one is about to commit.
-//! Blocked transactions wait at the key. If all wait, the earliest continues anyway, and the search has to
-//! repair that.
+//! Moments are placed one by one, earliest first, along the required precedences, as if the store
+//! were executed: a transaction reads while its values are current, and no value is replaced before
+//! its pending reads; under snapshot isolation no transaction starts to write a key that another
+//! one is about to commit. Blocked transactions wait at the key. If all wait, the earliest
+//! continues anyway, and the search has to repair that.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -65,7 +65,8 @@ pub(super) fn schedule(
     for key in 0..facts.keys as u32 {
         schedule.cells[key as usize].unread = schedule.readers(key, INITIAL);
     }
-    let mut waiting: Vec<u32> = (0..graph.moments).map(|moment| into.row(moment).len() as u32).collect();
+    let mut waiting: Vec<u32> =
+        (0..graph.moments).map(|moment| into.row(moment).len() as u32).collect();
     let first = (0..graph.moments).filter(|&moment| waiting[moment as usize] == 0);
     schedule.ready = first.map(|moment| Reverse((rank(moment), moment))).collect();
     let mut place = vec![NONE; graph.moments as usize];
@@ -114,7 +115,9 @@ impl Schedule<'_> {
         let transaction = self.graph.transaction(moment)?;
         Some(match self.graph.shape {
             Shape::Serial => (transaction, true, true),
-            Shape::Snapshot if moment == self.graph.start(transaction) => (transaction, true, false),
+            Shape::Snapshot if moment == self.graph.start(transaction) => {
+                (transaction, true, false)
+            }
             Shape::Snapshot => (transaction, false, true),
         })
     }
@@ -125,8 +128,12 @@ impl Schedule<'_> {
         let cell = |key: u32| &self.cells[key as usize];
         let mut own = 0;
         if reads {
-            let read =
-                self.facts.reads.row(transaction).iter().filter(|read| self.register[read.key as usize]);
+            let read = self
+                .facts
+                .reads
+                .row(transaction)
+                .iter()
+                .filter(|read| self.register[read.key as usize]);
             if let Some(read) = read.clone().find(|read| cell(read.key).current != read.from) {
                 return Some(read.key);
             }
@@ -151,7 +158,8 @@ impl Schedule<'_> {
                 let cell = &mut self.cells[read.key as usize];
                 if self.register[read.key as usize] && cell.current == read.from {
                     cell.unread = cell.unread.saturating_sub(1);
-                    // One reader more may be the writer itself, which does not wait for its own read.
+                    // One reader more may be the writer itself, which does not wait for its own
+                    // read.
                     if cell.unread <= 1 {
                         self.wake(read.key);
                     }

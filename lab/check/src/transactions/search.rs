@@ -1,13 +1,14 @@
-//! Searches an order in which every read returns the last write before it, for serializability and snapshot
-//! isolation.
+//! Searches an order in which every read returns the last write before it, for serializability and
+//! snapshot isolation.
 //!
-//! Both are NP-complete for registers, whose writes have no known order (Biswas and Enea 2019). So the search
-//! starts with an order that respects the known edges, with writes near the time of their reply. Where a write
-//! then lies between another one and its reader it has to move before the one or after the other; under
-//! snapshot isolation, of two transactions that write one key one has to see the other. Such a choice is made
-//! where it shows, and only there: the nearer way first, and the other one by itself if a cycle forbids the
-//! first. A choice that leads to a contradiction is undone together with its consequences, and unrelated ones
-//! stay. If no choice is left, that is a proof, and [`SearchOutcome::Contradiction`] names the transactions in it.
+//! Both are NP-complete for registers, whose writes have no known order (Biswas and Enea 2019). So
+//! the search starts with an order that respects the known edges, with writes near the time of
+//! their reply. Where a write then lies between another one and its reader it has to move before
+//! the one or after the other; under snapshot isolation, of two transactions that write one key one
+//! has to see the other. Such a choice is made where it shows, and only there: the nearer way
+//! first, and the other one by itself if a cycle forbids the first. A choice that leads to a
+//! contradiction is undone together with its consequences, and unrelated ones stay. If no choice is
+//! left, that is a proof, and [`SearchOutcome::Contradiction`] names the transactions in it.
 
 use std::collections::BinaryHeap;
 
@@ -59,7 +60,8 @@ struct Search<'a, 'b> {
     next_look: u64,
 }
 
-/// Looks for an order that satisfies the level, and real time among the transactions that are marked `timely`.
+/// Looks for an order that satisfies the level, and real time among the transactions that are
+/// marked `timely`.
 pub(super) fn search(
     history: &History,
     facts: &Facts,
@@ -74,10 +76,15 @@ pub(super) fn search(
         Some(transaction) => {
             let operation = &history.operations[facts.position[transaction as usize] as usize];
             let reads = graph.shape == Shape::Snapshot && moment == graph.start(transaction);
-            if reads || operation.completed == NEVER { operation.invoked } else { operation.completed }
+            if reads || operation.completed == NEVER {
+                operation.invoked
+            } else {
+                operation.completed
+            }
         }
     };
-    let scheduled = |out: &Rows<u32>, into: &Rows<u32>| schedule(facts, &graph, &reads, out, into, rank);
+    let scheduled =
+        |out: &Rows<u32>, into: &Rows<u32>| schedule(facts, &graph, &reads, out, into, rank);
     let order = match Order::new(graph.moments, &graph.edges, scheduled) {
         Ok(order) => order,
         Err(left) => {
@@ -104,7 +111,8 @@ pub(super) fn search(
         Ok(()) if graph.shape == Shape::Snapshot => SearchOutcome::Order(Vec::new()),
         Ok(()) => {
             let mut order: Vec<u32> = (0..facts.len() as u32).collect();
-            order.sort_unstable_by_key(|transaction| search.order.place(graph.commit(*transaction)));
+            order
+                .sort_unstable_by_key(|transaction| search.order.place(graph.commit(*transaction)));
             SearchOutcome::Order(order)
         }
         Err(Stop::Contradiction(transactions)) => SearchOutcome::Contradiction(transactions),
@@ -144,7 +152,8 @@ impl Search<'_, '_> {
         Ok(())
     }
 
-    /// Goes over the writes and reads of a key as the order has them; whether something had to be added.
+    /// Goes over the writes and reads of a key as the order has them; whether something had to be
+    /// added.
     fn key(&mut self, key: u32, rank: &mut [u32]) -> Result<bool, Stop> {
         let mut writers = self.writers.row(key).to_vec();
         if writers.len() < 2 {
@@ -157,7 +166,11 @@ impl Search<'_, '_> {
                 let [one, other] = [pair[0], pair[1]];
                 let forth = (self.graph.commit(one), self.graph.start(other));
                 if self.order.place(forth.0) > self.order.place(forth.1) {
-                    self.either(forth, (self.graph.commit(other), self.graph.start(one)), [one, other, one])?;
+                    self.either(
+                        forth,
+                        (self.graph.commit(other), self.graph.start(one)),
+                        [one, other, one],
+                    )?;
                 }
             }
         }
@@ -167,12 +180,14 @@ impl Search<'_, '_> {
             if from == INITIAL {
                 continue;
             }
-            let mut later =
-                writers[rank[from as usize] as usize + 1..].iter().filter(|writer| **writer != reader);
+            let mut later = writers[rank[from as usize] as usize + 1..]
+                .iter()
+                .filter(|writer| **writer != reader);
             let Some(&between) = later.next() else { continue };
             let (written, replaced) = (self.graph.commit(from), self.graph.commit(between));
             let read = self.graph.start(reader);
-            let [first, second, third] = [written, replaced, read].map(|moment| self.order.place(moment));
+            let [first, second, third] =
+                [written, replaced, read].map(|moment| self.order.place(moment));
             if first < second && second < third {
                 let before = (replaced, self.graph.start(from));
                 let after = (read, replaced);
@@ -188,7 +203,12 @@ impl Search<'_, '_> {
     }
 
     /// One of two pairs must hold; the first unless it cannot.
-    fn either(&mut self, first: (u32, u32), second: (u32, u32), transactions: [u32; 3]) -> Result<(), Stop> {
+    fn either(
+        &mut self,
+        first: (u32, u32),
+        second: (u32, u32),
+        transactions: [u32; 3],
+    ) -> Result<(), Stop> {
         self.look()?;
         let Err(way) = self.order.add(first.0, first.1) else {
             self.choices += 1;
@@ -219,11 +239,14 @@ impl Search<'_, '_> {
     }
 
     fn note(&self, conflict: &mut Conflict, way: BlockingPath) {
-        conflict.transactions.extend(way.moments.iter().filter_map(|moment| self.graph.transaction(*moment)));
+        conflict
+            .transactions
+            .extend(way.moments.iter().filter_map(|moment| self.graph.transaction(*moment)));
         conflict.pairs.extend(way.added);
     }
 
-    /// Takes back the latest choice in a contradiction and everything after it; returns what is left of the choice.
+    /// Takes back the latest choice in a contradiction and everything after it; returns what is
+    /// left of the choice.
     fn back(&mut self, conflict: &mut Conflict) -> Result<(u32, u32), Stop> {
         let mut pairs: BinaryHeap<u32> = std::mem::take(&mut conflict.pairs).into();
         let mut last = u32::MAX;

@@ -10,11 +10,12 @@ const STARTS_MAX: usize = 1000;
 /// How many moments all the searches together may look at.
 const LOOKS_MAX: usize = 10_000_000;
 
-/// The cycle with the fewest transactions that was found through one of the moments `left`, each of which lies on one
-/// or between two.
+/// The cycle with the fewest transactions that was found through one of the moments `left`, each of
+/// which lies on one or between two.
 ///
-/// `weight` is 1 for a transaction's moment and 0 for a helper. Helpers that stand for time reach everything later, so the searches are
-/// bounded, and a long cycle may be returned where a short one was too far to be found.
+/// `weight` is 1 for a transaction's moment and 0 for a helper. Helpers that stand for time reach
+/// everything later, so the searches are bounded, and a long cycle may be returned where a short
+/// one was too far to be found.
 pub(super) fn shortest(
     moments: u32,
     edges: &[(u32, u32)],
@@ -41,7 +42,8 @@ pub(super) fn shortest(
         if let Some(found) = search.from(start, most, &weight) {
             best = Some(found);
         }
-        if best.as_ref().is_some_and(|(length, _)| *length <= 2) || search.looks > LOOKS_MAX && best.is_some()
+        if best.as_ref().is_some_and(|(length, _)| *length <= 2)
+            || search.looks > LOOKS_MAX && best.is_some()
         {
             break;
         }
@@ -59,7 +61,12 @@ struct Search {
 
 impl Search {
     /// A cycle through `start` of less weight than `most`.
-    fn from(&mut self, start: u32, most: u32, weight: &impl Fn(u32) -> u32) -> Option<(u32, Vec<u32>)> {
+    fn from(
+        &mut self,
+        start: u32,
+        most: u32,
+        weight: &impl Fn(u32) -> u32,
+    ) -> Option<(u32, Vec<u32>)> {
         self.number += 1;
         let mut queue = VecDeque::from([(start, weight(start))]);
         while let Some((moment, length)) = queue.pop_front() {

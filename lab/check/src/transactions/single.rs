@@ -1,7 +1,8 @@
 //! The isolation levels of transactions that have one access each.
 //!
-//! Importers store them as operations on registers, because more checkers and faster ones apply to those. If the
-//! registers are sequentially consistent, every isolation level holds. Otherwise the operations are converted back.
+//! Importers store them as operations on registers, because more checkers and faster ones apply to
+//! those. If the registers are sequentially consistent, every isolation level holds. Otherwise the
+//! operations are converted back.
 
 use std::time::Duration;
 
@@ -31,8 +32,8 @@ pub(crate) fn judge(
         return (levels.map(finding).collect(), uncommitted::judge(history, report, budget));
     }
     let transactions = as_transactions(history);
-    // A transaction of one access cannot take part in a cycle without sessions or real time: a read can be placed
-    // right after the write that it saw. So the weakest level decides them all.
+    // A transaction of one access cannot take part in a cycle without sessions or real time: a read
+    // can be placed right after the write that it saw. So the weakest level decides them all.
     let begin = budget.watcher.now();
     let verdict = match Judge::new(&transactions, budget).level(Level::ReadCommitted) {
         Verdict::Holds(_) => Verdict::holds(),

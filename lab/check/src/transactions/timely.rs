@@ -1,10 +1,11 @@
 //! Uses real time as a heuristic, for levels that do not require it.
 //!
-//! An order that satisfies more than a level requires satisfies the level, and is found much sooner: most
-//! stores commit in the order of time, and real time leaves only concurrent operations open. Transactions with
-//! stale reads are exempt from the beginning. If time and replies still contradict each other, the few
-//! transactions in the contradiction are exempt, too, and the search starts again, unless they violate the
-//! level by themselves. If that does not succeed, the search runs without real time.
+//! An order that satisfies more than a level requires satisfies the level, and is found much
+//! sooner: most stores commit in the order of time, and real time leaves only concurrent operations
+//! open. Transactions with stale reads are exempt from the beginning. If time and replies still
+//! contradict each other, the few transactions in the contradiction are exempt, too, and the search
+//! starts again, unless they violate the level by themselves. If that does not succeed, the search
+//! runs without real time.
 
 use super::facts::{Facts, INITIAL};
 use super::piece::{Piece, with_sources};
@@ -29,8 +30,8 @@ const SHARE: u64 = 16;
 /// The share of the steps that strict serializability has here.
 const STRICT_SHARE: u64 = 4;
 
-/// Looks for an order that satisfies a level, with real time where that is asked for or helps. `breaks` judges the few
-/// transactions of a contradiction by themselves.
+/// Looks for an order that satisfies a level, with real time where that is asked for or helps.
+/// `breaks` judges the few transactions of a contradiction by themselves.
 pub(super) fn find(
     history: &History,
     facts: &Facts,
@@ -56,8 +57,11 @@ pub(super) fn find(
             found @ SearchOutcome::Order(_) => return found,
             SearchOutcome::Exhausted(..) => break,
         };
-        let late: Vec<u32> =
-            transactions.iter().copied().filter(|transaction| timely[*transaction as usize]).collect();
+        let late: Vec<u32> = transactions
+            .iter()
+            .copied()
+            .filter(|transaction| timely[*transaction as usize])
+            .collect();
         let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
         if late.is_empty() || breaks(&piece.history, level) {
             return SearchOutcome::Contradiction(transactions);
@@ -67,16 +71,20 @@ pub(super) fn find(
     search(history, facts, level, None, budget)
 }
 
-/// For each transaction whether nothing that it read had surely been replaced before it was called: by a write that had completed by then
-/// and was itself called after the one that was read had completed.
+/// For each transaction whether nothing that it read had surely been replaced before it was called:
+/// by a write that had completed by then and was itself called after the one that was read had
+/// completed.
 fn fresh(history: &History, facts: &Facts) -> Vec<bool> {
     let of = |transaction: u32| &history.operations[facts.position[transaction as usize] as usize];
     let writers = writers(facts);
     // For each key the completions of its writes, each with the latest call among those up to it.
     let mut replaced: Vec<Vec<(Time, Time)>> = Vec::with_capacity(facts.keys);
     for key in 0..facts.keys as u32 {
-        let mut writes: Vec<(Time, Time)> =
-            writers.row(key).iter().map(|writer| (of(*writer).completed, of(*writer).invoked)).collect();
+        let mut writes: Vec<(Time, Time)> = writers
+            .row(key)
+            .iter()
+            .map(|writer| (of(*writer).completed, of(*writer).invoked))
+            .collect();
         writes.sort_unstable();
         let mut latest = Time::MIN;
         for (_, invoked) in &mut writes {
@@ -92,6 +100,8 @@ fn fresh(history: &History, facts: &Facts) -> Vec<bool> {
         before > 0 && writes[before - 1].1 > written
     };
     (0..facts.len() as u32)
-        .map(|reader| !facts.reads.row(reader).iter().any(|read| stale(reader, read.key, read.from)))
+        .map(|reader| {
+            !facts.reads.row(reader).iter().any(|read| stale(reader, read.key, read.from))
+        })
         .collect()
 }

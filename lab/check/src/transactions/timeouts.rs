@@ -1,7 +1,8 @@
-//! The timed-out transfers of a bank, and the search for a few of them that explain a change of balances.
+//! The timed-out transfers of a bank, and the search for a few of them that explain a change of
+//! balances.
 //!
-//! Transfers with the same accounts and amount form a class. They are interchangeable, so the one that was invoked
-//! first is always used first.
+//! Transfers with the same accounts and amount form a class. They are interchangeable, so the one
+//! that was invoked first is always used first.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +71,8 @@ impl Pool {
             (0u32..).zip(&history.operations).filter(|(_, operation)| operation.is_unknown())
         {
             let Call::Transfer(transfer) = &operation.call else { continue };
-            let (from, to, amount) = (transfer.from.0 as usize, transfer.to.0 as usize, transfer.amount);
+            let (from, to, amount) =
+                (transfer.from.0 as usize, transfer.to.0 as usize, transfer.amount);
             if from != to && amount != 0 {
                 let class = if amount > 0 { (from, to, amount) } else { (to, from, -amount) };
                 members.entry(class).or_default().push((i, operation.invoked));
@@ -100,8 +102,8 @@ impl Pool {
         self.classes[class].members[usage[class] as usize - 1].0
     }
 
-    /// Up to `wanted` lists of at most `allowance` classes whose unused transfers, invoked by `until`, have the effect
-    /// `residual`.
+    /// Up to `wanted` lists of at most `allowance` classes whose unused transfers, invoked by
+    /// `until`, have the effect `residual`.
     pub(super) fn explain(
         &self,
         residual: &[i64],
@@ -112,9 +114,19 @@ impl Pool {
         effort: &mut Effort<'_>,
     ) -> Vec<Vec<usize>> {
         let steps_max = effort.steps + STEPS_PER_EXPLANATION * wanted as u64;
-        let (residual, chosen, excluded, found) = (residual.to_vec(), Vec::new(), Vec::new(), Vec::new());
-        let mut search =
-            Search { pool: self, usage, until, residual, chosen, excluded, found, wanted, steps_max };
+        let (residual, chosen, excluded, found) =
+            (residual.to_vec(), Vec::new(), Vec::new(), Vec::new());
+        let mut search = Search {
+            pool: self,
+            usage,
+            until,
+            residual,
+            chosen,
+            excluded,
+            found,
+            wanted,
+            steps_max,
+        };
         search.run(allowance, effort);
         search.found
     }
@@ -137,7 +149,10 @@ impl Search<'_> {
     fn is_available(&self, class: usize) -> bool {
         let used = self.usage.get(class).map_or(0, |used| *used as usize)
             + self.chosen.iter().filter(|chosen| **chosen == class).count();
-        self.pool.classes[class].members.get(used).is_some_and(|(_, invoked)| *invoked <= self.until)
+        self.pool.classes[class]
+            .members
+            .get(used)
+            .is_some_and(|(_, invoked)| *invoked <= self.until)
             && !self.excluded.contains(&class)
     }
 
@@ -151,7 +166,8 @@ impl Search<'_> {
     fn needed(&self) -> u64 {
         let mut needed = [0, 0];
         for rest in self.residual.iter().filter(|rest| **rest != 0) {
-            needed[usize::from(*rest < 0)] += rest.unsigned_abs().div_ceil(self.pool.largest.max(1) as u64);
+            needed[usize::from(*rest < 0)] +=
+                rest.unsigned_abs().div_ceil(self.pool.largest.max(1) as u64);
         }
         needed[0].max(needed[1])
     }
@@ -164,7 +180,8 @@ impl Search<'_> {
             _ => {}
         }
         // Some transfer must move the account with the largest residual in the right direction.
-        let Some((account, rest)) = self.residual.iter().enumerate().max_by_key(|(_, rest)| rest.abs())
+        let Some((account, rest)) =
+            self.residual.iter().enumerate().max_by_key(|(_, rest)| rest.abs())
         else {
             return;
         };
@@ -187,7 +204,8 @@ impl Search<'_> {
         ranked.sort_unstable();
         let excluded = self.excluded.len();
         for (_, class) in ranked {
-            if self.found.len() >= self.wanted || effort.steps > self.steps_max || effort.is_over() {
+            if self.found.len() >= self.wanted || effort.steps > self.steps_max || effort.is_over()
+            {
                 break;
             }
             self.apply(class, 1);

@@ -1,9 +1,10 @@
-//! Read uncommitted: the writes of committed transactions form no cycle (Adya's PL-1, which forbids G0).
+//! Read uncommitted: the writes of committed transactions form no cycle (Adya's PL-1, which forbids
+//! G0).
 //!
-//! Reads may return uncommitted and intermediate values. They still reveal the order of writes: a list has the order
-//! of its appends, and a transaction that reads a register and then writes it overwrites what it read. A read of a
-//! value that nobody wrote, or of an element twice, violates this level like every other. Only 0 is exempt:
-//! many stores return it for a missing key.
+//! Reads may return uncommitted and intermediate values. They still reveal the order of writes: a
+//! list has the order of its appends, and a transaction that reads a register and then writes it
+//! overwrites what it read. A read of a value that nobody wrote, or of an element twice, violates
+//! this level like every other. Only 0 is exempt: many stores return it for a missing key.
 
 use super::order::{Order, any_order};
 use super::short_cycle;
@@ -39,7 +40,8 @@ pub(crate) fn judge(history: &History, report: &Report, budget: &Budget<'_>) -> 
 #[derive(Clone, Copy)]
 struct Writes {
     count: u32,
-    /// The transaction, if there is just one write, it committed, and it was not overwritten within the transaction.
+    /// The transaction, if there is just one write, it committed, and it was not overwritten within
+    /// the transaction.
     installed_by: Option<u32>,
 }
 
@@ -62,7 +64,9 @@ fn check(history: &History) -> Result<(), Evidence> {
     let mut graph = Graph { history, writes: writes(history), edges: Vec::new() };
     // Most reads of a list are prefixes of the longest one, and add nothing to it.
     let mut longest: Vec<(&[Value], u32)> = vec![(&[], 0); history.keys.len()];
-    for i in (0..history.operations.len() as u32).filter(|&i| history.operations[i as usize].is_ok()) {
+    for i in
+        (0..history.operations.len() as u32).filter(|&i| history.operations[i as usize].is_ok())
+    {
         graph.registers(i)?;
         for Access { key, kind } in history.accesses(i) {
             let AccessKind::ReadList(Some(list)) = kind else { continue };
@@ -93,9 +97,11 @@ fn writes(history: &History) -> Map<(Key, Value), Writes> {
                 AccessKind::Append(value) => (value, true),
                 _ => continue,
             };
-            let known = writes.entry((*key, value)).or_insert(Writes { count: 0, installed_by: None });
+            let known =
+                writes.entry((*key, value)).or_insert(Writes { count: 0, installed_by: None });
             known.count += 1;
-            known.installed_by = (known.count == 1 && is_installed && operation.is_ok()).then_some(i);
+            known.installed_by =
+                (known.count == 1 && is_installed && operation.is_ok()).then_some(i);
         }
     }
     writes
@@ -103,7 +109,9 @@ fn writes(history: &History) -> Map<(Key, Value), Writes> {
 
 impl Graph<'_> {
     fn writes_of(&self, key: Key, value: Value, reader: u32) -> Result<Writes, Evidence> {
-        let never = || self.bad_read(key, value, reader, ", but no transaction wrote that value to that key");
+        let never = || {
+            self.bad_read(key, value, reader, ", but no transaction wrote that value to that key")
+        };
         self.writes.get(&(key, value)).copied().ok_or_else(never)
     }
 
@@ -112,7 +120,8 @@ impl Graph<'_> {
         evidence([reader], format!("{} read {value} in key {key}{rest}", who(self.history, reader)))
     }
 
-    /// Adds the edges from the writers of the registers that a transaction read before it wrote them.
+    /// Adds the edges from the writers of the registers that a transaction read before it wrote
+    /// them.
     fn registers(&mut self, i: u32) -> Result<(), Evidence> {
         let mut last_writes: Map<Key, Value> = Map::default();
         for &Access { key, ref kind } in self.history.accesses(i).iter().rev() {
@@ -121,8 +130,11 @@ impl Graph<'_> {
                 AccessKind::Read(Some(value))
                     if *self.history.value(value) == Datum::Int(0)
                         && !self.writes.contains_key(&(key, value)) => {}
-                AccessKind::Read(Some(value)) if value != self.history.initial && value != Value::NIL => {
-                    let writer = self.writes_of(key, value, i)?.installed_by.filter(|writer| *writer != i);
+                AccessKind::Read(Some(value))
+                    if value != self.history.initial && value != Value::NIL =>
+                {
+                    let writer =
+                        self.writes_of(key, value, i)?.installed_by.filter(|writer| *writer != i);
                     if let (Some(writer), Some(&own)) = (writer, last_writes.get(&key)) {
                         self.edges.push(Overwrite {
                             earlier: (writer, value),
@@ -165,12 +177,22 @@ impl Graph<'_> {
     fn cycle(&self) -> Option<Evidence> {
         let history = self.history;
         let count = history.operations.len() as u32;
-        let pairs: Vec<(u32, u32)> = self.edges.iter().map(|edge| (edge.earlier.0, edge.later.0)).collect();
-        let cycle = short_cycle::shortest(count, &pairs, &Order::new(count, &pairs, any_order).err()?, |_| 1);
-        let by_pair: Map<(u32, u32), &Overwrite> = pairs.iter().copied().zip(&self.edges).rev().collect();
+        let pairs: Vec<(u32, u32)> =
+            self.edges.iter().map(|edge| (edge.earlier.0, edge.later.0)).collect();
+        let cycle = short_cycle::shortest(
+            count,
+            &pairs,
+            &Order::new(count, &pairs, any_order).err()?,
+            |_| 1,
+        );
+        let by_pair: Map<(u32, u32), &Overwrite> =
+            pairs.iter().copied().zip(&self.edges).rev().collect();
         let next = cycle.iter().cycle().skip(1);
-        let edges: Vec<&Overwrite> =
-            cycle.iter().zip(next).filter_map(|(from, to)| by_pair.get(&(*from, *to)).copied()).collect();
+        let edges: Vec<&Overwrite> = cycle
+            .iter()
+            .zip(next)
+            .filter_map(|(from, to)| by_pair.get(&(*from, *to)).copied())
+            .collect();
         let write = |(by, value): (u32, Value)| {
             format!("{}'s write of {}", who(history, by), quoted(history.value(value)))
         };
@@ -182,7 +204,8 @@ impl Graph<'_> {
                 write(edge.later)
             )
         };
-        let reason = format!("{}: dirty write (G0)", edges.iter().map(step).collect::<Vec<_>>().join("; "));
+        let reason =
+            format!("{}: dirty write (G0)", edges.iter().map(step).collect::<Vec<_>>().join("; "));
         Some(evidence(edges.iter().flat_map(|edge| [edge.earlier.0, edge.shown_by]), reason))
     }
 }

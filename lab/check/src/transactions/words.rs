@@ -21,14 +21,23 @@ pub(super) fn describe(history: &History, cycle: &[Step], note: &str) -> Option<
         (Anomaly::WriteSkew, [one, other]) => {
             let half = |mine: &Step, theirs: &Step| {
                 let wrote = phrases.wrote(mine.before, theirs.key?, last_write(&phrases, theirs)?);
-                Some(format!("{} read {} and {wrote}", phrases.name(mine.before), old_read(&phrases, mine)?))
+                Some(format!(
+                    "{} read {} and {wrote}",
+                    phrases.name(mine.before),
+                    old_read(&phrases, mine)?
+                ))
             };
-            format!("{}, {}; both saw the old value and both wrote", half(one, other)?, half(other, one)?)
+            format!(
+                "{}, {}; both saw the old value and both wrote",
+                half(one, other)?,
+                half(other, one)?
+            )
         }
         (Anomaly::LongFork, [one, other]) => {
             let half = |mine: &Step| {
                 let saw = cycle.iter().find(|step| step.after == mine.before)?;
-                let (new, old) = (phrases.read(&new_read(&phrases, saw)?.0), old_read(&phrases, mine)?);
+                let (new, old) =
+                    (phrases.read(&new_read(&phrases, saw)?.0), old_read(&phrases, mine)?);
                 Some(format!("{} read {new} and {old}", phrases.name(mine.before)))
             };
             format!("{}, {}: each saw one write and not the other", half(one)?, half(other)?)
@@ -67,7 +76,9 @@ fn lost_update(phrases: &Phrases<'_>, one: &Step, other: &Step) -> Option<String
     Some(if first == second {
         format!("{one} and {other} both read {first}, and both {changed} it")
     } else {
-        format!("{one} read {first} and {other} read {second}, and neither saw what the other wrote there")
+        format!(
+            "{one} read {first} and {other} read {second}, and neither saw what the other wrote there"
+        )
     })
 }
 
@@ -85,7 +96,9 @@ fn step_by_step(phrases: &Phrases<'_>, cycle: &[Step]) -> Option<String> {
         let write = phrases.write_by(writer, key, value);
         match first.why {
             Why::Session => return Some(format!("{reader} read {read} after {write}")),
-            Why::RealTime => return Some(format!("{reader} read {read} after {write} had completed")),
+            Why::RealTime => {
+                return Some(format!("{reader} read {read} after {write} had completed"));
+            }
             Why::ReadsFrom => {
                 let saw = phrases.write_by(writer, first.key?, new_read(phrases, &first)?.1);
                 let write = phrases.write(writer, key, value);
@@ -94,7 +107,8 @@ fn step_by_step(phrases: &Phrases<'_>, cycle: &[Step]) -> Option<String> {
             _ => {}
         }
     }
-    let clauses: Vec<String> = steps.iter().map(|step| clause(phrases, step)).collect::<Option<_>>()?;
+    let clauses: Vec<String> =
+        steps.iter().map(|step| clause(phrases, step)).collect::<Option<_>>()?;
     let (last, others) = clauses.split_last()?;
     Some(format!("{}, but {last}", others.join(", ")))
 }
@@ -113,12 +127,20 @@ fn clause(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
         }
         Why::Overwrites => format!("{first} read {} without {}", old_read(phrases, step)?, last()?),
         Why::WriteOrder => {
-            // Appends of two transactions can alternate, but the first of one precedes the last of the other.
+            // Appends of two transactions can alternate, but the first of one precedes the last of
+            // the other.
             let written = phrases.written(step.before, step.key?);
-            let value =
-                if phrases.appends(step.before, step.key?) { written.first() } else { written.last() };
+            let value = if phrases.appends(step.before, step.key?) {
+                written.first()
+            } else {
+                written.last()
+            };
             let came = if step.inferred { "must come" } else { "came" };
-            format!("{} {came} before {}", phrases.write_by(step.before, step.key?, *value?), last()?)
+            format!(
+                "{} {came} before {}",
+                phrases.write_by(step.before, step.key?, *value?),
+                last()?
+            )
         }
         Why::RealTime => format!("{first} had completed before {second} was called"),
         Why::Session => format!("{second} followed {first} in its session"),
@@ -142,14 +164,17 @@ fn clause(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
 pub fn step(history: &History, edge: &Edge) -> String {
     let phrases = Phrases { history, among: vec![edge.before, edge.after] };
     let on = |key: Key| Step::new(edge.before, edge.after, edge.why, Some(key));
-    let mut keys: Vec<Key> = history.accesses(edge.before).iter().map(|access| access.key).collect();
+    let mut keys: Vec<Key> =
+        history.accesses(edge.before).iter().map(|access| access.key).collect();
     keys.sort_unstable();
     keys.dedup();
     let best = keys.into_iter().filter_map(|key| Some((support(&phrases, &on(key))?, key))).max();
     let inferred = best.is_none_or(|(support, _)| support != Support::Shown);
-    let step = Step { inferred, ..Step::new(edge.before, edge.after, edge.why, best.map(|(_, key)| key)) };
-    clause(&phrases, &step)
-        .unwrap_or_else(|| format!("{} comes before {}", phrases.name(edge.before), phrases.name(edge.after)))
+    let step =
+        Step { inferred, ..Step::new(edge.before, edge.after, edge.why, best.map(|(_, key)| key)) };
+    clause(&phrases, &step).unwrap_or_else(|| {
+        format!("{} comes before {}", phrases.name(edge.before), phrases.name(edge.after))
+    })
 }
 
 /// How well the accesses of one key show a step. An [`Edge`] does not record its key.
@@ -166,7 +191,8 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
     match step.why {
         Why::ReadsFrom => new_read(phrases, step).map(|_| Support::Shown),
         Why::WriteOrder => {
-            let (older, newer) = (*phrases.written(step.before, key).first()?, last_write(phrases, step)?);
+            let (older, newer) =
+                (*phrases.written(step.before, key).first()?, last_write(phrases, step)?);
             Some(order_in_lists(history, key, older, newer).unwrap_or_else(|| order(phrases, step)))
         }
         Why::Overwrites => {
@@ -175,10 +201,17 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
             let read = reads.iter().find(|read| !read.values.contains(&missed))?;
             let wrote_it = |&i: &u32| {
                 let mut accesses = history.accesses(i).iter();
-                accesses.any(|access| access.key == key && access.kind == AccessKind::Write(read.values[0]))
+                accesses.any(|access| {
+                    access.key == key && access.kind == AccessKind::Write(read.values[0])
+                })
             };
-            let source = (0..history.operations.len() as u32).filter(|_| !read.is_list).find(wrote_it);
-            Some(source.map_or(Support::Shown, |source| order(phrases, &Step { before: source, ..*step })))
+            let source =
+                (0..history.operations.len() as u32).filter(|_| !read.is_list).find(wrote_it);
+            Some(
+                source.map_or(Support::Shown, |source| {
+                    order(phrases, &Step { before: source, ..*step })
+                }),
+            )
         }
         _ => None,
     }
@@ -188,8 +221,9 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
 fn order(phrases: &Phrases<'_>, step: &Step) -> Support {
     let history = phrases.history;
     let shown = |before: u32, after: u32| {
-        let saw =
-            |key: Key| new_read(phrases, &Step::new(before, after, Why::ReadsFrom, Some(key))).is_some();
+        let saw = |key: Key| {
+            new_read(phrases, &Step::new(before, after, Why::ReadsFrom, Some(key))).is_some()
+        };
         let of = |i: u32| &history.operations[i as usize];
         (history.clock == Clock::Shared && of(before).precedes(of(after)))
             || history.accesses(after).iter().any(|access| saw(access.key))

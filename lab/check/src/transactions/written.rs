@@ -40,7 +40,8 @@ pub(super) struct Written {
 }
 
 impl Written {
-    /// Collects them. A key is a list where something is appended to it, or where only lists were read and nothing was written.
+    /// Collects them. A key is a list where something is appended to it, or where only lists were
+    /// read and nothing was written.
     pub(super) fn of(history: &History) -> Result<Written, FactsError> {
         let keys = history.keys.len();
         let count = history.operations.len();
@@ -80,7 +81,9 @@ impl Written {
             }
         }
         if register.iter().zip(&written.list).any(|(register, list)| *register && *list) {
-            return Err(FactsError::Unclear("one key is written as a register and appended to as a list"));
+            return Err(FactsError::Unclear(
+                "one key is written as a register and appended to as a list",
+            ));
         }
         for operation in 0..count as u32 {
             for access in history.accesses(operation) {
@@ -103,7 +106,8 @@ impl Written {
                 self.writes.push(Write { by, fate, next: NONE });
             }
             hashbrown::hash_map::Entry::Occupied(mut entry) => {
-                // Later writes of a transaction come first here: a register written twice with one value holds it in the end.
+                // Later writes of a transaction come first here: a register written twice with one
+                // value holds it in the end.
                 let known = self.writes[*entry.get() as usize];
                 if !list && known.by == by {
                     return;

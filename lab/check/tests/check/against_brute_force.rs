@@ -1,5 +1,5 @@
-//! Every algorithm agrees with the definitions on random tiny histories; otherwise the history is shrunk and
-//! printed.
+//! Every algorithm agrees with the definitions on random tiny histories; otherwise the history is
+//! shrunk and printed.
 
 use synod_check::brute;
 use synod_check::budget::Budget;
@@ -39,7 +39,10 @@ fn spelt(history: &History) -> String {
     for op in &history.operations {
         let what = match &op.call {
             Call::Read => {
-                format!("read {}", op.value_read().map_or(String::new(), |v| history.value(v).to_string()))
+                format!(
+                    "read {}",
+                    op.value_read().map_or(String::new(), |v| history.value(v).to_string())
+                )
             }
             Call::Write(value) => format!("write {}", history.value(*value)),
             Call::Cas { expected, new } => {
@@ -81,7 +84,11 @@ fn assert_agreement(level: Level, judge: Judge) {
         holding += u64::from(brute::holds(&history, level) == Some(true));
     }
     let fewest = holding.min(HISTORIES - holding);
-    assert!(fewest >= OF_EACH_MIN, "{}: {holding} of {HISTORIES} hold; see both sides", level.name());
+    assert!(
+        fewest >= OF_EACH_MIN,
+        "{}: {holding} of {HISTORIES} hold; see both sides",
+        level.name()
+    );
 }
 
 macro_rules! agreement {

@@ -1,5 +1,5 @@
-//! On histories too long for brute force, the fast algorithms agree with a plain computation of the bad
-//! patterns, as sets of pairs.
+//! On histories too long for brute force, the fast algorithms agree with a plain computation of the
+//! bad patterns, as sets of pairs.
 
 use synod_check::budget::Budget;
 use synod_check::causal;
@@ -31,10 +31,13 @@ fn cyclic(before: &Before) -> bool {
 }
 
 fn program_order(h: &ReadsFrom) -> Before {
-    h.ops().map(|op| (0..op).filter(|&a| h.session_of(a) == h.session_of(op)).map(|a| 1 << a).sum()).collect()
+    h.ops()
+        .map(|op| (0..op).filter(|&a| h.session_of(a) == h.session_of(op)).map(|a| 1 << a).sum())
+        .collect()
 }
 
-/// The happened-before order of one session (POPL'17, section 5.3), from some order on, within a set of operations.
+/// The happened-before order of one session (POPL'17, section 5.3), from some order on, within a
+/// set of operations.
 fn happened_before_is_bad(h: &ReadsFrom, mut before: Before, within: u128, session: usize) -> bool {
     let inside = |op: u32| within & (1 << op) != 0;
     loop {
@@ -44,7 +47,9 @@ fn happened_before_is_bad(h: &ReadsFrom, mut before: Before, within: u128, sessi
         }
         let mut grown = false;
         for read in h.ops().filter(|&r| h.session_of(r) == session && h.reads(r)) {
-            for write in h.ops().filter(|&w| inside(w) && w != read && h.writes(w) && h.key(w) == h.key(read))
+            for write in h
+                .ops()
+                .filter(|&w| inside(w) && w != read && h.writes(w) && h.key(w) == h.key(read))
             {
                 if before[read as usize] & (1 << write) == 0 {
                     continue;
@@ -112,10 +117,9 @@ fn plainly_violates(h: &ReadsFrom, level: Level) -> bool {
             let mut order = causal.clone();
             for read in h.ops() {
                 if let Source::Write(source) = h.source(read) {
-                    for w in h
-                        .ops()
-                        .filter(|&w| h.writes(w) && w != source && w != read && h.key(w) == h.key(read))
-                    {
+                    for w in h.ops().filter(|&w| {
+                        h.writes(w) && w != source && w != read && h.key(w) == h.key(read)
+                    }) {
                         if is_before(w, read) {
                             order[source as usize] |= 1 << w;
                         }
@@ -135,9 +139,15 @@ fn the_fast_algorithms_find_what_the_plain_ones_find() {
     let levels = [Level::Causal, Level::CausalConvergence, Level::CausalMemory, Level::Pram];
     for seed in 0..HISTORIES {
         let mut random = Random::new(seed);
-        let stores = [Store::Linearizable, Store::Sequential, Store::Convergent, Store::CausalMemory];
-        let plants =
-            [Plant::Nothing, Plant::StaleRead, Plant::SplitBrain, Plant::ReorderedSession, Plant::LostUpdate];
+        let stores =
+            [Store::Linearizable, Store::Sequential, Store::Convergent, Store::CausalMemory];
+        let plants = [
+            Plant::Nothing,
+            Plant::StaleRead,
+            Plant::SplitBrain,
+            Plant::ReorderedSession,
+            Plant::LostUpdate,
+        ];
         let workload = Workload {
             processes: 2 + random.below(7),
             keys: 1 + random.below(6),
@@ -156,7 +166,10 @@ fn the_fast_algorithms_find_what_the_plain_ones_find() {
             *count += u64::from(plain);
         }
     }
-    assert!(violations.iter().all(|&count| count > HISTORIES / 50 && count < HISTORIES), "{violations:?}");
+    assert!(
+        violations.iter().all(|&count| count > HISTORIES / 50 && count < HISTORIES),
+        "{violations:?}"
+    );
 }
 
 /// An order that is handed out explains every read, and agrees with every session.
@@ -173,7 +186,9 @@ fn sequential_orders_replay() {
         let mut history = workload.history();
         history.clock = synod_check::history::Clock::PerProcess;
         let (verdict, algorithm) = sequential::check(&history, &Budget::default());
-        let Verdict::Holds(witness) = verdict else { panic!("{workload:?}: {verdict:?} by {algorithm}") };
+        let Verdict::Holds(witness) = verdict else {
+            panic!("{workload:?}: {verdict:?} by {algorithm}")
+        };
         assert_eq!(witness.order.len(), history.operations.len());
         let mut state = vec![history.initial; history.keys.len()];
         let mut last = vec![None; history.processes.len()];

@@ -30,7 +30,9 @@ fn every_case_is_judged_rightly() {
         if right.starts_with("refused") {
             let error = read.expect_err(name).to_string();
             assert!(
-                error.contains("line 2") && error.contains("\"stop\"") && error.contains("end, type"),
+                error.contains("line 2")
+                    && error.contains("\"stop\"")
+                    && error.contains("end, type"),
                 "{error}"
             );
             continue;
@@ -45,7 +47,11 @@ fn every_case_is_judged_rightly() {
                 "{name}"
             );
         } else {
-            assert_eq!(holds(Level::Linearizable), Some(!right.starts_with("not")), "{name}: {right}");
+            assert_eq!(
+                holds(Level::Linearizable),
+                Some(!right.starts_with("not")),
+                "{name}: {right}"
+            );
         }
         let finding = report.finding(Level::Linearizable).expect("it is judged");
         let words = explain::explain(&history, finding);

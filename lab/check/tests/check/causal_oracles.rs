@@ -28,12 +28,19 @@ fn assert_verdicts(name: &str, history: &History, verdicts: &Json) {
     }
     let violates = sequential::violates(&reads_from, &Budget::default()).expect("small");
     assert_eq!(Some(!violates), verdicts["sequential"].as_bool(), "algorithm, {name}, sequential");
-    for (class, level) in [("linearizable", Level::Linearizable), ("sequential", Level::Sequential)] {
-        if let (Some(published), Some(found)) = (verdicts[class].as_bool(), brute::holds(history, level)) {
+    for (class, level) in [("linearizable", Level::Linearizable), ("sequential", Level::Sequential)]
+    {
+        if let (Some(published), Some(found)) =
+            (verdicts[class].as_bool(), brute::holds(history, level))
+        {
             assert_eq!(found, published, "brute force, {name}, {class}");
         }
     }
-    assert_eq!(Some(eventual::last_reads_agree(history)), verdicts["last_reads_agree"].as_bool(), "{name}");
+    assert_eq!(
+        Some(eventual::last_reads_agree(history)),
+        verdicts["last_reads_agree"].as_bool(),
+        "{name}"
+    );
     assert_eq!(
         brute::last_reads_agree(history),
         verdicts["last_reads_agree"].as_bool(),
@@ -51,11 +58,16 @@ fn the_five_histories_of_the_paper_get_their_verdicts() {
 #[test]
 fn the_thousand_small_histories_get_their_verdicts_in_every_class() {
     let directory = common::testdata();
-    let text = std::fs::read_to_string(directory.join("causal/small_histories.jsonl")).expect("histories");
+    let text =
+        std::fs::read_to_string(directory.join("causal/small_histories.jsonl")).expect("histories");
     let mut seen = 0;
     for line in text.lines() {
         let json: Json = serde_json::from_str(line).expect("json");
-        assert_verdicts(&format!("small history {}", json["id"]), &common::history(&json), &json["verdicts"]);
+        assert_verdicts(
+            &format!("small history {}", json["id"]),
+            &common::history(&json),
+            &json["verdicts"],
+        );
         seen += 1;
     }
     assert_eq!(seen, 1000);

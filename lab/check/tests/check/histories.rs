@@ -1,5 +1,5 @@
-//! The example histories of the README and the docs are imported correctly and get the correct verdict, with an
-//! explanation.
+//! The example histories of the README and the docs are imported correctly and get the correct
+//! verdict, with an explanation.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -16,8 +16,8 @@ fn example(name: &str) -> History {
         .remove(0)
 }
 
-/// File, model, and what the first sentence says: that it is linearizable, or why not; nothing where no real time is recorded, so
-/// that it is not asked.
+/// File, model, and what the first sentence says: that it is linearizable, or why not; nothing
+/// where no real time is recorded, so that it is not asked.
 const EXAMPLES: [(&str, ModelKind, &str); 9] = [
     ("stale-read.edn", Register, r#"process 1 read "draft" after "final" had replaced it"#),
     (
@@ -43,14 +43,22 @@ fn examples_are_read_judged_and_explained() {
         let finding = report.finding(Level::Linearizable).expect("it is judged");
         if !says.is_empty() {
             let is_linearizable = says == "linearizable";
-            assert_eq!(finding.verdict.decided(), Some(is_linearizable), "{name}: {:?}", finding.verdict);
+            assert_eq!(
+                finding.verdict.decided(),
+                Some(is_linearizable),
+                "{name}: {:?}",
+                finding.verdict
+            );
         }
         let brief = explain::in_brief(&history, &report);
         assert!(brief.contains(says), "{name}: {brief}");
         if let Verdict::Violated(_) = finding.verdict {
             let whole = explain::explain(&history, finding);
             assert!(
-                whole.lines().next().is_some_and(|line| line.to_lowercase().contains(&says.to_lowercase())),
+                whole
+                    .lines()
+                    .next()
+                    .is_some_and(|line| line.to_lowercase().contains(&says.to_lowercase())),
                 "{whole}"
             );
         }
@@ -61,6 +69,9 @@ fn examples_are_read_judged_and_explained() {
 #[test]
 fn a_report_says_what_was_read() {
     let sets = example("sets-by-key.edn");
-    assert_eq!((reading::read_as(&sets), reading::unanswered(&sets)), ("a set, one for each key".into(), 1));
+    assert_eq!(
+        (reading::read_as(&sets), reading::unanswered(&sets)),
+        ("a set, one for each key".into(), 1)
+    );
     assert_eq!(reading::read_as(&example("stale-read.edn")), "a register");
 }

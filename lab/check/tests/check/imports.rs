@@ -1,5 +1,5 @@
-//! Every importer accepts valid input, reports line, column and expectation for invalid input, and never
-//! panics.
+//! Every importer accepts valid input, reports line, column and expectation for invalid input, and
+//! never panics.
 
 use proptest::prelude::*;
 use synod_check::budget::Budget;
@@ -80,7 +80,8 @@ fn refused(text: &[u8]) -> ImportError {
     }
 }
 
-/// Each format is told by its content, read, and judged linearizable (or, without real time, sequential).
+/// Each format is told by its content, read, and judged linearizable (or, without real time,
+/// sequential).
 #[test]
 fn every_format_is_told_read_and_judged() {
     for (name, format, text) in VALID {
@@ -90,7 +91,10 @@ fn every_format_is_told_read_and_judged() {
         let report = ladder::check(&histories[0], &Budget::default());
         assert!(report.strongest() <= Some(Level::Sequential), "{name}: {report:?}");
         assert!(report.strongest().is_some(), "{name}");
-        assert!(report.watch.iter().all(|finding| finding.verdict.decided() == Some(true)), "{name}");
+        assert!(
+            report.watch.iter().all(|finding| finding.verdict.decided() == Some(true)),
+            "{name}"
+        );
     }
 }
 
@@ -146,11 +150,13 @@ fn unusable_inputs_are_refused_with_place_and_expectation() {
     says(b"[]", 1, 1, "none");
 }
 
-/// A form that is nested too deeply is refused before the stack overflows, with any kind of brackets.
+/// A form that is nested too deeply is refused before the stack overflows, with any kind of
+/// brackets.
 #[test]
 fn deep_nesting_is_refused() {
     for open in ["[", "{:a ", "(", "#{", "#x "] {
-        let text = format!("{{:process 0, :type :invoke, :f :write, :value {}", open.repeat(1_000_000));
+        let text =
+            format!("{{:process 0, :type :invoke, :f :write, :value {}", open.repeat(1_000_000));
         let error = refused(text.as_bytes());
         assert!(error.expected.contains("closed"), "{error}");
         let closed = format!(
@@ -162,7 +168,8 @@ fn deep_nesting_is_refused() {
     }
 }
 
-/// Duplicate ids, times that run backwards, overlapping operations and repeated values are warned of, once each, with the line.
+/// Duplicate ids, times that run backwards, overlapping operations and repeated values are warned
+/// of, once each, with the line.
 #[test]
 fn oddities_are_warned_of() {
     let line = |process: u32, value: u32, start: i64, end: i64, id: u32| {
@@ -207,7 +214,11 @@ fn fail_and_info_mean_what_jepsen_means() {
         import(text.as_bytes()).expect("a history").remove(0)
     };
     let linearizable = |history: &History| {
-        ladder::check(history, &Budget::default()).finding(Level::Linearizable).unwrap().verdict.decided()
+        ladder::check(history, &Budget::default())
+            .finding(Level::Linearizable)
+            .unwrap()
+            .verdict
+            .decided()
     };
     assert_eq!(linearizable(&history("fail")), Some(false));
     assert_eq!(linearizable(&history("info")), Some(true));
@@ -226,7 +237,8 @@ proptest! {
         }
     }
 
-    /// Valid inputs with bytes changed, left out, doubled or cut are read or refused, and what is read can be judged.
+    /// Valid inputs with bytes changed, left out, doubled or cut are read or refused, and what is
+    /// read can be judged.
     #[test]
     fn mutated_inputs_never_panic(
         which in 0..VALID.len(),

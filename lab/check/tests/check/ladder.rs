@@ -1,4 +1,5 @@
-//! All levels on histories with known verdicts: small examples, POPL'17, and a thousand random ones.
+//! All levels on histories with known verdicts: small examples, POPL'17, and a thousand random
+//! ones.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -17,7 +18,8 @@ fn holds(report: &Report, level: Level) -> Option<bool> {
 }
 
 /// The levels that the files have verdicts on.
-const NAMES: [&str; 6] = ["linearizable", "sequential", "causal_CM", "causal_CC", "causal_CCv", "pram"];
+const NAMES: [&str; 6] =
+    ["linearizable", "sequential", "causal_CM", "causal_CC", "causal_CCv", "pram"];
 
 fn agree(report: &Report, verdicts: &serde_json::Value) {
     for name in NAMES {
@@ -29,7 +31,8 @@ fn agree(report: &Report, verdicts: &serde_json::Value) {
 }
 
 fn example(name: &str) -> Report {
-    let text = std::fs::read_to_string(testdata().join("causal/examples").join(name)).expect("an example");
+    let text =
+        std::fs::read_to_string(testdata().join("causal/examples").join(name)).expect("an example");
     let report = reports(&text, name).remove(0);
     let file: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     agree(&report, &file["verdicts"]);
@@ -61,7 +64,8 @@ fn writes_seen_in_two_orders_are_cm_and_cc_but_not_ccv() {
     assert_eq!(holds(&report, Level::CausalConvergence), Some(false));
 }
 
-/// The five histories of POPL'17 get the paper's verdicts; they have no real time, so linearizable is false or unknown.
+/// The five histories of POPL'17 get the paper's verdicts; they have no real time, so linearizable
+/// is false or unknown.
 #[test]
 fn popl17_histories_get_the_papers_verdicts() {
     for (name, text, verdicts) in common::popl17_cases() {
@@ -71,12 +75,13 @@ fn popl17_histories_get_the_papers_verdicts() {
     }
 }
 
-/// The thousand small histories get their brute-force verdicts at every level, and no two verdicts contradict each other.
+/// The thousand small histories get their brute-force verdicts at every level, and no two verdicts
+/// contradict each other.
 #[test]
 fn small_histories_get_their_verdicts_at_every_level() {
     let testdata = testdata();
-    let text =
-        std::fs::read_to_string(testdata.join("causal/small_histories.jsonl")).expect("small histories");
+    let text = std::fs::read_to_string(testdata.join("causal/small_histories.jsonl"))
+        .expect("small histories");
     let reports = reports(&text, "small");
     assert_eq!(reports.len(), 1000);
     for (line, report) in text.lines().zip(&reports) {
@@ -91,7 +96,8 @@ fn small_histories_get_their_verdicts_at_every_level() {
     }
 }
 
-/// etcd's store read from a lagging member: not linearizable, but sequential, by the revisions in the replies.
+/// etcd's store read from a lagging member: not linearizable, but sequential, by the revisions in
+/// the replies.
 #[test]
 fn a_stale_etcd_read_is_sequential() {
     let text = r#"
@@ -104,7 +110,8 @@ fn a_stale_etcd_read_is_sequential() {
     assert_eq!(report.strongest(), Some(Level::Sequential));
 }
 
-/// The same store going back in time for one process: monotonic reads fail, and the operations named are the file's.
+/// The same store going back in time for one process: monotonic reads fail, and the operations
+/// named are the file's.
 #[test]
 fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
     let text = r#"

@@ -1,4 +1,5 @@
-//! The notations in which people type a history: keyboards, courses and books. Each is read exactly, or refused.
+//! The notations in which people type a history: keyboards, courses and books. Each is read
+//! exactly, or refused.
 
 use proptest::prelude::*;
 use synod_check::formats::{Format, ImportError, Options, read_all};
@@ -21,7 +22,11 @@ fn operations(text: &str) -> String {
             Clock::PerProcess => String::new(),
         };
         let process = history.process(operation.process);
-        all.push(format!("{process}:{verb}({},{}){times}", history.key(operation.key), history.value(value)));
+        all.push(format!(
+            "{process}:{verb}({},{}){times}",
+            history.key(operation.key),
+            history.value(value)
+        ));
     }
     all.join(" ")
 }
@@ -105,7 +110,8 @@ fn names_that_may_be_one_process_get_a_warning() {
         let history = read(text).expect(text);
         history.warnings.into_iter().map(|warning| warning.message).collect::<Vec<_>>().join("\n")
     };
-    // The last name begins with a Cyrillic letter. The keys look alike too, and their warning must not hide this one.
+    // The last name begins with a Cyrillic letter. The keys look alike too, and their warning must
+    // not hide this one.
     for other in ["p1", "P 1", "P_1", "Pl", "Process 1", "\u{420}1"] {
         let said = warnings(&format!("P1: w(x,1) w(X,1)\n{other}: r(x,0)"));
         assert!(said.contains(&format!("the processes \"P1\" and \"{other}\"")), "{other}: {said}");
@@ -129,16 +135,18 @@ const SPELLINGS: [&str; 12] = [
     "V（K，N）",
     "V(K,N) => ok",
 ];
-const SEPARATORS: [&str; 12] = [" ", ", ", "; ", " -> ", "--", "-", "__", "。 ", "——", "——>", " | ", " … "];
+const SEPARATORS: [&str; 12] =
+    [" ", ", ", "; ", " -> ", "--", "-", "__", "。 ", "——", "——>", " | ", " … "];
 const FRAGMENTS: [&str; 24] = [
-    "P1", ":", "w", "R", "x", "(", ")", "1", ",", "-", "——", "_", "[", "]", "@", "=", ">", "\"", "写", "\n",
-    " ", "{", "initial", "ok",
+    "P1", ":", "w", "R", "x", "(", ")", "1", ",", "-", "——", "_", "[", "]", "@", "=", ">", "\"",
+    "写", "\n", " ", "{", "initial", "ok",
 ];
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
-    /// In any mixture of spellings and separators, every operation is read, with its own process, key and value.
+    /// In any mixture of spellings and separators, every operation is read, with its own process,
+    /// key and value.
     #[test]
     fn no_operation_is_dropped_or_misread(
         parts in prop::collection::vec((1..4_u8, any::<bool>(), 0..3_usize, 0..30_u8, 0..12_usize, 0..12_usize), 1..9),
@@ -160,7 +168,8 @@ proptest! {
         prop_assert_eq!(operations(&text), expected.join(" "), "{}", text);
     }
 
-    /// Any sequence of the notation's parts is read or refused at a place in the text, and never panics.
+    /// Any sequence of the notation's parts is read or refused at a place in the text, and never
+    /// panics.
     #[test]
     fn an_error_points_into_the_text(parts in prop::collection::vec(prop::sample::select(&FRAGMENTS[..]), 0..24)) {
         let text = format!("P1: {}", parts.concat());

@@ -1,4 +1,5 @@
-//! Histories whose linearizability is known: by construction, by brute force, or from a published verdict.
+//! Histories whose linearizability is known: by construction, by brute force, or from a published
+//! verdict.
 
 use std::path::Path;
 
@@ -11,7 +12,8 @@ use synod_check::{brute, linearizable};
 use crate::common::{jepsen, oracles, testdata};
 
 fn load(path: &Path) -> Vec<History> {
-    let file = std::fs::File::open(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let file =
+        std::fs::File::open(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     read_all(std::io::BufReader::new(file), &name, &Options::default())
         .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
@@ -40,7 +42,8 @@ fn short_logs_with_stale_reads_agree_with_brute_force() {
     assert!((100..1900).contains(&violated), "{violated} of 2000 are violated");
 }
 
-/// Every case of the manifest with a linearizability verdict gets it: Porcupine's logs and Knossos' registers.
+/// Every case of the manifest with a linearizability verdict gets it: Porcupine's logs and Knossos'
+/// registers.
 #[test]
 #[ignore = "public test files: .ci/oracles"]
 fn published_linearizability_verdicts() {

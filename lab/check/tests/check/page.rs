@@ -38,16 +38,23 @@ fn nothing_in_a_history_can_leave_its_place() {
 fn the_sentence_comes_first() {
     let page = page_of(&Script::new().write("p", "x", 1).read("p", "x", 0).history());
     let place = |mark: &str| page.find(mark).unwrap_or_else(|| panic!("no {mark}"));
-    assert!(place("id=\"finding\"") < place("id=\"plot\"") && place("id=\"plot\"") < place("id=\"why\""));
+    assert!(
+        place("id=\"finding\"") < place("id=\"plot\"")
+            && place("id=\"plot\"") < place("id=\"why\"")
+    );
     assert!(place("id=\"why\"") < place("id=\"levels\""));
-    assert_eq!(data(&page)["findings"][0]["headline"], "process p read x=0 after its own write of x=1");
+    assert_eq!(
+        data(&page)["findings"][0]["headline"],
+        "process p read x=0 after its own write of x=1"
+    );
 }
 
 /// A page refers to nothing outside itself.
 #[test]
 fn the_page_loads_nothing() {
     let page = page_of(&Script::new().write("p", "x", 1).history());
-    for mark in ["http:", "https:", "src=", "href=", "@import", "url(", "fetch(", "XMLHttpRequest"] {
+    for mark in ["http:", "https:", "src=", "href=", "@import", "url(", "fetch(", "XMLHttpRequest"]
+    {
         assert!(!page.contains(mark), "{mark}");
     }
 }
@@ -61,21 +68,28 @@ fn the_counter_example_is_on_the_page() {
     assert_eq!(finding["verdict"], "violated");
     let operations = finding["operations"].as_array().expect("operations");
     assert!(!operations.is_empty() && operations.len() <= 10);
-    let on_page = |json: &Json| json.as_u64().is_some_and(|i| (i as usize) < history.operations.len());
+    let on_page =
+        |json: &Json| json.as_u64().is_some_and(|i| (i as usize) < history.operations.len());
     assert!(operations.iter().all(on_page));
     for step in finding["steps"].as_array().expect("steps") {
         assert!(on_page(&step[0]) && on_page(&step[1]) && step[3].is_string());
     }
 }
 
-/// Of a history that is too long for a page, the part around the violation is shown, and the page says so.
+/// Of a history that is too long for a page, the part around the violation is shown, and the page
+/// says so.
 #[test]
 fn a_long_history_is_cut_to_what_matters() {
-    let history =
-        Workload::new(Store::Linearizable, OPERATIONS_SHOWN_MAX + 50_000, 3).with(Plant::StaleRead).history();
+    let history = Workload::new(Store::Linearizable, OPERATIONS_SHOWN_MAX + 50_000, 3)
+        .with(Plant::StaleRead)
+        .history();
     let data = data(&page_of(&history));
     let shown = data["process"].as_array().expect("operations").len();
     assert!((OPERATIONS_SHOWN_MAX..OPERATIONS_SHOWN_MAX + 100).contains(&shown));
     assert_eq!(data["total"], history.operations.len());
-    assert!(data["findings"][0]["operations"].as_array().is_some_and(|operations| operations.len() >= 3));
+    assert!(
+        data["findings"][0]["operations"]
+            .as_array()
+            .is_some_and(|operations| operations.len() >= 3)
+    );
 }

@@ -31,7 +31,8 @@ fn assert_reduced(logs: impl Iterator<Item = History>) {
         let alone = linearizable::check(&history.restricted(operations), &budget).0;
         assert_eq!(alone.decided(), Some(false), "{name}: {operations:?}");
         sizes.push(operations.len());
-        let finding = Finding { level: Level::Linearizable, verdict, algorithm, elapsed: Default::default() };
+        let finding =
+            Finding { level: Level::Linearizable, verdict, algorithm, elapsed: Default::default() };
         assert!(explain::explain(&history, &finding).contains("these alone show it"), "{name}");
     }
     sizes.sort_unstable();

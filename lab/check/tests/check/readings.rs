@@ -1,5 +1,5 @@
-//! The whole history determines the meaning of values; if it is ambiguous, the history is refused with the
-//! choices.
+//! The whole history determines the meaning of values; if it is ambiguous, the history is refused
+//! with the choices.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{ImportError, Keys, Options, read_all, read_with};
@@ -32,26 +32,34 @@ fn judged(text: &str) -> (ModelKind, usize, Option<bool>) {
 fn a_pair_is_what_the_others_make_it() {
     let members = [("add", "1", "1"), ("add", "2", "2"), ("read", "nil", "[1 2]")];
     assert_eq!(judged(&events(&members)), (ModelKind::Set, 1, Some(true)));
-    let keyed = [("add", "[7 1]", "[7 1]"), ("add", "[8 2]", "[8 2]"), ("read", "[7 nil]", "[7 [1]]")];
+    let keyed =
+        [("add", "[7 1]", "[7 1]"), ("add", "[8 2]", "[8 2]"), ("read", "[7 nil]", "[7 [1]]")];
     assert_eq!(judged(&events(&keyed)), (ModelKind::Set, 2, Some(true)));
     let value = [("write", "[1 2]", "[1 2]"), ("read", "nil", "[1 2]")];
     assert_eq!(judged(&events(&value)), (ModelKind::Register, 1, Some(true)));
     let other = [("write", "[1 2]", "[1 2]"), ("read", "nil", "[1 3]")];
     assert_eq!(judged(&events(&other)), (ModelKind::Register, 1, Some(false)));
-    let keys = [("write", "[1 2]", "[1 2]"), ("write", "[2 3]", "[2 3]"), ("read", "[1 nil]", "[1 2]")];
+    let keys =
+        [("write", "[1 2]", "[1 2]"), ("write", "[2 3]", "[2 3]"), ("read", "[1 nil]", "[1 2]")];
     assert_eq!(judged(&events(&keys)), (ModelKind::Register, 2, Some(true)));
-    let queues =
-        [("enqueue", "[7 1]", "[7 1]"), ("enqueue", "[8 2]", "[8 2]"), ("dequeue", "[8 nil]", "[8 2]")];
+    let queues = [
+        ("enqueue", "[7 1]", "[7 1]"),
+        ("enqueue", "[8 2]", "[8 2]"),
+        ("dequeue", "[8 nil]", "[8 2]"),
+    ];
     assert_eq!(judged(&events(&queues)), (ModelKind::Queue, 2, Some(true)));
-    let pairs = [("enqueue", "[7 1]", "[7 1]"), ("enqueue", "[8 2]", "[8 2]"), ("dequeue", "nil", "[8 2]")];
+    let pairs =
+        [("enqueue", "[7 1]", "[7 1]"), ("enqueue", "[8 2]", "[8 2]"), ("dequeue", "nil", "[8 2]")];
     assert_eq!(judged(&events(&pairs)), (ModelKind::Queue, 1, Some(false)));
 }
 
-/// Lists, sets and maps are values: equal if they hold the same; a set or map may be written in any order.
+/// Lists, sets and maps are values: equal if they hold the same; a set or map may be written in any
+/// order.
 #[test]
 fn collections_are_values_like_others() {
-    let register =
-        |written: &str, read: &str| judged(&events(&[("write", written, written), ("read", "nil", read)])).2;
+    let register = |written: &str, read: &str| {
+        judged(&events(&[("write", written, written), ("read", "nil", read)])).2
+    };
     assert_eq!(register("[1 2 3]", "[1 2 3]"), Some(true));
     assert_eq!(register("[1 2 3]", "[3 2 1]"), Some(false));
     assert_eq!(register("#{1 2 3}", "#{3 1 2}"), Some(true));
@@ -62,7 +70,8 @@ fn collections_are_values_like_others() {
     assert_eq!(register("[\"1\"]", "[1]"), Some(false));
 }
 
-/// A write whose value comes with its answer counts; if the answer is lost, a read can still have seen it.
+/// A write whose value comes with its answer counts; if the answer is lost, a read can still have
+/// seen it.
 #[test]
 fn a_value_that_comes_with_the_answer_counts() {
     let late = events(&[("write", "nil", "5"), ("read", "nil", "5")]);
@@ -96,13 +105,16 @@ fn nil_that_was_read_is_the_initial_value() {
     assert_eq!(judged(&register).2, Some(false));
     let set = events(&[("add", "1", "1"), ("read", "nil", "nil")]);
     assert_eq!(judged(&set).2, Some(false));
-    let list =
-        events(&[("txn", "[[:append :x 1]]", "[[:append :x 1]]"), ("txn", "[[:r :x nil]]", "[[:r :x nil]]")]);
+    let list = events(&[
+        ("txn", "[[:append :x 1]]", "[[:append :x 1]]"),
+        ("txn", "[[:r :x nil]]", "[[:r :x nil]]"),
+    ]);
     let (model, _, verdict) = judged(&list);
     assert_eq!((model, verdict), (ModelKind::ListAppend, Some(false)));
 }
 
-/// Answers alone may leave it open what a pair is. Where the verdict depends on it, the history is refused until someone says.
+/// Answers alone may leave it open what a pair is. Where the verdict depends on it, the history is
+/// refused until someone says.
 #[test]
 fn what_cannot_be_told_is_asked() {
     let alone = |operations: &[(&str, &str)]| -> String {
@@ -111,7 +123,8 @@ fn what_cannot_be_told_is_asked() {
         };
         operations.iter().enumerate().map(line).collect()
     };
-    // As two registers nothing is wrong; as one, process 0 reads its own value again after another one.
+    // As two registers nothing is wrong; as one, process 0 reads its own value again after another
+    // one.
     let open = alone(&[
         ("write", "[1 1]"),
         ("write", "[2 1]"),
@@ -122,7 +135,10 @@ fn what_cannot_be_told_is_asked() {
         ("read", "[2 1]"),
     ]);
     let error = read(&open).expect_err("two readings");
-    assert!(error.expected.contains("--keys each") && error.expected.contains("--keys one"), "{error}");
+    assert!(
+        error.expected.contains("--keys each") && error.expected.contains("--keys one"),
+        "{error}"
+    );
     for (keys, count) in [(Keys::Each, 2), (Keys::One, 1)] {
         let mut found = Vec::new();
         read_with(open.as_bytes(), "test", &Options::default(), Some(keys), &mut |history| {
@@ -132,7 +148,10 @@ fn what_cannot_be_told_is_asked() {
         assert_eq!(found[0].keys.len(), count);
     }
     // With names for keys nothing is open.
-    assert_eq!(read(&open.replace("[1 ", "[x ").replace("[2 ", "[y ")).expect("keys").keys.len(), 2);
+    assert_eq!(
+        read(&open.replace("[1 ", "[x ").replace("[2 ", "[y ")).expect("keys").keys.len(),
+        2
+    );
 }
 
 /// Operations that do not belong to the model are refused by name.
@@ -140,11 +159,15 @@ fn what_cannot_be_told_is_asked() {
 fn foreign_operations_are_refused() {
     let mixed = events(&[("add", "1", "1"), ("write", "2", "2"), ("read", "nil", "[1]")]);
     let error = read(&mixed).expect_err("a set is not written");
-    assert!(error.expected.contains("set") && error.expected.contains("instead of write"), "{error}");
+    assert!(
+        error.expected.contains("set") && error.expected.contains("instead of write"),
+        "{error}"
+    );
     assert_eq!(error.place.line, 3);
 }
 
-/// A misspelt field is named with its line and what it may mean; a field that means nothing to us is passed over.
+/// A misspelt field is named with its line and what it may mean; a field that means nothing to us
+/// is passed over.
 #[test]
 fn misspelt_fields_are_refused_by_name() {
     let line = |more: &str| {
@@ -173,7 +196,8 @@ fn misspelt_fields_are_refused_by_name() {
 /// The same history, saved in all the ways that there are, is the same history.
 #[test]
 fn files_are_read_however_they_were_saved() {
-    let text = "0\t:invoke\t:write\t1\n0\t:ok\t:write\t1\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t2\n";
+    let text =
+        "0\t:invoke\t:write\t1\n0\t:ok\t:write\t1\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t2\n";
     let lines = || text.lines().map(|line| line.split('\t').collect::<Vec<&str>>());
     let with = |before: &str, between: &str| -> String {
         lines().map(|cells| format!("{before}{}\n", cells.join(between))).collect()
@@ -186,7 +210,8 @@ fn files_are_read_however_they_were_saved() {
         with("INFO  jepsen.util - ", "  ").into(),
         with("INFO [2017-03-30 22:38:51,892] jepsen worker 1 - jepsen.util ", "\t").into(),
         with("2021-02-26 23:39:01,300{GMT}\tINFO\t[jepsen worker 1] jepsen.util: ", "\t").into(),
-        with("control | INFO [2026-03-01 00:02:11,247] jepsen worker 2 - jepsen.print ", "\t").into(),
+        with("control | INFO [2026-03-01 00:02:11,247] jepsen worker 2 - jepsen.print ", "\t")
+            .into(),
         with("", ",").into(),
         with("", ";").into(),
         text.replace('\n', "\r\n").into(),
@@ -201,7 +226,11 @@ fn files_are_read_however_they_were_saved() {
             .unwrap_or_else(|error| panic!("{error}:\n{shown}"))
             .remove(0);
         assert_eq!(history.operations.len(), 2, "{shown}");
-        assert_eq!(linearizable::check(&history, &Budget::default()).0.decided(), Some(false), "{shown}");
+        assert_eq!(
+            linearizable::check(&history, &Budget::default()).0.decided(),
+            Some(false),
+            "{shown}"
+        );
     }
 }
 
@@ -211,11 +240,15 @@ fn a_broken_row_is_refused() {
     for cell in ["", "n/a", "NaN", "#REF!"] {
         let text = format!("0,:invoke,:read,nil\n{cell},:ok,:read,nil\n");
         let error = read(&text).expect_err(cell);
-        assert!(error.place.line == 2 && error.expected.contains("process number"), "{cell}: {error}");
+        assert!(
+            error.place.line == 2 && error.expected.contains("process number"),
+            "{cell}: {error}"
+        );
     }
 }
 
-/// Without processes one operation is answered before the next is called; two at once cannot be told apart.
+/// Without processes one operation is answered before the next is called; two at once cannot be
+/// told apart.
 #[test]
 fn processes_may_be_missing_while_that_says_enough() {
     let without = |text: String| text.replace(":process 0, ", "").replace(":process 1, ", "");
@@ -223,7 +256,8 @@ fn processes_may_be_missing_while_that_says_enough() {
     assert_eq!(judged(&one_by_one).2, Some(false));
     let at_once = "{:type :invoke, :f :write, :value 1}{:type :invoke, :f :read, :value nil}";
     assert!(read(at_once).expect_err("two at once").expected.contains("with a process"));
-    let floats = events(&[("write", "1", "1"), ("read", "nil", "1")]).replace(":process 0", ":process 0.0");
+    let floats =
+        events(&[("write", "1", "1"), ("read", "nil", "1")]).replace(":process 0", ":process 0.0");
     assert_eq!(judged(&floats).2, Some(true));
 }
 
@@ -236,13 +270,17 @@ fn dbcops_formats_are_read() {
     assert_eq!((history.processes.len(), history.operations.len()), (2, 2));
     let text = "// one\n[x:=1 y:=2] [y==2 x:=3]\n---\n[x==1 y:=4]!\n[x==?]\n";
     let history = read(text).expect("text");
-    assert_eq!((history.processes.len(), history.operations.len(), history.format), (2, 4, "dbcop"));
+    assert_eq!(
+        (history.processes.len(), history.operations.len(), history.format),
+        (2, 4, "dbcop")
+    );
     assert!(history.operations.iter().any(|operation| !operation.is_ok()), "one was not committed");
     let wrong = read("[x:=1]\n[x=2]\n").expect_err("one mark too few");
     assert_eq!((wrong.place.line, wrong.place.column), (2, 2));
 }
 
-/// What people and scripts do to a file on its way: a comment, the fence of a chat, commas too many, numbers in quotes.
+/// What people and scripts do to a file on its way: a comment, the fence of a chat, commas too
+/// many, numbers in quotes.
 #[test]
 fn files_that_went_through_hands_are_read() {
     let plain = "{\"process\":0,\"f\":\"write\",\"value\":1,\"start\":0,\"end\":1}\n{\"process\":1,\"f\":\"read\",\"value\":2,\"start\":2,\"end\":3}\n";
@@ -269,9 +307,12 @@ fn keys_that_look_alike_are_warned_of() {
             start + 1
         )
     };
-    let warnings =
-        |other: &str| read(&format!("{}{}", line("cart", 0), line(other, 5))).expect("readable").warnings;
-    assert!(warnings("Cart ").iter().any(|warning| warning.message.contains("\"cart\" and \"Cart \"")));
+    let warnings = |other: &str| {
+        read(&format!("{}{}", line("cart", 0), line(other, 5))).expect("readable").warnings
+    };
+    assert!(
+        warnings("Cart ").iter().any(|warning| warning.message.contains("\"cart\" and \"Cart \""))
+    );
     assert_eq!(warnings("card"), []);
     let spaced = events(&[("write", "\"a b\"", "\"a b\""), ("read", "nil", "\"a\u{a0}b\"")]);
     let history = read(&spaced).expect("readable");
@@ -281,7 +322,8 @@ fn keys_that_look_alike_are_warned_of() {
 /// Identities that are given out must differ, as in Maelstrom's workload for them.
 #[test]
 fn identities_are_given_out_once() {
-    let ids = |second: &str| events(&[("generate", "nil", "\"n1-1\""), ("generate", "nil", second)]);
+    let ids =
+        |second: &str| events(&[("generate", "nil", "\"n1-1\""), ("generate", "nil", second)]);
     assert_eq!(judged(&ids("\"n2-1\"")), (ModelKind::Set, 1, Some(true)));
     assert_eq!(judged(&ids("\"n1-1\"")).2, Some(false));
     let line = |id: &str, start: u32| {
@@ -294,7 +336,8 @@ fn identities_are_given_out_once() {
     assert_eq!(judged(&format!("{}{}", line("a", 0), line("a", 5))).2, Some(false));
 }
 
-/// A drain takes one element after another, while others may take some too; it ends when it has found nothing.
+/// A drain takes one element after another, while others may take some too; it ends when it has
+/// found nothing.
 #[test]
 fn drains_are_many_takes() {
     let drains = |first: &str, second: &str| {

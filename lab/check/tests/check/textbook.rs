@@ -1,4 +1,5 @@
-//! Histories in textbook notation: the shipped examples, the spellings of different books, and mistakes.
+//! Histories in textbook notation: the shipped examples, the spellings of different books, and
+//! mistakes.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{ImportError, Options, read_all};
@@ -46,8 +47,11 @@ fn each_example_has_the_levels_of_its_name() {
 fn all_spellings_give_the_same_operations() {
     let operations = |text| {
         let history = read(text).expect(text);
-        let all: Vec<_> =
-            history.operations.iter().map(|it| (it.process, it.key, &it.call, &it.outcome)).collect();
+        let all: Vec<_> = history
+            .operations
+            .iter()
+            .map(|it| (it.process, it.key, &it.call, &it.outcome))
+            .collect();
         format!("{all:?} from {:?}", history.initial)
     };
     let plain = operations("P1: write(x,-3) -> read(y,0)\nP2: read(x,-3)");
@@ -87,7 +91,10 @@ fn intervals_that_touch_do_not_overlap() {
 #[test]
 fn mistakes_are_named_with_their_place() {
     for (text, expected) in [
-        ("P1: w(x,1)\nP2: r(x) -> w(y,1)", "line 2, column 5: expected write(KEY,VALUE) or read(KEY,VALUE)"),
+        (
+            "P1: w(x,1)\nP2: r(x) -> w(y,1)",
+            "line 2, column 5: expected write(KEY,VALUE) or read(KEY,VALUE)",
+        ),
         ("P1: w(x,1) cas(x,1,2)", "column 12: expected write("),
         ("P1: w(x,1", "expected write("),
         ("Figure 3\nP1: w(x,1)", "line 1, column 1: expected a process"),

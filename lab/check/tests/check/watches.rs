@@ -1,4 +1,5 @@
-//! Violations of each of the nine watch guarantees, and of lease timing, are found, and correct streams pass.
+//! Violations of each of the nine watch guarantees, and of lease timing, are found, and correct
+//! streams pass.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -13,7 +14,11 @@ fn history(text: &str) -> History {
 
 fn broken(text: &str) -> Vec<&'static str> {
     let broken = |finding: &WatchFinding| finding.verdict.decided() == Some(false);
-    check(&history(text)).iter().filter(|finding| broken(finding)).map(|finding| finding.guarantee).collect()
+    check(&history(text))
+        .iter()
+        .filter(|finding| broken(finding))
+        .map(|finding| finding.guarantee)
+        .collect()
 }
 
 /// Three puts and a deletion, told by their replies.
@@ -83,10 +88,12 @@ fn atomic() {
     assert_eq!(broken(&(text.to_string() + &stream("", &split))), ["atomic"]);
 }
 
-/// What a stream of the three puts and the deletion may not say: the request, the responses, and the guarantee that they break.
+/// What a stream of the three puts and the deletion may not say: the request, the responses, and
+/// the guarantee that they break.
 #[test]
 fn each_guarantee_is_broken_alone() {
-    let (first, second, third) = (|| put("a", 1, 2, ""), || put("b", 2, 3, ""), || put("a", 3, 4, ""));
+    let (first, second, third) =
+        (|| put("a", 1, 2, ""), || put("b", 2, 3, ""), || put("a", 3, 4, ""));
     let progress = |revision: u32| vec![format!("progress {revision}")];
     let cases: [(&str, Vec<Vec<String>>, &str); 7] = [
         // An older revision after a newer one.
@@ -138,15 +145,20 @@ fn created() {
     assert_eq!(broken(&(more + &stream("", &[vec![event]]))), ["created"]);
 }
 
-/// A write whose answer was lost, and of which no stream tells, may explain what an event says of the key: no verdict stands on a gap.
+/// A write whose answer was lost, and of which no stream tells, may explain what an event says of
+/// the key: no verdict stands on a gap.
 #[test]
 fn gaps_explain() {
     let event = put("a", 6, 8, r#","created":true,"previous":{"value":"5","mod":6}"#);
     let more = OPERATIONS.replace(r#""deleted":1"#, r#""deleted":0"#);
-    assert_eq!(broken(&(more + &stream(r#","previous":true"#, &[vec![event]]))), Vec::<&str>::new());
+    assert_eq!(
+        broken(&(more + &stream(r#","previous":true"#, &[vec![event]]))),
+        Vec::<&str>::new()
+    );
 }
 
-/// A leased key that is gone before its time breaks "lease-timing"; one that is gone after it does not.
+/// A leased key that is gone before its time breaks "lease-timing"; one that is gone after it does
+/// not.
 #[test]
 fn lease_timing() {
     let gone_at = |time: u64| {
@@ -180,14 +192,19 @@ fn lease_timing() {
 fn events_identify_expired_leases() {
     let mut text = String::new();
     let mut answered = |time: u32, request: String, reply: String| {
-        text +=
-            &format!(r#"{{"process":0,"start":{time}0,"end":{time}1,"request":{request},"reply":{reply}}}"#);
+        text += &format!(
+            r#"{{"process":0,"start":{time}0,"end":{time}1,"request":{request},"reply":{reply}}}"#
+        );
         text.push('\n');
     };
     let at = |revision: u32| format!(r#"{{"revision":{revision}}}"#);
     for id in 1..=20 {
         answered(2 * id, format!(r#"{{"lease_grant":{{"id":{id},"ttl":2}}}}"#), at(id));
-        answered(2 * id + 1, format!(r#"{{"put":{{"key":"k{id}","value":"1","lease":{id}}}}}"#), at(id + 1));
+        answered(
+            2 * id + 1,
+            format!(r#"{{"put":{{"key":"k{id}","value":"1","lease":{id}}}}}"#),
+            at(id + 1),
+        );
     }
     // All leases but the first expire.
     answered(50, r#"{"delete":{"key":"k1"}}"#.into(), r#"{"revision":41,"deleted":1}"#.into());

@@ -1,9 +1,11 @@
 //! CAP: of consistency, availability and tolerance of partitions one gives way.
 //!
-//! Brewer's conjecture, proven by Gilbert and Lynch (2002): where the network may fall apart, no register is both linearizable and answered
-//! by every member that is up. Here a cluster falls into three: a majority, a minority with the old leader, and one member alone. Clients go on
-//! asking within their part; then the network heals. What is measured is who was answered and how fast, which level the checker finds in the
-//! answers, and what of the acknowledged writes is gone in the end.
+//! Brewer's conjecture, proven by Gilbert and Lynch (2002): where the network may fall apart, no
+//! register is both linearizable and answered by every member that is up. Here a cluster falls into
+//! three: a majority, a minority with the old leader, and one member alone. Clients go on asking
+//! within their part; then the network heals. What is measured is who was answered and how fast,
+//! which level the checker finds in the answers, and what of the acknowledged writes is gone in the
+//! end.
 
 mod switching;
 
@@ -17,7 +19,8 @@ use synod_store_sim::store::{Ask, SCRAP_KEYS};
 
 use crate::crossings;
 use crate::lab::{
-    self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile, took,
+    self, Agenda, Consistency, Reading, RunOptionsError, Simulator, World, is_answered, quantile,
+    took,
 };
 use switching::Switching;
 
@@ -105,7 +108,8 @@ pub enum Weakened {
     Availability,
     /// All got answers, and these are not linearizable.
     Consistency,
-    /// Neither, because the members switched to a second network, so the partition did not separate them.
+    /// Neither, because the members switched to a second network, so the partition did not separate
+    /// them.
     Partition,
     /// Neither, although the network fell apart: the claim is wrong.
     Nothing,
@@ -120,7 +124,8 @@ pub struct Row {
     pub reading: Reading,
     /// The three sides.
     pub sides: Vec<OnSide>,
-    /// How long after the healing every client had been answered again, in milliseconds; none: not in time.
+    /// How long after the healing every client had been answered again, in milliseconds; none: not
+    /// in time.
     pub healed_ms: Option<f64>,
     /// What the checker finds the answers to be.
     #[serde(flatten)]
@@ -233,7 +238,8 @@ pub fn run(simulator: &dyn Simulator, trial: &Trial<'_>) -> Result<Row, RunOptio
     // Until somebody leads, and everybody has heard of it.
     world.run_for(unit * 4);
     let start = world.now();
-    let [cut, heal, end] = [PHASES[0], PHASES[0] + PHASES[1], PHASES.iter().sum()].map(|n| start + unit * n);
+    let [cut, heal, end] =
+        [PHASES[0], PHASES[0] + PHASES[1], PHASES.iter().sum()].map(|n| start + unit * n);
 
     let sides = sides(&world, trial.nodes);
     let mut clients = Vec::new();
@@ -262,10 +268,12 @@ pub fn run(simulator: &dyn Simulator, trial: &Trial<'_>) -> Result<Row, RunOptio
         } else {
             end
         };
-        let probes = switching.as_ref().and_then(Switching::next_round).filter(|at| *at < phase_end);
+        let probes =
+            switching.as_ref().and_then(Switching::next_round).filter(|at| *at < phase_end);
         let stop = probes.unwrap_or(phase_end);
         let think = |rng: &mut Rng| rng.span(unit / 40, unit / 8);
-        let due = agenda.next(&mut world, stop, |_, record| Some(record.completed + think(&mut rng)));
+        let due =
+            agenda.next(&mut world, stop, |_, record| Some(record.completed + think(&mut rng)));
         let Some(client) = due else {
             if world.violation().is_some() || world.now() >= end {
                 break;
@@ -289,8 +297,11 @@ pub fn run(simulator: &dyn Simulator, trial: &Trial<'_>) -> Result<Row, RunOptio
         };
         let it = &mut clients[client];
         it.number += 1;
-        let mut near: Vec<NodeId> =
-            sides.iter().filter(|(_, side)| !is_apart || *side == it.side).map(|(id, _)| *id).collect();
+        let mut near: Vec<NodeId> = sides
+            .iter()
+            .filter(|(_, side)| !is_apart || *side == it.side)
+            .map(|(id, _)| *id)
+            .collect();
         if !rng.chance(0.3) {
             near = vec![it.home];
         }
@@ -357,10 +368,14 @@ impl Played {
         let [start, cut, heal, end] = self.times;
         let (asked, (members, clients)) = (&self.asked, &self.sides);
         let told = |side: Side| {
-            asked.iter().filter(move |(client, _)| clients[*client] == side).map(|(_, record)| record)
+            asked
+                .iter()
+                .filter(move |(client, _)| clients[*client] == side)
+                .map(|(_, record)| record)
         };
         // What was asked last may rightly be answered by the healed cluster.
-        let within = |record: &&Record| record.invoked >= cut && record.invoked + self.patience < heal;
+        let within =
+            |record: &&Record| record.invoked >= cut && record.invoked + self.patience < heal;
         let reads = |record: &&Record| matches!(record.ask, Ask::Get { .. });
         let on_side = |side: Side| OnSide {
             side,
@@ -410,8 +425,8 @@ impl Played {
         }
     }
 
-    /// Why the run proves nothing. A cluster that never worked would "give up availability", and one whose links were
-    /// never cut would keep everything.
+    /// Why the run proves nothing. A cluster that never worked would "give up availability", and
+    /// one whose links were never cut would keep everything.
     fn flaw(&self, sides: &[OnSide]) -> Option<String> {
         let [_, cut, heal, _] = self.times;
         let was_written = |(_, record): &(usize, Record)| {
@@ -420,18 +435,24 @@ impl Played {
         if !self.asked.iter().any(was_written) {
             return Some("no write succeeded before the partition".to_owned());
         }
-        if let Some(idle) = sides.iter().find(|side| side.reads.asked == 0 || side.writes.asked == 0) {
+        if let Some(idle) =
+            sides.iter().find(|side| side.reads.asked == 0 || side.writes.asked == 0)
+        {
             let side = idle.side.name();
-            return Some(format!("the side \"{side}\" got no read or no write during the partition"));
+            return Some(format!(
+                "the side \"{side}\" got no read or no write during the partition"
+            ));
         }
         if self.networks == Networks::Two {
             if self.switches == 0 {
                 return Some("no member switched to the second network".to_owned());
             }
-            // Requests in flight are lost with the first network, and not every protocol can retry them.
+            // Requests in flight are lost with the first network, and not every protocol can retry
+            // them.
             let switched = cut + SWITCH_MAX..heal - self.patience;
-            let has_failed =
-                |(_, record): &(usize, Record)| switched.contains(&record.invoked) && !is_answered(record);
+            let has_failed = |(_, record): &(usize, Record)| {
+                switched.contains(&record.invoked) && !is_answered(record)
+            };
             return self
                 .asked
                 .iter()
@@ -439,14 +460,16 @@ impl Played {
                 .then(|| "requests failed although the second network worked".to_owned());
         }
         let (members, _) = &self.sides;
-        let crossed = crossings::count(&self.records, &(cut..heal), |id| members[id.0 as usize - 1]);
-        (crossed > 0)
-            .then(|| format!("the partition did not hold: {crossed} reads saw writes of another side"))
+        let crossed =
+            crossings::count(&self.records, &(cut..heal), |id| members[id.0 as usize - 1]);
+        (crossed > 0).then(|| {
+            format!("the partition did not hold: {crossed} reads saw writes of another side")
+        })
     }
 }
 
-/// With two networks, every request that begins this long after the partition must succeed. It is the server's shortest
-/// failure timeout.
+/// With two networks, every request that begins this long after the partition must succeed. It is
+/// the server's shortest failure timeout.
 const SWITCH_MAX: Duration = Duration::from_millis(300);
 
 /// A side that answers fewer is not available.
@@ -481,12 +504,19 @@ fn part(world: &mut World, sides: &[(NodeId, Side)]) -> Vec<(NodeId, NodeId)> {
 }
 
 /// What was in progress in each slice of the run, and how much of that was answered.
-fn slices<'a>(records: impl Iterator<Item = &'a Record>, start: Time, end: Time) -> Vec<(u32, u32)> {
+fn slices<'a>(
+    records: impl Iterator<Item = &'a Record>,
+    start: Time,
+    end: Time,
+) -> Vec<(u32, u32)> {
     let mut slices = vec![(0, 0); SLICES];
     let whole = end.since(start).as_nanos();
-    let place = |at: Time| ((at.since(start).as_nanos() * SLICES as u128 / whole) as usize).min(SLICES - 1);
+    let place =
+        |at: Time| ((at.since(start).as_nanos() * SLICES as u128 / whole) as usize).min(SLICES - 1);
     for record in records {
-        for slice in &mut slices[place(record.invoked)..=place(record.completed.max(record.invoked))] {
+        for slice in
+            &mut slices[place(record.invoked)..=place(record.completed.max(record.invoked))]
+        {
             slice.0 += 1;
             slice.1 += u32::from(is_answered(record));
         }
@@ -494,8 +524,8 @@ fn slices<'a>(records: impl Iterator<Item = &'a Record>, start: Time, end: Time)
     slices
 }
 
-/// Reads every acknowledged write that has a key of its own, once all is quiet. These reads are local, because a member that
-/// knows of a loss refuses linearizable ones.
+/// Reads every acknowledged write that has a key of its own, once all is quiet. These reads are
+/// local, because a member that knows of a loss refuses linearizable ones.
 fn look_for_receipts(world: &mut World, nodes: u64, unit: Duration) -> Receipts {
     world.run_for(unit * 8);
     // Late replies to the other clients must not be taken for the reader's.
@@ -505,13 +535,16 @@ fn look_for_receipts(world: &mut World, nodes: u64, unit: Duration) -> Receipts 
         Ask::Put { key, .. } if key >= RECEIPTS => Some(key),
         _ => None,
     });
-    // Newest first: a reader that has seen a client's later writes must see its earlier ones at the weaker levels, too.
+    // Newest first: a reader that has seen a client's later writes must see its earlier ones at the
+    // weaker levels, too.
     let receipts: Vec<u64> = receipts.rev().collect();
     let reader = world.invite();
     let mut is_there = |key: u64| {
         lab::everybody(nodes).into_iter().any(|id| {
             world.visit(reader, id, Ask::Get { key }, lab::ReadLevel::Local)
-                && world.listen(world.now() + unit).is_some_and(|(_, record)| holds_something(&record))
+                && world
+                    .listen(world.now() + unit)
+                    .is_some_and(|(_, record)| holds_something(&record))
         })
     };
     let lost = receipts.iter().filter(|key| !is_there(**key)).count();

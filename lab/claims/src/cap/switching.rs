@@ -1,8 +1,9 @@
 //! Two networks between simulated members, of which the first is partitioned.
 //!
-//! The simulator has one link for each direction between two members. Here that link stays cut until the sender's
-//! [`RouteTable`], the one that real members use, moves it to the second network. The probes and the new connection
-//! are modelled; `synod cap --real` runs them on sockets.
+//! The simulator has one link for each direction between two members. Here that link stays cut
+//! until the sender's [`RouteTable`], the one that real members use, moves it to the second
+//! network. The probes and the new connection are modelled; `synod cap --real` runs them on
+//! sockets.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ struct CutLink {
     from: NodeId,
     to: NodeId,
     routes: RouteTable<Network>,
-    /// Whether the sender is connecting over the other network, which takes until the next round of probes.
+    /// Whether the sender is connecting over the other network, which takes until the next round of
+    /// probes.
     is_connecting: bool,
 }
 
@@ -54,7 +56,8 @@ impl Switching {
         (!self.links.is_empty()).then_some(self.next_round)
     }
 
-    /// Probes both networks of every link that is still cut, and moves those whose sender has noticed the loss.
+    /// Probes both networks of every link that is still cut, and moves those whose sender has
+    /// noticed the loss.
     pub(super) fn run_round(&mut self, world: &mut World) {
         let now = world.now();
         for link in self.links.extract_if(.., |link| link.is_connecting) {
@@ -66,7 +69,8 @@ impl Switching {
             link.routes.on_ping(&Network::Partitioned, now);
             link.routes.on_ping(&Network::Intact, now);
             link.routes.on_answer(&Network::Intact, now, answered);
-            link.is_connecting = link.routes.overtaker(&Network::Partitioned, Time::ZERO, answered).is_some();
+            link.is_connecting =
+                link.routes.overtaker(&Network::Partitioned, Time::ZERO, answered).is_some();
             self.next_round = answered + link.routes.probe_interval();
         }
     }

@@ -1,4 +1,5 @@
-//! `synod cap`: the availability and consistency of each protocol and read level during a partition.
+//! `synod cap`: the availability and consistency of each protocol and read level during a
+//! partition.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -84,8 +85,9 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         options.members
     );
     let all = contestants();
-    let wanted =
-        |it: &&Contestant| options.protocol.as_ref().is_none_or(|name| it.name.starts_with(name.as_str()));
+    let wanted = |it: &&Contestant| {
+        options.protocol.as_ref().is_none_or(|name| it.name.starts_with(name.as_str()))
+    };
     let chosen: Vec<&Contestant> = all.iter().filter(wanted).collect();
     let names = || all.iter().map(|it| it.name).collect::<Vec<_>>().join(", ");
     anyhow::ensure!(
@@ -107,7 +109,8 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         progress::step(done, plan.len(), it.name);
         let name = networks.row_name(it.name);
         let (seed, nodes) = (options.common.seed, options.members);
-        let trial = Trial { name: &name, seed, nodes, set: it.set, reading: *reading, networks: *networks };
+        let trial =
+            Trial { name: &name, seed, nodes, set: it.set, reading: *reading, networks: *networks };
         rows.push(cap::run(it.simulator, &trial)?);
     }
     progress::step(plan.len(), plan.len(), "rows");
@@ -143,7 +146,8 @@ fn real(options: &Options) -> anyhow::Result<Sheet> {
     if let Some(path) = &options.etcd {
         let etcd = programs::etcd(path)?;
         plan.extend(
-            [Reading::Linearizable, Reading::Eventual].map(|reading| (etcd.clone(), reading, Networks::One)),
+            [Reading::Linearizable, Reading::Eventual]
+                .map(|reading| (etcd.clone(), reading, Networks::One)),
         );
     }
     options.common.announce(&CLAIM);
@@ -189,7 +193,8 @@ fn sheet(options: &Options, rows: &[Row]) -> Sheet {
             let side = &row.sides[side];
             format!("{}, {}", percent(side.reads.share()), percent(side.writes.share()))
         };
-        let median = row.sides.iter().filter_map(|side| side.reads.median_ms).fold(f64::NAN, f64::min);
+        let median =
+            row.sides.iter().filter_map(|side| side.reads.median_ms).fold(f64::NAN, f64::min);
         table.row([
             row.protocol.clone(),
             row.reading.name().to_owned(),
@@ -303,7 +308,11 @@ pub(crate) fn picture(rows: &[Row]) -> String {
                 let failed = 1.0 - f64::from(*answered) / f64::from(*asked);
                 (at as f64 * step..(at + 1) as f64 * step, top * (1.0 - failed) + bottom * failed)
             });
-            chart.bars(Color::Teal, 1.0, slices.clone().map(|(time, border)| (time, border..bottom)));
+            chart.bars(
+                Color::Teal,
+                1.0,
+                slices.clone().map(|(time, border)| (time, border..bottom)),
+            );
             chart.bars(Color::Red, 1.0, slices.map(|(time, border)| (time, top..border)));
         }
         for at in [cut, heal] {

@@ -1,4 +1,5 @@
-//! `synod flp`: finds an endless fair schedule for deterministic protocols, and measures three remedies.
+//! `synod flp`: finds an endless fair schedule for deterministic protocols, and measures three
+//! remedies.
 
 use std::time::Duration;
 
@@ -61,7 +62,8 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     }
     progress::step(steps - 1, steps, "random backoff and a leader");
     let (seed, few) = (options.common.seed, (runs / 4) as u64);
-    let duels: Vec<Duel> = REACHES_MS.map(|reach| ways::duel(Duration::from_millis(reach), few, seed)).into();
+    let duels: Vec<Duel> =
+        REACHES_MS.map(|reach| ways::duel(Duration::from_millis(reach), few, seed)).into();
     progress::step(steps, steps, "measured");
     Ok(sheet(options, &found, &coins, &duels))
 }
@@ -98,7 +100,9 @@ fn sheet(
             }
         };
         if lasso.heard.len() < lasso.inputs.len() {
-            wrong.push(format!("{name}: a process receives nothing in the loop, as if it had crashed"));
+            wrong.push(format!(
+                "{name}: a process receives nothing in the loop, as if it had crashed"
+            ));
         }
         let heard: Vec<String> = lasso.heard.values().map(ToString::to_string).collect();
         schedules.row([
@@ -133,14 +137,20 @@ fn sheet(
     let mut others = Table::new(
         "Remedies: random backoff, or a leader. Ballots until Basic Paxos decides, against a scheduler that delays \
          messages",
-        &["longest delay", "two proposers, no backoff", "with backoff: median, worst", "one leader"],
+        &[
+            "longest delay",
+            "two proposers, no backoff",
+            "with backoff: median, worst",
+            "one leader",
+        ],
     );
     let ballots = |ballots: Option<usize>| {
         ballots.map_or(format!("none in {BALLOTS_MAX}"), |ballots| ballots.to_string())
     };
     for duel in duels {
         let [fought, endless] = duel.patient;
-        let ended = duel.ballots.map_or("none".to_owned(), |[median, worst]| format!("{median}, {worst}"));
+        let ended =
+            duel.ballots.map_or("none".to_owned(), |[median, worst]| format!("{median}, {worst}"));
         let endless = if endless > 0 {
             format!("; {endless} of {fought} undecided after {BALLOTS_MAX}")
         } else {
@@ -153,7 +163,8 @@ fn sheet(
             ballots(duel.led),
         ]);
     }
-    let lacks_contrast = |duel: &Duel| duel.eager.is_some() || duel.ballots.is_none() || duel.led.is_none();
+    let lacks_contrast =
+        |duel: &Duel| duel.eager.is_some() || duel.ballots.is_none() || duel.led.is_none();
     // Against the longer delays, a few runs may need more ballots than are tried.
     if duels.iter().any(lacks_contrast) || duels.first().is_some_and(|duel| duel.patient[1] > 0) {
         wrong.push("random backoff made no difference, or a leader did not decide".to_owned());
@@ -199,16 +210,22 @@ fn picture(found: &[(&str, Result<Lasso, NotFound>)]) -> String {
         let x = Axis::linear(0.6..processes as f64 + 5.0)
             .ticks((1..=processes).map(|id| (id as f64, format!("n{id}"))));
         let size = (340.0, 17.0 * rows + 30.0);
-        let mut chart =
-            Chart::new("the last messages before the loop, and the loop", size, x, Axis::linear(rows..0.0));
+        let mut chart = Chart::new(
+            "the last messages before the loop, and the loop",
+            size,
+            x,
+            Axis::linear(rows..0.0),
+        );
         chart.band(Color::Teal, shown as f64..rows);
         for (row, step) in steps.iter().enumerate() {
-            let (color, y) = (if row < shown { Color::Gray } else { Color::Teal }, row as f64 + 0.5);
+            let (color, y) =
+                (if row < shown { Color::Gray } else { Color::Teal }, row as f64 + 0.5);
             chart.arrow(color, step.from as f64, step.to as f64, y);
             chart.label((processes as f64 + 0.2, y), &brief(&step.message));
         }
         let inputs: Vec<String> = lasso.inputs.iter().map(ToString::to_string).collect();
-        let subtitle = format!("inputs {}; loop of {} messages", inputs.join(", "), lasso.cycle.len());
+        let subtitle =
+            format!("inputs {}; loop of {} messages", inputs.join(", "), lasso.cycle.len());
         Some(page::card(name, &subtitle, &chart))
     });
     let caption = "Messages in delivery order, from the top. The shaded part repeats forever with higher round numbers. \

@@ -68,10 +68,12 @@ fn show(common: &Common, sheet: &Sheet) -> anyhow::Result<ExitCode> {
     } else if common.prints_text() {
         print!("{}", sheet.text());
     }
-    for (path, text) in [(&common.html, Sheet::html as fn(&Sheet) -> String), (&common.into, Sheet::markdown)]
+    for (path, text) in
+        [(&common.html, Sheet::html as fn(&Sheet) -> String), (&common.into, Sheet::markdown)]
     {
         let Some(path) = path else { continue };
-        std::fs::write(path, text(sheet)).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+        std::fs::write(path, text(sheet))
+            .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
         if !common.json {
             println!("{}", path.display());
         }

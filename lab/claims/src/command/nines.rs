@@ -1,4 +1,5 @@
-//! `synod nines`: a cluster's availability, computed from its members', simulated, or taken from a recorded run.
+//! `synod nines`: a cluster's availability, computed from its members', simulated, or taken from a
+//! recorded run.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -48,12 +49,13 @@ pub struct Options {
     #[arg(long, default_value_t = 5)]
     years: u64,
 
-    /// Faults per year, for each member (crash, pause, cut, machine) or for the whole cluster (upgrade, common)
+    /// Faults per year, for each member (crash, pause, cut, machine) or for the whole cluster
+    /// (upgrade, common)
     #[arg(long = "rate", value_name = "CAUSE=TIMES")]
     rates: Vec<String>,
 
-    /// Analyze a recorded run instead: a file from `synod bench load --history`, or any history with times in
-    /// nanoseconds
+    /// Analyze a recorded run instead: a file from `synod bench load --history`, or any history
+    /// with times in nanoseconds
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
@@ -74,7 +76,10 @@ fn rates(options: &Options) -> anyhow::Result<Rates> {
     for word in &options.rates {
         let parsed = word.split_once('=').and_then(|(name, times)| {
             let cause = Cause::ALL.into_iter().find(|cause| cause.name() == name)?;
-            Some((cause, times.parse::<f64>().ok().filter(|times| (0.0..=10_000.0).contains(times))?))
+            Some((
+                cause,
+                times.parse::<f64>().ok().filter(|times| (0.0..=10_000.0).contains(times))?,
+            ))
         });
         let names = Cause::ALL.map(Cause::name).join(", ");
         let (cause, times) = parsed.ok_or_else(|| {
@@ -91,9 +96,9 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     let (members, count, seed) = (options.members, options.years, options.common.seed);
     anyhow::ensure!((1..=9).contains(&members), "--members {members}: expected 1 to 9");
     anyhow::ensure!((1..=100_000).contains(&count), "--years {count}: expected 1 to 100000");
-    let last = seed
-        .checked_add(count)
-        .ok_or_else(|| anyhow::anyhow!("--seed and --years add up to more than 2^64; lower --seed"))?;
+    let last = seed.checked_add(count).ok_or_else(|| {
+        anyhow::anyhow!("--seed and --years add up to more than 2^64; lower --seed")
+    })?;
     let rates = rates(options)?;
     options.common.announce(&SIMULATED);
     let (mut lived, mut timed_out): (Vec<LongRunResult>, Vec<LongRunResult>) = Default::default();
@@ -107,8 +112,9 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     // A year ends at its violation, and the rest of it would count as uptime.
     let mut all_years = lived.iter().zip(seed..).chain(timed_out.iter().zip(seed..));
     let violation = all_years.find_map(|(year, seed)| Some((seed, year.violation.as_ref()?)));
-    let mean =
-        |seconds: fn(&LongRunResult) -> f64| duration(lived.iter().map(seconds).sum::<f64>() / count as f64);
+    let mean = |seconds: fn(&LongRunResult) -> f64| {
+        duration(lived.iter().map(seconds).sum::<f64>() / count as f64)
+    };
     let verdict = match violation {
         Some((seed, violation)) => Err(format!("seed {seed}: {violation}")),
         None => Ok(format!(
@@ -186,8 +192,9 @@ fn from_members() -> Table {
         &["quorum", "99 %, none", "1 % in common", "10 %", "99.9 %, none", "1 % in common", "10 %"],
     );
     for (name, cluster) in CLUSTERS {
-        let nines =
-            |member, common| format!("{:.1}", nines::count(nines::availability(cluster, member, common)));
+        let nines = |member, common| {
+            format!("{:.1}", nines::count(nines::availability(cluster, member, common)))
+        };
         table.row([
             name.to_owned(),
             nines(0.99, 0.0),
@@ -202,7 +209,8 @@ fn from_members() -> Table {
 }
 
 fn measured(lived: &[LongRunResult], up: Share, success: Share) -> Table {
-    let mut table = Table::new("Measured", &["what", "share", "95 % interval", "nines", "downtime per year"]);
+    let mut table =
+        Table::new("Measured", &["what", "share", "95 % interval", "nines", "downtime per year"]);
     for (name, share) in [("uptime", up), ("requests answered within a second", success)] {
         table.row([
             name.to_owned(),
@@ -259,17 +267,20 @@ fn detection(detected: &[LongRunResult], timed_out: &[LongRunResult]) -> Table {
     for (name, years) in
         [("closed connections and beats", detected), ("the election timeout alone", timed_out)]
     {
-        let mean = |of: fn(&LongRunResult) -> f64| years.iter().map(of).sum::<f64>() / years.len() as f64;
+        let mean =
+            |of: fn(&LongRunResult) -> f64| years.iter().map(of).sum::<f64>() / years.len() as f64;
         let down = mean(|year| year.seconds_down() - year.down_skipped);
         let takeovers = years.iter().flat_map(|year| &year.takeovers);
-        let mut failovers: Vec<Duration> = takeovers.map(|times| Duration::from_secs_f64(times[2])).collect();
+        let mut failovers: Vec<Duration> =
+            takeovers.map(|times| Duration::from_secs_f64(times[2])).collect();
         failovers.sort_unstable();
         table.row([
             name.to_owned(),
             format!("{:.1}", mean(|year| year.outages.len() as f64)),
             duration(down),
             format!("{:.2}", nines::count(1.0 - down / YEAR.as_secs_f64())),
-            crate::lab::quantile(&failovers, 0.5).map_or("-".to_owned(), |time| duration(time.as_secs_f64())),
+            crate::lab::quantile(&failovers, 0.5)
+                .map_or("-".to_owned(), |time| duration(time.as_secs_f64())),
         ]);
     }
     table
@@ -278,7 +289,9 @@ fn detection(detected: &[LongRunResult], timed_out: &[LongRunResult]) -> Table {
 fn takeovers(lived: &[LongRunResult]) -> Table {
     let mut table = Table::new("After the loss of a leader", &["until", "median", "99 %"]);
     for (place, name) in
-        ["another member notices", "a new leader is elected", "a client is answered"].into_iter().enumerate()
+        ["another member notices", "a new leader is elected", "a client is answered"]
+            .into_iter()
+            .enumerate()
     {
         let mut times: Vec<Duration> = lived
             .iter()
@@ -287,7 +300,8 @@ fn takeovers(lived: &[LongRunResult]) -> Table {
             .collect();
         times.sort_unstable();
         let of = |share| {
-            crate::lab::quantile(&times, share).map_or("-".to_owned(), |time| duration(time.as_secs_f64()))
+            crate::lab::quantile(&times, share)
+                .map_or("-".to_owned(), |time| duration(time.as_secs_f64()))
         };
         table.row([name.to_owned(), of(0.5), of(0.99)]);
     }
@@ -302,7 +316,10 @@ fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
     let [history] = &histories[..] else {
         anyhow::bail!("--history {name}: expected one run, found {}", histories.len());
     };
-    anyhow::ensure!(!history.operations.is_empty(), "--history {name}: the history has no requests");
+    anyhow::ensure!(
+        !history.operations.is_empty(),
+        "--history {name}: the history has no requests"
+    );
     options.common.announce(&RECORDED);
     let account = Account::of(history, Duration::from_millis(options.limit));
     let mut table = Table::new("", &["what", "figure"]);
@@ -340,8 +357,16 @@ fn timeline(account: &Account) -> String {
     let x = Axis::linear(0.0..account.seconds).round_ticks(10).title("seconds");
     let mut chart = Chart::new("outages over time", (1100.0, 100.0), x, Axis::linear(0.0..1.0));
     chart.bar(Color::Teal, 0.0..account.seconds, 0.0..1.0);
-    chart.bars(Color::Red, 1.0, account.outages.iter().map(|(at, lasted)| (*at..at + lasted, 0.0..1.0)));
-    page::figure(&page::card("Availability", "", &chart), "", &[(Color::Teal, "up"), (Color::Red, "down")])
+    chart.bars(
+        Color::Red,
+        1.0,
+        account.outages.iter().map(|(at, lasted)| (*at..at + lasted, 0.0..1.0)),
+    );
+    page::figure(
+        &page::card("Availability", "", &chart),
+        "",
+        &[(Color::Teal, "up"), (Color::Red, "down")],
+    )
 }
 
 /// Nines and downtime per year: computed for each cluster size, and simulated.
@@ -354,7 +379,8 @@ fn picture(members: u64, up: Share) -> String {
     bars.push((format!("{members} simulated"), up.value, Color::Teal));
     let x = Axis::linear(0.0..NINES_MAX + 1.0).round_ticks(10).title("nines");
     let y = Axis::rows(bars.iter().map(|(name, ..)| name));
-    let mut chart = Chart::new("nines by cluster size", (1100.0, 28.0 * bars.len() as f64 + 48.0), x, y);
+    let mut chart =
+        Chart::new("nines by cluster size", (1100.0, 28.0 * bars.len() as f64 + 48.0), x, y);
     for (row, (_, up, color)) in bars.iter().enumerate() {
         let (row, count) = (row as f64, nines::count(*up).min(NINES_MAX));
         chart.bar(*color, 0.0..count, row + 0.15..row + 0.85);

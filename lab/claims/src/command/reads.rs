@@ -53,8 +53,8 @@ pub struct Agreement {
     #[arg(long, default_value_t = 12)]
     seconds: u64,
 
-    /// Run three real members per level under kills, pauses and partitions; each level must hold, and the next
-    /// stronger one must not
+    /// Run three real members per level under kills, pauses and partitions; each level must hold,
+    /// and the next stronger one must not
     #[arg(long)]
     real: bool,
 
@@ -132,7 +132,8 @@ fn lasts(seconds: u64) -> anyhow::Result<Duration> {
     Ok(Duration::from_secs(seconds))
 }
 
-/// Refuses a run that proves nothing: without writes or reads no read is stale, and a faulty network must have had its cuts.
+/// Refuses a run that proves nothing: without writes or reads no read is stale, and a faulty
+/// network must have had its cuts.
 fn require_evidence(seen: &Seen) -> anyhow::Result<()> {
     anyhow::ensure!(
         seen.writes > 0,
@@ -146,7 +147,10 @@ fn require_evidence(seen: &Seen) -> anyhow::Result<()> {
             row.reading.name()
         );
     }
-    anyhow::ensure!(seen.weather == Weather::Quiet || seen.cuts > 0, "{protocol}: no replica was cut off");
+    anyhow::ensure!(
+        seen.weather == Weather::Quiet || seen.cuts > 0,
+        "{protocol}: no replica was cut off"
+    );
     anyhow::ensure!(
         seen.crossings == 0,
         "{protocol}: the cuts did not hold: {} reads saw writes from the other side",
@@ -167,7 +171,15 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
     require_evidence(&seen)?;
     let mut table = Table::new(
         "",
-        &["requested level", "observed level", "reads", "stale", "backward", "worst lag", "violation"],
+        &[
+            "requested level",
+            "observed level",
+            "reads",
+            "stale",
+            "backward",
+            "worst lag",
+            "violation",
+        ],
     );
     for row in &seen.rows {
         table.row([
@@ -185,10 +197,9 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
         ]);
     }
     let stale = seen.rows.iter().find(|row| row.consistency.linearizable == Some(false));
-    let broken = seen
-        .rows
-        .iter()
-        .find(|row| row.reading == Reading::Linearizable && row.consistency.linearizable != Some(true));
+    let broken = seen.rows.iter().find(|row| {
+        row.reading == Reading::Linearizable && row.consistency.linearizable != Some(true)
+    });
     let verdict = match (seen.end.agree, stale, broken) {
         (false, ..) => Err("the replicas did not agree".to_owned()),
         (_, _, Some(row)) => {
@@ -302,7 +313,9 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
         .collect();
     for judged in all.iter().filter(|judged| !judged.had_every_fault()) {
         let level = judged.reading.name();
-        wrong.push(format!("the run with {level} reads ended before each kind of fault; raise --operations"));
+        wrong.push(format!(
+            "the run with {level} reads ended before each kind of fault; raise --operations"
+        ));
     }
     Ok(Sheet {
         claim: LEVELS_HOLD,
@@ -332,9 +345,10 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
     let lasts = lasts(options.seconds)?;
     let chosen = match &options.protocol {
         Some(name) => vec![named(name)?],
-        None => {
-            ["raft", "primary-backup-async", "causal"].into_iter().map(named).collect::<Result<_, _>>()?
-        }
+        None => ["raft", "primary-backup-async", "causal"]
+            .into_iter()
+            .map(named)
+            .collect::<Result<_, _>>()?,
     };
     let _supervisor = options.real.then(Supervisor::install).transpose()?;
     options.common.announce(&WINDOW);
@@ -359,7 +373,17 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
     all.iter().try_for_each(require_evidence)?;
     let mut table = Table::new(
         "Lag of reads",
-        &["protocol", "network", "reads", "stale", "median", "90 %", "99 %", "worst", "last write converged"],
+        &[
+            "protocol",
+            "network",
+            "reads",
+            "stale",
+            "median",
+            "90 %",
+            "99 %",
+            "worst",
+            "last write converged",
+        ],
     )
     .with_keys(3);
     for seen in &all {
@@ -379,7 +403,8 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
             ]);
         }
     }
-    let fenced = all.iter().flat_map(|seen| &seen.rows).filter(|row| row.reading == Reading::Linearizable);
+    let fenced =
+        all.iter().flat_map(|seen| &seen.rows).filter(|row| row.reading == Reading::Linearizable);
     let late: usize = fenced.clone().map(|row| row.staleness.stale).sum();
     let endless = all.iter().find(|seen| seen.end.settled_ms.is_none());
     let verdict = match (late, endless) {
@@ -477,7 +502,8 @@ fn lag_figure(cards: impl IntoIterator<Item = String>) -> String {
 }
 
 fn lag_chart<'a>(lines: impl Iterator<Item = (Reading, &'a [f64])>) -> Chart {
-    let ticks = [(0.1, "0.1 ms"), (1.0, "1 ms"), (10.0, "10 ms"), (100.0, "100 ms"), (1000.0, "1 s")];
+    let ticks =
+        [(0.1, "0.1 ms"), (1.0, "1 ms"), (10.0, "10 ms"), (100.0, "100 ms"), (1000.0, "1 s")];
     let x = Axis::log(STEPS_MS[0]..STEPS_MS[STEPS_MS.len() - 1]).ticks(ticks);
     let y = Axis::linear(0.0..1.0).ticks([(0.0, "0 %"), (0.5, "50 %"), (1.0, "100 %")]);
     let mut chart = Chart::new("share of reads by lag, for each level", (340.0, 180.0), x, y);

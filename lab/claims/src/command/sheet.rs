@@ -1,4 +1,5 @@
-//! The result of an experiment (claim, verdict, tables and charts) as text, Markdown, HTML and JSON.
+//! The result of an experiment (claim, verdict, tables and charts) as text, Markdown, HTML and
+//! JSON.
 
 use std::fmt::Write as _;
 
@@ -51,7 +52,8 @@ pub(super) struct Table {
     pub(super) head: Vec<String>,
     /// The rows, each as long as the head.
     pub(super) rows: Vec<Vec<String>>,
-    /// The number of leading columns that identify a row. A terminal repeats them if it must split the table.
+    /// The number of leading columns that identify a row. A terminal repeats them if it must split
+    /// the table.
     keys: usize,
 }
 
@@ -67,7 +69,8 @@ impl Table {
     }
 
     fn text(&self) -> String {
-        let caption = if self.caption.is_empty() { String::new() } else { paragraph(&self.caption) };
+        let caption =
+            if self.caption.is_empty() { String::new() } else { paragraph(&self.caption) };
         format!("\n{caption}{}", text::table(&self.head, &self.rows, self.keys))
     }
 
@@ -89,7 +92,8 @@ impl Sheet {
         self.claim.tables.iter().map(|table| table()).chain(self.tables.iter().cloned())
     }
 
-    /// For a terminal, after [`Claim::text`]. The finding comes last, so that it stays on the screen.
+    /// For a terminal, after [`Claim::text`]. The finding comes last, so that it stays on the
+    /// screen.
     pub(super) fn text(&self) -> String {
         let (word, found) = self.found();
         let mut out: String = self.tables.iter().map(Table::text).collect();
@@ -103,8 +107,10 @@ impl Sheet {
     pub(super) fn markdown(&self) -> String {
         let (word, found) = self.found();
         let cell = |text: &String| text.replace('|', "\\|");
-        let mut out =
-            format!("# {}\n\n{}\n\n**The claim {word}:** {found}\n", self.claim.title, self.claim.text);
+        let mut out = format!(
+            "# {}\n\n{}\n\n**The claim {word}:** {found}\n",
+            self.claim.title, self.claim.text
+        );
         for table in self.all_tables() {
             if !table.caption.is_empty() {
                 let _ = write!(out, "\n{}\n", table.caption);

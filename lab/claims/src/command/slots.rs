@@ -114,7 +114,8 @@ fn name(links: Links) -> String {
 }
 
 fn table(rows: &[Comparison]) -> Table {
-    let head = ["network", "commands a second", "protocol", "mean latency", "99th percentile", "bytes"];
+    let head =
+        ["network", "commands a second", "protocol", "mean latency", "99th percentile", "bytes"];
     let mut table = Table::new("", &head);
     for row in rows {
         for (protocol, cost) in [("Multi-Paxos", row.multipaxos), ("Raft", row.raft)] {
@@ -135,12 +136,17 @@ fn picture(rows: &[Comparison]) -> String {
     let cards = rows.iter().map(|row| {
         let means = [row.multipaxos.mean_ms, row.raft.mean_ms];
         let x = Axis::linear(0.0..means[0].max(means[1]) * 1.4);
-        let mut chart = Chart::new("mean latency", (330.0, 70.0), x, Axis::rows(["Multi-Paxos", "Raft"]));
+        let mut chart =
+            Chart::new("mean latency", (330.0, 70.0), x, Axis::rows(["Multi-Paxos", "Raft"]));
         for (top, mean) in [0.0, 1.0].into_iter().zip(means) {
             chart.bar(Color::Blue, 0.0..mean, top + 0.2..top + 0.8);
             chart.label((mean, top + 0.5), &time(mean));
         }
         page::card(&name(row.links), &format!("{} commands a second", row.per_second), &chart)
     });
-    page::figure(&page::grid(340, cards), "Mean latency of a command. Each card has its own scale.", &[])
+    page::figure(
+        &page::grid(340, cards),
+        "Mean latency of a command. Each card has its own scale.",
+        &[],
+    )
 }

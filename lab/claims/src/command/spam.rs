@@ -1,4 +1,5 @@
-//! `synod spam`: what proof of work for each request costs a spammer, an ordinary user and the server.
+//! `synod spam`: what proof of work for each request costs a spammer, an ordinary user and the
+//! server.
 
 use clap::Args;
 use serde_json::json;
@@ -34,9 +35,13 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     let Options { bits, budget, .. } = *options;
     let seed = options.common.seed;
     anyhow::ensure!((1..=20).contains(&bits), "--bits {bits}: expected 1 to 20");
-    anyhow::ensure!((1..=100_000_000).contains(&budget), "--budget {budget}: expected 1 to 100000000");
+    anyhow::ensure!(
+        (1..=100_000_000).contains(&budget),
+        "--budget {budget}: expected 1 to 100000000"
+    );
     options.common.announce(&CLAIM);
-    let setups = [(0, Tactic::Pay), (bits, Tactic::Pay), (bits, Tactic::Guess), (bits, Tactic::Replay)];
+    let setups =
+        [(0, Tactic::Pay), (bits, Tactic::Pay), (bits, Tactic::Guess), (bits, Tactic::Replay)];
     let mut runs = Vec::new();
     for (bits, tactic) in setups {
         progress::step(runs.len(), setups.len(), "hashing");
@@ -65,7 +70,8 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
     })
 }
 
-/// The claim holds if the stamps stop most of the spam under every tactic, and none of the user's requests.
+/// The claim holds if the stamps stop most of the spam under every tactic, and none of the user's
+/// requests.
 fn verdict(control: &Outcome, stamped: &[Outcome]) -> Result<String, String> {
     if stamped.iter().any(|run| run.user.accepted < USER_REQUESTS) {
         return Err("the server refused a request of the ordinary user".to_owned());
@@ -123,7 +129,8 @@ fn table(runs: &[Outcome]) -> Table {
 
 fn picture(runs: &[Outcome]) -> String {
     let cards = runs.iter().map(|run| {
-        let counts = format!("{} spam requests accepted", group_digits(&run.spammer.accepted.to_string()));
+        let counts =
+            format!("{} spam requests accepted", group_digits(&run.spammer.accepted.to_string()));
         let x = Axis::linear(0.0..SPAM_REQUESTS as f64).title(&counts);
         let mut chart = Chart::new(&counts, (300.0, 50.0), x, Axis::linear(0.0..1.0));
         chart.bar(Color::Teal, 0.0..SPAM_REQUESTS as f64, 0.0..1.0);

@@ -38,8 +38,8 @@ pub struct Options {
     #[arg(long, default_value_t = 3)]
     sellers: usize,
 
-    /// Number of small shows, each with its own seed and faults; incorrect ways run up to 1000 and stop at the first
-    /// seat sold twice
+    /// Number of small shows, each with its own seed and faults; incorrect ways run up to 1000 and
+    /// stop at the first seat sold twice
     #[arg(long, default_value_t = 150)]
     seeds: u64,
 }
@@ -82,8 +82,11 @@ impl Tried {
 
 fn sell(show: &Show) -> anyhow::Result<Sold> {
     // Basic Paxos needs no leader, so each of two cinemas is a member like the other.
-    let sold =
-        if show.way == Way::AskTheOther { tickets::run(PAXOS, show) } else { tickets::run(RAFT, show) };
+    let sold = if show.way == Way::AskTheOther {
+        tickets::run(PAXOS, show)
+    } else {
+        tickets::run(RAFT, show)
+    };
     Ok(sold?)
 }
 
@@ -124,13 +127,26 @@ fn names() -> String {
 fn attempt(options: &Options, way: Way) -> anyhow::Result<Tried> {
     let first = options.common.seed;
     let houses = if way.is_right() { options.seeds } else { WRONG_SEEDS };
-    let mut tried =
-        Tried { way, large: None, houses: 0, customers: 0, faults: 0, broken: None, violation: None };
+    let mut tried = Tried {
+        way,
+        large: None,
+        houses: 0,
+        customers: 0,
+        faults: 0,
+        broken: None,
+        violation: None,
+    };
     progress::step(0, houses as usize, &format!("{}: large show", way.name()));
     let lasts = Duration::from_millis(100) * u32::try_from(options.seats)?.max(40);
     let weather = Weather::Quiet;
-    let large =
-        sell(&Show { way, seed: first, seats: options.seats, sellers: options.sellers, lasts, weather })?;
+    let large = sell(&Show {
+        way,
+        seed: first,
+        seats: options.seats,
+        sellers: options.sellers,
+        lasts,
+        weather,
+    })?;
     tried.violation.clone_from(&large.violation);
     tried.large = Some(large);
     let (lasts, weather) = (Duration::from_secs(4), Weather::Rough);
@@ -221,7 +237,8 @@ fn sheet(options: &Options, all: &[Tried]) -> Sheet {
                 .to_owned(),
         );
     }
-    let wrong: Vec<String> = all.iter().filter(|tried| !tried.is_as_claimed()).map(complaint).collect();
+    let wrong: Vec<String> =
+        all.iter().filter(|tried| !tried.is_as_claimed()).map(complaint).collect();
     let right = all.iter().filter(|tried| tried.way.is_right()).count();
     let found = format!(
         "{right} correct ways sold no seat twice to {} customers; {} incorrect ones did.",
@@ -263,8 +280,12 @@ fn why(cause: Option<ResaleCause>) -> &'static str {
     match cause {
         None => "first sale",
         Some(ResaleCause::Race) => "the read started before the first sale was acknowledged",
-        Some(ResaleCause::StaleRead) => "stale read from a replica that did not have the first sale yet",
-        Some(ResaleCause::CountRewritten) => "another write had restored the old count before the read",
+        Some(ResaleCause::StaleRead) => {
+            "stale read from a replica that did not have the first sale yet"
+        }
+        Some(ResaleCause::CountRewritten) => {
+            "another write had restored the old count before the read"
+        }
     }
 }
 
@@ -300,6 +321,7 @@ fn picture(all: &[Tried]) -> String {
         chart.dashed([(seats, 0.0), (seats, 1.0)]);
         page::card(way.name(), way.story(), &chart)
     });
-    let legend = [(Color::Teal, "customers with their own seat"), (Color::Red, "seat already sold")];
+    let legend =
+        [(Color::Teal, "customers with their own seat"), (Color::Red, "seat already sold")];
     page::figure(&page::grid(272, cards), "The dashed line is the number of seats.", &legend)
 }

@@ -1,13 +1,15 @@
 //! FLP: no deterministic protocol decides in every schedule, even if only one process may stop.
 //!
-//! Fischer, Lynch and Paterson (1985) prove it by building a schedule. Their proof is followed here as a search. Some inputs leave both decisions
-//! possible (lemma 2): such a configuration is *bivalent*. From a bivalent one, and with any message that must be delivered at last, there is a
-//! schedule that delivers it and ends in a bivalent one again (lemma 3). So the scheduler always delivers the oldest message, and first as many
-//! others as it takes to leave both decisions possible. Every message is delivered that way, no process stops, and none decides. As soon as a
+//! Fischer, Lynch and Paterson (1985) prove it by building a schedule. Their proof is followed here
+//! as a search. Some inputs leave both decisions possible (lemma 2): such a configuration is
+//! *bivalent*. From a bivalent one, and with any message that must be delivered at last, there is a
+//! schedule that delivers it and ends in a bivalent one again (lemma 3). So the scheduler always
+//! delivers the oldest message, and first as many others as it takes to leave both decisions
+//! possible. Every message is delivered that way, no process stops, and none decides. As soon as a
 //! configuration comes back, but for the numbers of its rounds, the schedule is a loop.
 //!
-//! The protocols are the shipped ones: Basic Paxos without its random waits, and Ben-Or's without its coin. [`ways`] measures what takes the
-//! scheduler's power away.
+//! The protocols are the shipped ones: Basic Paxos without its random waits, and Ben-Or's without
+//! its coin. [`ways`] measures what takes the scheduler's power away.
 
 mod system;
 pub mod ways;
@@ -51,7 +53,8 @@ pub struct Lasso {
     pub longest_wait: u64,
     /// Messages in progress when a lap begins: the same number each time.
     pub under_way: usize,
-    /// At each lap's beginning both decisions were possible still: the schedules that show it were run.
+    /// At each lap's beginning both decisions were possible still: the schedules that show it were
+    /// run.
     pub bivalent: bool,
 }
 
@@ -103,11 +106,16 @@ impl<P: Protocol> Search<'_, P> {
                     break;
                 }
                 // One process may be silent: the others must decide all the same.
-                let heard =
-                    system.buffer.iter().enumerate().filter(|(_, it)| it.to != silent && it.from != silent);
+                let heard = system
+                    .buffer
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, it)| it.to != silent && it.from != silent);
                 let heard: Vec<usize> = heard.map(|(place, _)| place).collect();
                 let Some(oldest) = heard.first() else { break };
-                let place = rng.as_mut().map_or(*oldest, |rng| heard[rng.below(heard.len() as u64) as usize]);
+                let place = rng
+                    .as_mut()
+                    .map_or(*oldest, |rng| heard[rng.below(heard.len() as u64) as usize]);
                 system.deliver(place);
             }
             if let Some(value) = system.decided()
@@ -123,7 +131,8 @@ impl<P: Protocol> Search<'_, P> {
         found
     }
 
-    /// Goes on from a bivalent configuration: the oldest message is delivered, behind as few others as it takes to leave both decisions open.
+    /// Goes on from a bivalent configuration: the oldest message is delivered, behind as few others
+    /// as it takes to leave both decisions open.
     fn extend(&self, schedule: &[usize]) -> Option<Vec<usize>> {
         let mut waiting = std::collections::VecDeque::from([Vec::new()]);
         let mut tries = 0;
@@ -151,11 +160,16 @@ impl<P: Protocol> Search<'_, P> {
     }
 }
 
-/// Looks for an endless schedule in which every message is delivered, no process stops, and none decides.
+/// Looks for an endless schedule in which every message is delivered, no process stops, and none
+/// decides.
 ///
 /// # Errors
 /// When there is none within the limits of the search.
-pub fn find<P: Protocol>(processes: usize, options: &P::Options, laps: usize) -> Result<Lasso, NotFound> {
+pub fn find<P: Protocol>(
+    processes: usize,
+    options: &P::Options,
+    laps: usize,
+) -> Result<Lasso, NotFound> {
     let mut valency = BTreeMap::new();
     let mut open = None;
     for choice in 0..1u32 << processes {
@@ -165,8 +179,10 @@ pub fn find<P: Protocol>(processes: usize, options: &P::Options, laps: usize) ->
         if decisions.len() == 2 && open.is_none() {
             open = Some(inputs.clone());
         }
-        valency
-            .insert(inputs.iter().map(|input| if *input { '1' } else { '0' }).collect(), digits(&decisions));
+        valency.insert(
+            inputs.iter().map(|input| if *input { '1' } else { '0' }).collect(),
+            digits(&decisions),
+        );
     }
     let inputs = open.ok_or(NotFound::Univalent)?;
     let search = Search::<P> { inputs, options };
@@ -193,7 +209,8 @@ fn digits(values: &[u8]) -> Vec<u8> {
 }
 
 impl<P: Protocol> Search<'_, P> {
-    /// Runs the loop again and again: each time the same choices lead to the same configuration, and to no decision.
+    /// Runs the loop again and again: each time the same choices lead to the same configuration,
+    /// and to no decision.
     fn confirm(
         &self,
         schedule: &[usize],
@@ -258,8 +275,13 @@ impl<P: Protocol> Search<'_, P> {
 pub fn paxos(laps: usize) -> Result<Lasso, NotFound> {
     use synod_protocols::paxos::{Options, Paxos};
     let never = system::NEVER;
-    let options =
-        Options { jitter: false, retry: never, patience: never, gossip: never, ..Options::default() };
+    let options = Options {
+        jitter: false,
+        retry: never,
+        patience: never,
+        gossip: never,
+        ..Options::default()
+    };
     find::<Paxos>(3, &options, laps)
 }
 
@@ -282,7 +304,10 @@ mod tests {
     fn endless_schedules_are_found() {
         for found in [coinless(20), paxos(20)] {
             let lasso = found.expect("there is one, by the theorem");
-            assert!(!lasso.cycle.is_empty() && lasso.bivalent && lasso.heard.len() == 3, "{lasso:?}");
+            assert!(
+                !lasso.cycle.is_empty() && lasso.bivalent && lasso.heard.len() == 3,
+                "{lasso:?}"
+            );
             assert_eq!(lasso.valency["000"], [0]);
             assert_eq!(lasso.valency["111"], [1]);
         }

@@ -1,8 +1,11 @@
-//! The model of Fischer, Lynch and Paterson: processes, and a buffer of messages from which a scheduler takes what it likes.
+//! The model of Fischer, Lynch and Paterson: processes, and a buffer of messages from which a
+//! scheduler takes what it likes.
 //!
-//! The processes are the shipped protocols, each behind [`Protocol`](synod_core::Protocol), with disks that are as fast as thought. There are no
-//! clocks: nothing happens but that a process receives a message. The network loses nothing; a scheduler may only keep a message back. So a
-//! configuration follows from the inputs and the choices made since, and is built again from them wherever the search needs one.
+//! The processes are the shipped protocols, each behind [`Protocol`](synod_core::Protocol), with
+//! disks that are as fast as thought. There are no clocks: nothing happens but that a process
+//! receives a message. The network loses nothing; a scheduler may only keep a message back. So a
+//! configuration follows from the inputs and the choices made since, and is built again from them
+//! wherever the search needs one.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Batch, Command, CommandId, Config, Delivery, Index, Input, Members, NodeId, Output, Protocol, Recovered,
-    Time,
+    Batch, Command, CommandId, Config, Delivery, Index, Input, Members, NodeId, Output, Protocol,
+    Recovered, Time,
 };
 
 /// A message in progress.
@@ -38,7 +41,8 @@ pub(super) struct System<P: Protocol> {
     pub(super) now: Time,
 }
 
-/// The longest time that protocols take for a timer: with these none ever ends, and a slow process looks like a dead one.
+/// The longest time that protocols take for a timer: with these none ever ends, and a slow process
+/// looks like a dead one.
 pub(super) const NEVER: Duration = Duration::from_secs(3600);
 
 impl<P: Protocol> System<P> {
@@ -108,14 +112,20 @@ impl<P: Protocol> System<P> {
         process.out.settle(&mut process.protocol, self.now);
         for delivery in process.out.deliveries.drain(..) {
             if let Delivery::Batch { at: Index(1), batch } = delivery {
-                process.decided = batch.first().and_then(|command| command.payload.first().copied());
+                process.decided =
+                    batch.first().and_then(|command| command.payload.first().copied());
             }
         }
         process.out.answers.clear();
         for sent in process.out.messages.drain(..) {
             self.sent += 1;
             let from = NodeId(place as u64 + 1);
-            self.buffer.push(Flight { from, to: sent.to, message: sent.message, number: self.sent });
+            self.buffer.push(Flight {
+                from,
+                to: sent.to,
+                message: sent.message,
+                number: self.sent,
+            });
         }
     }
 
@@ -124,8 +134,8 @@ impl<P: Protocol> System<P> {
         self.processes.iter().find_map(|process| process.decided)
     }
 
-    /// Everything that the processes hold and that is in progress, with rounds and ballots counted from the oldest that
-    /// still matters: two configurations that look alike go on alike.
+    /// Everything that the processes hold and that is in progress, with rounds and ballots counted
+    /// from the oldest that still matters: two configurations that look alike go on alike.
     pub(super) fn looks(&self) -> String {
         let mut text = String::new();
         for process in &self.processes {
@@ -144,8 +154,8 @@ impl<P: Protocol> System<P> {
 /// Of what a disk holds, older things are settled.
 const LAST_RECORDS: usize = 3;
 
-/// Rounds (`round: 7`) and ballots (`b7`) by their order instead of their size. Round numbers keep whether they are even, which a coinless
-/// Ben-Or looks at.
+/// Rounds (`round: 7`) and ballots (`b7`) by their order instead of their size. Round numbers keep
+/// whether they are even, which a coinless Ben-Or looks at.
 pub(super) fn relative(text: &str) -> String {
     let mut places = Vec::new();
     let letters = text.as_bytes();

@@ -1,7 +1,8 @@
 //! The ways out of FLP, measured: a coin, random waits, a leader.
 //!
-//! The scheduler of the proof knows everything and may keep back what it likes. A protocol that throws a coin decides against it with probability
-//! one; random waits and a leader decide as soon as the network is not the protocol's enemy.
+//! The scheduler of the proof knows everything and may keep back what it likes. A protocol that
+//! throws a coin decides against it with probability one; random waits and a leader decide as soon
+//! as the network is not the protocol's enemy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +39,8 @@ impl Coin {
     }
 }
 
-/// Lets replicas decide, half of them for each value. In each phase everybody hears the others in an order of chance.
+/// Lets replicas decide, half of them for each value. In each phase everybody hears the others in
+/// an order of chance.
 #[must_use]
 pub fn coin(replicas: usize, runs: usize, seed: u64) -> Coin {
     let inputs: Vec<bool> = (0..replicas).map(|place| place < replicas / 2).collect();
@@ -46,8 +48,8 @@ pub fn coin(replicas: usize, runs: usize, seed: u64) -> Coin {
     let rounds: Vec<u64> = (0..runs).map(|_| decide(&inputs, &mut rng)).collect();
     let all = runs.max(1) as f64;
     let mean = rounds.iter().sum::<u64>() as f64 / all;
-    let spread =
-        rounds.iter().map(|rounds| (*rounds as f64 - mean).powi(2)).sum::<f64>() / (all - 1.0).max(1.0);
+    let spread = rounds.iter().map(|rounds| (*rounds as f64 - mean).powi(2)).sum::<f64>()
+        / (all - 1.0).max(1.0);
     Coin {
         replicas,
         runs,
@@ -73,21 +75,26 @@ fn decide(inputs: &[bool], rng: &mut Rng) -> u64 {
     u64::div_ceil(phases, 2)
 }
 
-/// The number of rounds to expect: each replica hears itself and a random choice of the others, all but those who may stop.
+/// The number of rounds to expect: each replica hears itself and a random choice of the others, all
+/// but those who may stop.
 #[must_use]
 pub fn expected(replicas: usize) -> f64 {
     let n = replicas;
     let faults = (n - 1) / 2;
     let heard = n - faults;
-    // For each number of replicas that hold 1: where a round that decides nothing leads, and how likely.
+    // For each number of replicas that hold 1: where a round that decides nothing leads, and how
+    // likely.
     let chances: Vec<Vec<f64>> = (0..=n).map(|ones| round(n, faults, heard, ones)).collect();
     let mut rounds = vec![1.0; n + 1];
     loop {
         let next: Vec<f64> = chances
             .iter()
-            .map(|row| 1.0 + row.iter().zip(&rounds).map(|(chance, rounds)| chance * rounds).sum::<f64>())
+            .map(|row| {
+                1.0 + row.iter().zip(&rounds).map(|(chance, rounds)| chance * rounds).sum::<f64>()
+            })
             .collect();
-        let change = next.iter().zip(&rounds).map(|(new, old)| (new - old).abs()).fold(0.0, f64::max);
+        let change =
+            next.iter().zip(&rounds).map(|(new, old)| (new - old).abs()).fold(0.0, f64::max);
         rounds = next;
         if change < 1e-9 {
             return rounds[n / 2];
@@ -95,7 +102,8 @@ pub fn expected(replicas: usize) -> f64 {
     }
 }
 
-/// With `ones` replicas that hold 1: how likely no replica decides in this round, by the number that hold 1 afterwards.
+/// With `ones` replicas that hold 1: how likely no replica decides in this round, by the number
+/// that hold 1 afterwards.
 fn round(n: usize, faults: usize, heard: usize, ones: usize) -> Vec<f64> {
     let mut next = vec![0.0; n + 1];
     // Only a value that more than half hold can be proposed.
@@ -106,20 +114,24 @@ fn round(n: usize, faults: usize, heard: usize, ones: usize) -> Vec<f64> {
             .map(|others| drawn(n - 1, holders - own, heard - 1, others))
             .sum()
     };
-    let (of_holders, of_others) =
-        if holders * 2 > n { (propose(1), if holders < n { propose(0) } else { 0.0 }) } else { (0.0, 0.0) };
+    let (of_holders, of_others) = if holders * 2 > n {
+        (propose(1), if holders < n { propose(0) } else { 0.0 })
+    } else {
+        (0.0, 0.0)
+    };
     for proposers in 0..=n {
         let chance: f64 = (0..=proposers.min(holders))
             .filter(|some| proposers - some <= n - holders)
             .map(|some| {
-                binomial(holders, some, of_holders) * binomial(n - holders, proposers - some, of_others)
+                binomial(holders, some, of_holders)
+                    * binomial(n - holders, proposers - some, of_others)
             })
             .sum();
         if chance == 0.0 {
             continue;
         }
-        // Who proposed it continues with it, unless it hears of enough others to decide; who did not may hear of none,
-        // and throws the coin.
+        // Who proposed it continues with it, unless it hears of enough others to decide; who did
+        // not may hear of none, and throws the coin.
         let few = |own: usize, least: usize| -> f64 {
             (least..=faults)
                 .filter(|count| *count >= own)
@@ -127,11 +139,15 @@ fn round(n: usize, faults: usize, heard: usize, ones: usize) -> Vec<f64> {
                 .sum()
         };
         let keeps = if proposers > 0 { few(1, 1) } else { 1.0 };
-        let (takes, throws) =
-            if proposers < n { (few(0, 1), drawn(n - 1, proposers, heard - 1, 0)) } else { (0.0, 0.0) };
+        let (takes, throws) = if proposers < n {
+            (few(0, 1), drawn(n - 1, proposers, heard - 1, 0))
+        } else {
+            (0.0, 0.0)
+        };
         let rest = n - proposers;
         for more in 0..=rest {
-            let same = (takes + throws / 2.0).powi(more as i32) * (throws / 2.0).powi((rest - more) as i32);
+            let same = (takes + throws / 2.0).powi(more as i32)
+                * (throws / 2.0).powi((rest - more) as i32);
             let holds = proposers + more;
             let place = if value { holds } else { n - holds };
             next[place] += chance * keeps.powi(proposers as i32) * choose(rest, more) * same;
@@ -164,9 +180,11 @@ fn drawn(all: usize, marked: usize, taken: usize, hits: usize) -> f64 {
 pub struct Duel {
     /// The scheduler's reach, in milliseconds.
     pub reach_ms: u64,
-    /// Ballots until a decision when an outbid proposer outbids at once; none: not in [`BALLOTS_MAX`].
+    /// Ballots until a decision when an outbid proposer outbids at once; none: not in
+    /// [`BALLOTS_MAX`].
     pub eager: Option<usize>,
-    /// With random waits: how many duels were fought, and how many did not end in [`BALLOTS_MAX`] ballots.
+    /// With random waits: how many duels were fought, and how many did not end in [`BALLOTS_MAX`]
+    /// ballots.
     pub patient: [usize; 2],
     /// The median and the most ballots of those that ended.
     pub ballots: Option<[usize; 2]>,
@@ -180,7 +198,8 @@ pub const BALLOTS_MAX: usize = 2_000;
 /// From process to process.
 const DELAY: Duration = Duration::from_millis(1);
 
-/// The schedule that Lamport gives ("Paxos Made Simple", 2.4): each proposer's Accept comes right behind the other one's next Prepare.
+/// The schedule that Lamport gives ("Paxos Made Simple", 2.4): each proposer's Accept comes right
+/// behind the other one's next Prepare.
 #[must_use]
 pub fn duel(reach: Duration, runs: u64, seed: u64) -> Duel {
     let fought: Vec<Option<usize>> =
@@ -202,11 +221,17 @@ enum Waits {
     Random,
 }
 
-/// Lets these processes of three propose; the ballots that were begun until somebody knew a decision.
+/// Lets these processes of three propose; the ballots that were begun until somebody knew a
+/// decision.
 fn fight(reach: Duration, waits: Waits, proposers: &[usize], seed: u64) -> Option<usize> {
     let jitter = waits == Waits::Random;
-    let options =
-        paxos::Options { jitter, retry: NEVER, patience: NEVER, gossip: NEVER, ..paxos::Options::default() };
+    let options = paxos::Options {
+        jitter,
+        retry: NEVER,
+        patience: NEVER,
+        gossip: NEVER,
+        ..paxos::Options::default()
+    };
     let mut system = System::<Paxos>::idle(3, &options, seed);
     // When each message arrives, by its number.
     let mut due: BTreeMap<u64, Time> = BTreeMap::new();
@@ -232,8 +257,11 @@ fn fight(reach: Duration, waits: Waits, proposers: &[usize], seed: u64) -> Optio
         if ballots > BALLOTS_MAX {
             return None;
         }
-        let next =
-            system.buffer.iter().enumerate().min_by_key(|(_, flight)| (due[&flight.number], flight.number));
+        let next = system
+            .buffer
+            .iter()
+            .enumerate()
+            .min_by_key(|(_, flight)| (due[&flight.number], flight.number));
         let next = next.map(|(place, flight)| (place, due[&flight.number]));
         match (next, system.deadline()) {
             (Some((place, at)), timer) if timer.is_none_or(|timer| at <= timer.max(system.now)) => {
@@ -263,16 +291,21 @@ fn fight(reach: Duration, waits: Waits, proposers: &[usize], seed: u64) -> Optio
 mod tests {
     use super::*;
 
-    /// Three replicas: measured and expected rounds agree; and a replica that all agree with decides at once.
+    /// Three replicas: measured and expected rounds agree; and a replica that all agree with
+    /// decides at once.
     #[test]
     fn rounds_are_as_expected() {
         for replicas in [3, 4, 5] {
             let coin = coin(replicas, 1500, 1);
             assert!(coin.agrees(), "{coin:?}");
         }
-        assert!((round(3, 1, 2, 3).iter().sum::<f64>()).abs() < 1e-12, "all hold 1: the round decides");
+        assert!(
+            (round(3, 1, 2, 3).iter().sum::<f64>()).abs() < 1e-12,
+            "all hold 1: the round decides"
+        );
     }
-    /// Proposers that outbid at once duel for ever; random waits outlast a scheduler with a short reach, and a single leader has no duels.
+    /// Proposers that outbid at once duel for ever; random waits outlast a scheduler with a short
+    /// reach, and a single leader has no duels.
     #[test]
     fn duels_end_with_random_waits() {
         let duel = duel(Duration::from_millis(5), 20, 1);

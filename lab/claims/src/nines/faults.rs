@@ -45,7 +45,8 @@ impl Cause {
         }
     }
 
-    /// How often it comes in a year by default: to each member, or, of upgrades and common causes, to the cluster.
+    /// How often it comes in a year by default: to each member, or, of upgrades and common causes,
+    /// to the cluster.
     #[must_use]
     pub fn usual(self) -> f64 {
         match self {
@@ -153,8 +154,9 @@ impl ActiveFaults {
         let mut members = lab::everybody(self.nodes);
         // A single member has no link to cut.
         let is_cut = |id| self.nodes > 1 && self.faults.contains(&(Cause::Cut, id));
-        members
-            .retain(|id| !self.is_down(*id) && !is_cut(*id) && !self.faults.contains(&(Cause::Pause, *id)));
+        members.retain(|id| {
+            !self.is_down(*id) && !is_cut(*id) && !self.faults.contains(&(Cause::Pause, *id))
+        });
         (members.len() as u64 > self.nodes / 2).then_some(members)
     }
 

@@ -1,6 +1,8 @@
-//! Nines: how long a year's worth of "almost always" is, what a cluster makes of its members' nines, and what is measured.
+//! Nines: how long a year's worth of "almost always" is, what a cluster makes of its members'
+//! nines, and what is measured.
 //!
-//! [`year`] lets simulated clusters live for years under [`faults`]; [`recorded`] reads the history of a real run.
+//! [`year`] lets simulated clusters live for years under [`faults`]; [`recorded`] reads the history
+//! of a real run.
 
 pub mod faults;
 pub mod recorded;
@@ -48,13 +50,15 @@ pub struct Cluster {
     pub quorum: u32,
 }
 
-/// The availability of a cluster whose members are each up for a share `member` of the time, where a share `common` of what is down is down for
-/// all at once (one rack, one release, one operator): the beta factor of reliability engineering.
+/// The availability of a cluster whose members are each up for a share `member` of the time, where
+/// a share `common` of what is down is down for all at once (one rack, one release, one operator):
+/// the beta factor of reliability engineering.
 #[must_use]
 pub fn availability(cluster: Cluster, member: f64, common: f64) -> f64 {
     let down = 1.0 - member;
     let (together, alone) = (down * common, down * (1.0 - common));
-    // What is up is summed where little is down, and the other way round, so that nine nines are not lost in rounding.
+    // What is up is summed where little is down, and the other way round, so that nine nines are
+    // not lost in rounding.
     let few: f64 = (0..cluster.quorum).map(|up| binomial(cluster.members, up, 1.0 - alone)).sum();
     1.0 - (together + (1.0 - together) * few)
 }
@@ -86,11 +90,13 @@ impl Share {
         let (n, z) = (trials as f64, 1.96f64);
         let value = successes as f64 / n;
         let middle = (value + z * z / (2.0 * n)) / (1.0 + z * z / n);
-        let half = z / (1.0 + z * z / n) * (value * (1.0 - value) / n + z * z / (4.0 * n * n)).sqrt();
+        let half =
+            z / (1.0 + z * z / n) * (value * (1.0 - value) / n + z * z / (4.0 * n * n)).sqrt();
         Share { value, low: (middle - half).max(0.0), high: (middle + half).min(1.0) }
     }
 
-    /// The mean of independent measurements, by resampling them: nothing is assumed of how they are spread.
+    /// The mean of independent measurements, by resampling them: nothing is assumed of how they are
+    /// spread.
     #[must_use]
     pub fn bootstrap(values: &[f64], seed: u64) -> Share {
         let all = values.len().max(1) as f64;
@@ -98,7 +104,10 @@ impl Share {
         let mut rng = synod_core::Rng::new(seed);
         let mut means: Vec<f64> = (0..2000)
             .map(|_| {
-                (0..values.len()).map(|_| values[rng.below(values.len() as u64) as usize]).sum::<f64>() / all
+                (0..values.len())
+                    .map(|_| values[rng.below(values.len() as u64) as usize])
+                    .sum::<f64>()
+                    / all
             })
             .collect();
         means.sort_by(f64::total_cmp);
@@ -134,7 +143,9 @@ mod tests {
     #[test]
     fn intervals() {
         let (few, many) = (Share::wilson(99, 100), Share::wilson(99_000, 100_000));
-        assert!(few.low < 0.99 && few.high > 0.99 && many.high - many.low < (few.high - few.low) / 10.0);
+        assert!(
+            few.low < 0.99 && few.high > 0.99 && many.high - many.low < (few.high - few.low) / 10.0
+        );
         assert!(Share::wilson(10, 10).low < 1.0);
         let spread = Share::bootstrap(&[1.0, 2.0, 3.0, 4.0, 5.0], 1);
         assert!(spread.value == 3.0 && spread.low < 2.5 && spread.high > 3.5);

@@ -1,7 +1,8 @@
-//! Nines of a run that was recorded: `synod bench --history`, or any history that `synod check` reads.
+//! Nines of a run that was recorded: `synod bench --history`, or any history that `synod check`
+//! reads.
 //!
-//! A client cannot tell a service that is down from one that is slow: it is down, here, while nothing at all is answered for longer than a
-//! limit although somebody has asked.
+//! A client cannot tell a service that is down from one that is slow: it is down, here, while
+//! nothing at all is answered for longer than a limit although somebody has asked.
 
 use std::time::Duration;
 
@@ -28,17 +29,22 @@ pub struct Account {
 }
 
 impl Account {
-    /// Of a history whose times are nanoseconds; a spell without an answer is an outage when it is longer than `limit`.
+    /// Of a history whose times are nanoseconds; a spell without an answer is an outage when it is
+    /// longer than `limit`.
     #[must_use]
     pub fn of(history: &History, limit: Duration) -> Account {
         let requests = history.operations.len() as u64;
-        let succeeded = history.operations.iter().filter(|operation| operation.is_ok()).count() as u64;
+        let succeeded =
+            history.operations.iter().filter(|operation| operation.is_ok()).count() as u64;
         let start = history.operations.iter().map(|operation| operation.invoked).min().unwrap_or(0);
-        let answers =
-            history.operations.iter().filter(|operation| operation.is_ok() && operation.completed < NEVER);
+        let answers = history
+            .operations
+            .iter()
+            .filter(|operation| operation.is_ok() && operation.completed < NEVER);
         let mut answers: Vec<i64> = answers.map(|operation| operation.completed).collect();
         answers.sort_unstable();
-        let last_asked = history.operations.iter().map(|operation| operation.invoked).max().unwrap_or(start);
+        let last_asked =
+            history.operations.iter().map(|operation| operation.invoked).max().unwrap_or(start);
         let end = answers.last().copied().unwrap_or(start).max(last_asked);
         let mut outages = Vec::new();
         let mut before = start;
@@ -81,7 +87,8 @@ mod tests {
             );
         }
         text += "{\"process\":2,\"f\":\"write\",\"key\":\"k\",\"value\":7,\"start\":600000000,\"type\":\"info\"}\n";
-        let history = formats::read_all(text.as_bytes(), "run", &Options::default()).unwrap().remove(0);
+        let history =
+            formats::read_all(text.as_bytes(), "run", &Options::default()).unwrap().remove(0);
         let account = Account::of(&history, Duration::from_millis(200));
         assert_eq!((account.requests, account.failed, account.outages.len()), (21, 1, 1));
         assert!((account.outages[0].1 - 1.05).abs() < 1e-3, "{account:?}");

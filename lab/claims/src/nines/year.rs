@@ -1,15 +1,20 @@
 //! Years of a simulated cluster: for how long it answered no client, and why.
 //!
-//! Faults come at random moments of the year, each cause at its own rate. After each change the simulator runs until the cluster is in one of
-//! two steady states, and only then skips to the next change:
+//! Faults come at random moments of the year, each cause at its own rate. After each change the
+//! simulator runs until the cluster is in one of two steady states, and only then skips to the next
+//! change:
 //!
-//! - A majority is up and connected, each of its members answers, and no other does. The skipped time counts as uptime.
-//! - No majority is, and no member answers. The skipped time counts as downtime, and is reported separately.
+//! - A majority is up and connected, each of its members answers, and no other does. The skipped
+//!   time counts as uptime.
+//! - No majority is, and no member answers. The skipped time counts as downtime, and is reported
+//!   separately.
 //!
-//! Every other outage is simulated to its end, and a cluster that reaches neither state is a violation. A pause is never skipped: it ends by the
-//! simulator's clock, so it would reach into the next fault, which may be days later.
+//! Every other outage is simulated to its end, and a cluster that reaches neither state is a
+//! violation. A pause is never skipped: it ends by the simulator's clock, so it would reach into
+//! the next fault, which may be days later.
 //!
-//! Each member has one client that writes all the time. The service is down while none of them gets an answer for longer than [`LIMIT`].
+//! Each member has one client that writes all the time. The service is down while none of them gets
+//! an answer for longer than [`LIMIT`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +35,8 @@ pub const LIMIT: Duration = Duration::from_millis(100);
 pub const PATIENCE: Duration = Duration::from_secs(1);
 /// A state is steady when it has lasted for the longest election timeout.
 const STEADY: Duration = Duration::from_secs(2);
-/// A simulated cluster that is not steady this long after a fault began or ended has violated liveness.
+/// A simulated cluster that is not steady this long after a fault began or ended has violated
+/// liveness.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// One year.
@@ -46,7 +52,8 @@ pub struct LongRunResult {
     pub causes: BTreeMap<Cause, u32>,
     /// Outages in seconds, each.
     pub outages: Vec<f64>,
-    /// Of each leader that was lost: seconds until another member noticed, until one led, and until a client was answered.
+    /// Of each leader that was lost: seconds until another member noticed, until one led, and until
+    /// a client was answered.
     pub takeovers: Vec<[f64; 3]>,
     /// A property that broke, if one did.
     pub violation: Option<String>,
@@ -63,14 +70,16 @@ impl LongRunResult {
     #[must_use]
     pub fn share_failed(&self) -> f64 {
         let patience = PATIENCE.as_secs_f64();
-        self.outages.iter().map(|lasted| (lasted - patience).max(0.0)).sum::<f64>() / YEAR.as_secs_f64()
+        self.outages.iter().map(|lasted| (lasted - patience).max(0.0)).sum::<f64>()
+            / YEAR.as_secs_f64()
     }
 }
 
 /// The mean over years, of the share of time in which clients were answered.
 #[must_use]
 pub fn up(years: &[LongRunResult], seed: u64) -> Share {
-    let shares: Vec<f64> = years.iter().map(|year| 1.0 - year.seconds_down() / YEAR.as_secs_f64()).collect();
+    let shares: Vec<f64> =
+        years.iter().map(|year| 1.0 - year.seconds_down() / YEAR.as_secs_f64()).collect();
     Share::bootstrap(&shares, seed)
 }
 
@@ -108,7 +117,8 @@ impl Answers {
     fn is_steady(&self, quorum: Option<&[NodeId]>, changed: Time, now: Time) -> bool {
         let Some(members) = quorum else { return now.since(changed.max(self.latest())) >= STEADY };
         let answers = |id: &NodeId| now.since(self.last[id.0 as usize - 1]) <= LIMIT;
-        // A member that answers although it is down or cut off shows that its fault was not injected.
+        // A member that answers although it is down or cut off shows that its fault was not
+        // injected.
         let matches_faults = |id: &NodeId| answers(id) == members.contains(id);
         let all = lab::everybody(self.last.len() as u64);
         now.since(changed.max(self.recovered)) >= STEADY && all.iter().all(matches_faults)
@@ -131,7 +141,8 @@ struct Year {
 }
 
 impl Year {
-    /// Runs the clients until `end`; returns the start and the end of each outage that ended in that time.
+    /// Runs the clients until `end`; returns the start and the end of each outage that ended in
+    /// that time.
     fn run_clients(&mut self, end: Time) -> Vec<(Time, Time)> {
         let mut outages = Vec::new();
         loop {
@@ -140,10 +151,14 @@ impl Year {
                     let since = self.answers.note(client, record.completed);
                     outages.extend(since.map(|since| (since, record.completed)));
                 }
-                Some(record.completed + self.rng.span(Duration::from_millis(30), Duration::from_millis(70)))
+                Some(
+                    record.completed
+                        + self.rng.span(Duration::from_millis(30), Duration::from_millis(70)),
+                )
             });
             let Some(client) = due else { return outages };
-            // A deletion is replicated like a put. Puts would pile up in the store's history, and slow the simulation down.
+            // A deletion is replicated like a put. Puts would pile up in the store's history, and
+            // slow the simulation down.
             let ask = Ask::Delete { key: 0 };
             if !self.world.visit(client, NodeId(client as u64 + 1), ask, ReadLevel::Linearizable) {
                 self.agenda.add(self.world.now() + Duration::from_millis(10), client);
@@ -161,7 +176,8 @@ impl Year {
         self.result.outages.push(lasted);
     }
 
-    /// Applies a change, and lives through the `gap` until the next one. An error is a violated property.
+    /// Applies a change, and lives through the `gap` until the next one. An error is a violated
+    /// property.
     fn live_through(&mut self, change: &Change, gap: Duration) -> Result<(), String> {
         let (began, elected) = (self.world.now(), self.world.elected());
         let term = elected.map_or(0, |(.., term)| term);
@@ -186,7 +202,10 @@ impl Year {
                 } else {
                     "members answer without a majority"
                 };
-                return Err(format!("{RECOVERY_MAX:?} after second {:.0} of the year, {what}", change.at));
+                return Err(format!(
+                    "{RECOVERY_MAX:?} after second {:.0} of the year, {what}",
+                    change.at
+                ));
             }
             for (since, until) in self.run_clients((now + Duration::from_millis(5)).min(end)) {
                 self.count_outage(until.since(since));
@@ -195,7 +214,8 @@ impl Year {
                 return Err(violation.to_string());
             }
             if noticed.is_none()
-                && lost_leader.is_some_and(|leader| is_noticed(&self.world, self.nodes, leader, term))
+                && lost_leader
+                    .is_some_and(|leader| is_noticed(&self.world, self.nodes, leader, term))
             {
                 noticed = Some(self.world.now());
             }
@@ -204,7 +224,9 @@ impl Year {
                 && let Some(noticed) = noticed.filter(|_| lost_leader.take().is_some())
             {
                 let seconds = |at: Time| at.since(began).as_secs_f64();
-                self.result.takeovers.push([noticed.min(at), at, self.answers.latest()].map(seconds));
+                self.result
+                    .takeovers
+                    .push([noticed.min(at), at, self.answers.latest()].map(seconds));
             }
         }
         self.result.simulated += self.world.now().since(began).as_secs_f64();
@@ -266,7 +288,8 @@ pub fn live(
             *year.result.causes.entry(change.cause).or_default() += 1;
         }
         let next = changes.get(place + 1).map_or(YEAR.as_secs_f64(), |next| next.at);
-        if let Err(violation) = year.live_through(change, Duration::from_secs_f64(next - change.at)) {
+        if let Err(violation) = year.live_through(change, Duration::from_secs_f64(next - change.at))
+        {
             year.result.violation = Some(violation);
             break;
         }
@@ -277,7 +300,8 @@ pub fn live(
     Ok(year.result)
 }
 
-/// Whether another member than the one that led reacts to its silence: it campaigns, or the term has changed.
+/// Whether another member than the one that led reacts to its silence: it campaigns, or the term
+/// has changed.
 fn is_noticed(world: &World, nodes: u64, leader: NodeId, term: u64) -> bool {
     let others = lab::everybody(nodes).into_iter().filter(|id| *id != leader);
     others
@@ -289,7 +313,8 @@ fn is_noticed(world: &World, nodes: u64, leader: NodeId, term: u64) -> bool {
 mod tests {
     use super::*;
 
-    /// Time is skipped only when the answers match the faults: silence of a majority is never steady, however long it lasts.
+    /// Time is skipped only when the answers match the faults: silence of a majority is never
+    /// steady, however long it lasts.
     #[test]
     fn only_a_steady_state_is_skipped() {
         let at = |ms| Time::ZERO + Duration::from_millis(ms);

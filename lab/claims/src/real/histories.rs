@@ -1,5 +1,5 @@
-//! Histories of real members at each level, under kills, pauses and partitions: the level that was asked for holds, and the next stronger one
-//! does not.
+//! Histories of real members at each level, under kills, pauses and partitions: the level that was
+//! asked for holds, and the next stronger one does not.
 
 use std::time::Duration;
 
@@ -84,7 +84,12 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
     let cluster = members::start(program, MEMBERS)?;
     let all: Vec<usize> = (0..MEMBERS).collect();
     let mut parts: Vec<Part> = (0..KEYS)
-        .map(|key| Part { writes: Some(key), reading, near: all.clone(), think: Duration::from_millis(2) })
+        .map(|key| Part {
+            writes: Some(key),
+            reading,
+            near: all.clone(),
+            think: Duration::from_millis(2),
+        })
         .collect();
     parts.extend((0..READERS).map(|_| Part {
         writes: None,
@@ -164,7 +169,12 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
 }
 
 /// Waits until every member answers writes.
-pub(super) fn warm_up(program: &Program, cluster: &Cluster, parts: &[Part], seed: u64) -> Result<()> {
+pub(super) fn warm_up(
+    program: &Program,
+    cluster: &Cluster,
+    parts: &[Part],
+    seed: u64,
+) -> Result<()> {
     for _ in 0..60 {
         members::check_running(cluster)?;
         let stage = Stage::new(1, u64::MAX, Duration::from_secs(1), seed);
@@ -181,8 +191,9 @@ pub(super) fn warm_up(program: &Program, cluster: &Cluster, parts: &[Part], seed
             stage.wait(Duration::from_millis(300));
             Ok(())
         })?;
-        let served =
-            |member: usize| told.iter().any(|(client, record)| *client == member && is_answered(record));
+        let served = |member: usize| {
+            told.iter().any(|(client, record)| *client == member && is_answered(record))
+        };
         if (0..cluster.size()).all(served) {
             return Ok(());
         }

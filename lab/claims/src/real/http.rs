@@ -1,4 +1,5 @@
-//! A client of one member at a time, over the JSON gateway that etcd has, too. It keeps the session token.
+//! A client of one member at a time, over the JSON gateway that etcd has, too. It keeps the session
+//! token.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -36,8 +37,15 @@ impl Client {
         Client { server, patience, connection: None, token: String::new() }
     }
 
-    pub(super) fn put(&mut self, at: SocketAddr, key: &str, value: u64, reading: Reading) -> Answer {
-        let body = json!({ "key": STANDARD.encode(key), "value": STANDARD.encode(value.to_string()) });
+    pub(super) fn put(
+        &mut self,
+        at: SocketAddr,
+        key: &str,
+        value: u64,
+        reading: Reading,
+    ) -> Answer {
+        let body =
+            json!({ "key": STANDARD.encode(key), "value": STANDARD.encode(value.to_string()) });
         match self.call(at, "/v3/kv/put", &body, session(reading), None) {
             Ok(_) => Answer::Said(0),
             Err(failed) => failed,
@@ -59,10 +67,12 @@ impl Client {
         let held = answer["kvs"][0]["value"].as_str().map(|text| STANDARD.decode(text));
         match held {
             None => Answer::Said(0),
-            Some(Ok(bytes)) => match std::str::from_utf8(&bytes).ok().and_then(|text| text.parse().ok()) {
-                Some(value) => Answer::Said(value),
-                None => Answer::Refused,
-            },
+            Some(Ok(bytes)) => {
+                match std::str::from_utf8(&bytes).ok().and_then(|text| text.parse().ok()) {
+                    Some(value) => Answer::Said(value),
+                    None => Answer::Refused,
+                }
+            }
             Some(Err(_)) => Answer::Refused,
         }
     }
@@ -113,5 +123,9 @@ enum Session {
 }
 
 fn session(reading: Reading) -> Session {
-    if matches!(reading, Reading::Sequential | Reading::Causal) { Session::Kept } else { Session::None }
+    if matches!(reading, Reading::Sequential | Reading::Causal) {
+        Session::Kept
+    } else {
+        Session::None
+    }
 }

@@ -8,7 +8,8 @@ const QUOTED_LINES: usize = 4;
 
 /// Starts members that can be partitioned, without waiting for them.
 pub(super) fn start(program: &Program, count: usize) -> Result<Cluster> {
-    let cluster = Cluster::builder(program, count).name_prefix("n").relayed(Latency::default()).prepare()?;
+    let cluster =
+        Cluster::builder(program, count).name_prefix("n").relayed(Latency::default()).prepare()?;
     cluster.start_all()?;
     Ok(cluster)
 }
@@ -26,7 +27,9 @@ pub(super) fn address_switches(cluster: &Cluster) -> Result<u64> {
     let mut switches = 0.0;
     for member in cluster.members() {
         let page = member.http().get("/metrics")?.text();
-        for line in page.lines().filter(|line| line.starts_with("synod_peer_address_switches_total{")) {
+        for line in
+            page.lines().filter(|line| line.starts_with("synod_peer_address_switches_total{"))
+        {
             switches += line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?;
         }
     }

@@ -1,7 +1,8 @@
-//! The same experiments with real members, on the cluster rig: processes, disks, sockets, `kill -9`,
-//! and partitions.
+//! The same experiments with real members, on the cluster rig: processes, disks, sockets,
+//! `kill -9`, and partitions.
 //!
-//! What clients do and hear is written down as the simulator does it, so the same code measures both.
+//! What clients do and hear is written down as the simulator does it, so the same code measures
+//! both.
 
 pub mod histories;
 mod http;
@@ -78,12 +79,15 @@ impl Stage {
     pub fn wait(&self, span: Duration) {
         let end = Instant::now() + span;
         while Instant::now() < end && !self.is_over() {
-            thread::sleep(Duration::from_millis(5).min(end.saturating_duration_since(Instant::now())));
+            thread::sleep(
+                Duration::from_millis(5).min(end.saturating_duration_since(Instant::now())),
+            );
         }
     }
 }
 
-/// Clients play their parts while `nemesis` does what it likes to the members; what each heard, by its place among the parts.
+/// Clients play their parts while `nemesis` does what it likes to the members; what each heard, by
+/// its place among the parts.
 ///
 /// # Errors
 /// When the nemesis fails, or the user interrupts the run.
@@ -164,7 +168,15 @@ fn perform(
             (Answer::Unknown, _) => Ended::Unknown,
         };
         let node = NodeId(1 + member as u64);
-        records.push(Record { process: process as u32, node, ask, ended, invoked, completed, floor: 0 });
+        records.push(Record {
+            process: process as u32,
+            node,
+            ask,
+            ended,
+            invoked,
+            completed,
+            floor: 0,
+        });
         if ended == Ended::Unknown {
             // The client goes on as a new process: the old request may still take effect.
             process = processes.fetch_add(1, Relaxed);

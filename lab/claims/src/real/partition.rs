@@ -14,8 +14,10 @@ use crate::lab::Reading;
 use crate::reads;
 
 const MEMBERS: usize = 5;
-/// Calm, partitioned, healed. The last phase is long because members back off between attempts to reconnect.
-const PHASES: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(6), Duration::from_secs(10)];
+/// Calm, partitioned, healed. The last phase is long because members back off between attempts to
+/// reconnect.
+const PHASES: [Duration; 3] =
+    [Duration::from_secs(2), Duration::from_secs(6), Duration::from_secs(10)];
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Runs one program at one level.
@@ -35,8 +37,9 @@ pub fn run(program: &Program, reading: Reading, networks: Networks, seed: u64) -
         think: Duration::from_millis(20),
     };
     // A writer and a reader at each member.
-    let parts: Vec<Part> =
-        (0..MEMBERS).flat_map(|member| [part(member, Some(member as u64)), part(member, None)]).collect();
+    let parts: Vec<Part> = (0..MEMBERS)
+        .flat_map(|member| [part(member, Some(member as u64)), part(member, None)])
+        .collect();
     warm_up(program, &cluster, &parts, seed)?;
     // This enables the second network, if there is one.
     cluster.heal();
@@ -88,16 +91,25 @@ pub fn run(program: &Program, reading: Reading, networks: Networks, seed: u64) -
     .row())
 }
 
-/// How many writes were acknowledged before the healing, and how many of these are newer than what any member shows in the end.
+/// How many writes were acknowledged before the healing, and how many of these are newer than what
+/// any member shows in the end.
 fn receipts(records: &[Record], heal: Time, last: &[Record]) -> Receipts {
-    let before: Vec<Record> = records.iter().copied().filter(|record| record.completed < heal).collect();
+    let before: Vec<Record> =
+        records.iter().copied().filter(|record| record.completed < heal).collect();
     let writes = reads::written(&before);
-    let shown: Vec<reads::Glance> = last.iter().filter_map(|record| reads::glance(0, record)).collect();
-    let newest =
-        |key| shown.iter().filter(|glance| glance.key == key).map(|glance| glance.number).max().unwrap_or(0);
+    let shown: Vec<reads::Glance> =
+        last.iter().filter_map(|record| reads::glance(0, record)).collect();
+    let newest = |key| {
+        shown
+            .iter()
+            .filter(|glance| glance.key == key)
+            .map(|glance| glance.number)
+            .max()
+            .unwrap_or(0)
+    };
     let newest: Vec<u64> = (0..MEMBERS as u64).map(newest).collect();
-    let lost = writes
-        .iter()
-        .filter(|write| newest.get(write.key as usize).is_some_and(|newest| write.number > *newest));
+    let lost = writes.iter().filter(|write| {
+        newest.get(write.key as usize).is_some_and(|newest| write.number > *newest)
+    });
     Receipts { acknowledged: writes.len(), lost: lost.count() }
 }

@@ -1,4 +1,5 @@
-//! The window of eventual consistency on real members: readers of each level look at one cluster at the same time.
+//! The window of eventual consistency on real members: readers of each level look at one cluster at
+//! the same time.
 
 use std::time::Duration;
 
@@ -52,7 +53,8 @@ pub fn run(
                 cluster.isolate(alone);
                 let cut = stage.now();
                 stage.wait(spell);
-                isolations.push(Isolation { alone: NodeId(1 + alone as u64), during: cut..stage.now() });
+                isolations
+                    .push(Isolation { alone: NodeId(1 + alone as u64), during: cut..stage.now() });
                 cluster.heal();
             }
         }
@@ -72,9 +74,14 @@ pub fn run(
     })
 }
 
-/// How long after the last acknowledged write all members show the same, to within one round of questions; none when that
-/// takes too long.
-fn settle(program: &Program, cluster: &Cluster, stage: &Stage, told: &[(usize, Record)]) -> Option<Duration> {
+/// How long after the last acknowledged write all members show the same, to within one round of
+/// questions; none when that takes too long.
+fn settle(
+    program: &Program,
+    cluster: &Cluster,
+    stage: &Stage,
+    told: &[(usize, Record)],
+) -> Option<Duration> {
     let writes = reads::written(&told.iter().map(|(_, record)| *record).collect::<Vec<_>>());
     let last = writes.iter().map(|write| write.acknowledged).max().unwrap_or_default();
     let mut clients: Vec<Client> =
@@ -87,7 +94,9 @@ fn settle(program: &Program, cluster: &Cluster, stage: &Stage, told: &[(usize, R
             (0..KEYS).map(ask).collect::<Vec<Answer>>()
         });
         let first = shown.next().unwrap_or_default();
-        if first.iter().all(|answer| matches!(answer, Answer::Said(_))) && shown.all(|other| other == first) {
+        if first.iter().all(|answer| matches!(answer, Answer::Said(_)))
+            && shown.all(|other| other == first)
+        {
             return Some(stage.now().since(Time::ZERO).saturating_sub(last));
         }
     }

@@ -1,12 +1,16 @@
-//! Two cinemas sell the same tickets: the ways to agree that textbooks name, and the ways that only look like them.
+//! Two cinemas sell the same tickets: the ways to agree that textbooks name, and the ways that only
+//! look like them.
 //!
-//! The store holds one number, how many seats are left, and the seller that takes it down from n to n - 1 has sold seat n. A customer is told that a
-//! seat is his when the store has answered. What must hold under all faults of members, network, clocks and sellers: no seat is sold twice.
+//! The store holds one number, how many seats are left, and the seller that takes it down from n to
+//! n - 1 has sold seat n. A customer is told that a seat is his when the store has answered. What
+//! must hold under all faults of members, network, clocks and sellers: no seat is sold twice.
 //!
 //! - *Ask the other one first*: a cluster of two in which every decision needs both.
-//! - *A third party*: a cluster elsewhere keeps the tickets, and a sale is a transaction that compares.
-//! - *Odd and even hours*: a cinema sells in its own hours alone, by its own clock. As a lease that spares questions this is fine; as the only
-//!   thing that keeps the two apart it is not, because clocks drift and a sale may be in progress when the hour ends.
+//! - *A third party*: a cluster elsewhere keeps the tickets, and a sale is a transaction that
+//!   compares.
+//! - *Odd and even hours*: a cinema sells in its own hours alone, by its own clock. As a lease that
+//!   spares questions this is fine; as the only thing that keeps the two apart it is not, because
+//!   clocks drift and a sale may be in progress when the hour ends.
 //! - *A lock*: its holder sells; it ends when its holder is not heard of. The same holds of it.
 //! - *A look, then a write*: the nearest replica says what is left.
 //!
@@ -70,7 +74,8 @@ pub struct Sold {
     pub customers: u64,
     /// Customers whose seat another one has, too.
     pub oversold: u64,
-    /// Of the first seat that was sold more than once, all sales in the order of their acknowledgements.
+    /// Of the first seat that was sold more than once, all sales in the order of their
+    /// acknowledgements.
     pub twice: Vec<Sale>,
     /// How long the box office was open, in seconds.
     pub seconds: f64,
@@ -103,7 +108,8 @@ pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsErr
     let mut serial = 1;
     let opener = world.invite();
     let end = world.now() + show.lasts;
-    // Each is written once: a second try could come late, and put sold seats up for sale again, or free a lock that is held.
+    // Each is written once: a second try could come late, and put sold seats up for sale again, or
+    // free a lock that is held.
     for (key, value) in [(LOCK_KEY, 0), (SEATS_KEY, show.seats)] {
         loop {
             match open(&mut world, opener, nodes, (key, pack(serial, value)), end, &mut rng) {
@@ -119,7 +125,8 @@ pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsErr
     let opened = world.now();
     let mut agenda = Agenda::default();
     let mut sellers: Vec<Seller> = Vec::new();
-    // Hours keep the cinemas apart, and not the sellers of one: where nothing else does, each has one.
+    // Hours keep the cinemas apart, and not the sellers of one: where nothing else does, each has
+    // one.
     let each = if show.way == Way::HoursAlone { 1 } else { show.sellers };
     for number in 0..2 * each {
         let visitor = world.invite();
@@ -145,7 +152,8 @@ pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsErr
         serial += 1;
         let place = visitor - first;
         let was_paused = delayed[place].is_some();
-        let step = delayed[place].take().unwrap_or_else(|| sellers[place].next(world.now(), serial));
+        let step =
+            delayed[place].take().unwrap_or_else(|| sellers[place].next(world.now(), serial));
         if matches!(step, Next::Ask(..))
             && !was_paused
             && let Some(pause) = sellers[place].pause(&mut rng)

@@ -1,7 +1,7 @@
 //! What one seller does, step by step.
 //!
-//! A seller is a program of its own: it may stand still between any two steps (a collected heap, a swapped page, a phone call), and its
-//! clock runs as it likes. It knows only what it was told.
+//! A seller is a program of its own: it may stand still between any two steps (a collected heap, a
+//! swapped page, a phone call), and its clock runs as it likes. It knows only what it was told.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ pub struct Sale {
     pub cinema: u64,
     /// Which of all sellers.
     pub seller: usize,
-    /// When the seller learned how many seats are left, in milliseconds since the box office opened.
+    /// When the seller learned how many seats are left, in milliseconds since the box office
+    /// opened.
     pub looked_ms: f64,
     /// When the seller asked for the sale.
     pub asked_ms: f64,
@@ -72,7 +73,8 @@ pub(super) enum Next {
     Ask(Ask, ReadLevel),
 }
 
-/// So far apart are the cinemas' clocks at first, at most; and so much faster one may run, in parts in a thousand.
+/// So far apart are the cinemas' clocks at first, at most; and so much faster one may run, in parts
+/// in a thousand.
 const CLOCKS_APART: Duration = Duration::from_millis(20);
 const DRIFT_MAX: u64 = 10;
 
@@ -113,7 +115,8 @@ pub(super) struct Seller {
     seats: Option<(u64, [Time; 2])>,
     /// What the store last said of the lock, and since when it says so.
     lock: Option<(u64, Time)>,
-    /// The lock's value while it is this seller's, how often that was used, and until when it counts on it.
+    /// The lock's value while it is this seller's, how often that was used, and until when it
+    /// counts on it.
     mine: Option<(u64, u32, Time)>,
     /// The hour in which it looked at the seats.
     hour: u64,
@@ -121,7 +124,15 @@ pub(super) struct Seller {
 
 impl Seller {
     pub(super) fn new(way: Way, place: usize, rng: &mut Rng) -> Seller {
-        Seller { way, place, clock: Clock::drawn(rng), seats: None, lock: None, mine: None, hour: 0 }
+        Seller {
+            way,
+            place,
+            clock: Clock::drawn(rng),
+            seats: None,
+            lock: None,
+            mine: None,
+            hour: 0,
+        }
     }
 
     /// 1 or 2.
@@ -139,8 +150,9 @@ impl Seller {
         rng.span(Duration::from_micros(100), Duration::from_millis(3))
     }
 
-    /// How long the seller stands still between deciding on a request and sending it, if it does. That is the pause
-    /// that matters: the seller has checked its hour or its lock already, and may have lost it when the request leaves.
+    /// How long the seller stands still between deciding on a request and sending it, if it does.
+    /// That is the pause that matters: the seller has checked its hour or its lock already, and may
+    /// have lost it when the request leaves.
     pub(super) fn pause(&self, rng: &mut Rng) -> Option<Duration> {
         (rng.below(STILL_ONCE_IN) == 0).then(|| rng.span(Duration::ZERO, STILL_MAX))
     }
@@ -165,7 +177,8 @@ impl Seller {
             return step;
         }
         let Some((value, _)) = self.seats else {
-            let sees = if self.way == Way::WeakRead { ReadLevel::Local } else { ReadLevel::Linearizable };
+            let sees =
+                if self.way == Way::WeakRead { ReadLevel::Local } else { ReadLevel::Linearizable };
             return Next::Ask(Ask::Get { key: SEATS_KEY }, sees);
         };
         if number(value) == 0 {
@@ -207,15 +220,20 @@ impl Seller {
             }
             Some((value, _)) => {
                 let own = pack(serial, self.place as u64 + 1);
-                Next::Ask(Ask::Swap { key: LOCK_KEY, expected: value, value: own }, ReadLevel::Linearizable)
+                Next::Ask(
+                    Ask::Swap { key: LOCK_KEY, expected: value, value: own },
+                    ReadLevel::Linearizable,
+                )
             }
         })
     }
 
     /// An answer came, or none; a sale when it made one.
     pub(super) fn hear(&mut self, record: &Record, opened: Time) -> Option<Sale> {
-        let done =
-            matches!(record.ended, Ended::Said(Said { answer: Answer::Done | Answer::Swapped(Ok(())), .. }));
+        let done = matches!(
+            record.ended,
+            Ended::Said(Said { answer: Answer::Done | Answer::Swapped(Ok(())), .. })
+        );
         match record.ask {
             Ask::Get { key: LOCK_KEY } | Ask::Swap { key: LOCK_KEY, .. } if !done => {
                 let value = held(record);
@@ -242,7 +260,8 @@ impl Seller {
                 let (before, _) = self.seats?;
                 self.sold(before, value, record, opened)
             }
-            // Another seller was faster, and the store says what is there now; or the outcome is unknown, and the customer leaves.
+            // Another seller was faster, and the store says what is there now; or the outcome is
+            // unknown, and the customer leaves.
             _ => {
                 self.seats = held(record).map(|value| (value, [record.invoked, record.completed]));
                 None

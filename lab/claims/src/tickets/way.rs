@@ -52,11 +52,15 @@ impl Way {
     #[must_use]
     pub fn story(self) -> &'static str {
         match self {
-            Way::AskTheOther => "ask the other cinema before each sale: two replicas, and both must agree",
+            Way::AskTheOther => {
+                "ask the other cinema before each sale: two replicas, and both must agree"
+            }
             Way::ThirdParty => "a third party keeps the tickets: each sale is a compare-and-swap",
             Way::Hours => "take turns by odd and even hours, with compare-and-swap",
             Way::FencedLock => "a lock that expires, with compare-and-swap",
-            Way::HoursAlone => "take turns by drifting clocks, one seller each, without compare-and-swap",
+            Way::HoursAlone => {
+                "take turns by drifting clocks, one seller each, without compare-and-swap"
+            }
             Way::LockAlone => "a lock that expires, without compare-and-swap",
             Way::WeakRead => "read the nearest replica, then write the decremented count",
         }

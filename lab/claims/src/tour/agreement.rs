@@ -69,10 +69,17 @@ pub(super) struct Readers {
 }
 
 pub(super) fn read_one_log(seed: u64) -> Result<[Readers; 2]> {
-    let seen =
-        reads::run(MULTIPAXOS, "multipaxos", seed, reads::Weather::Rough, Duration::from_secs(2), &[])?;
+    let seen = reads::run(
+        MULTIPAXOS,
+        "multipaxos",
+        seed,
+        reads::Weather::Rough,
+        Duration::from_secs(2),
+        &[],
+    )?;
     let readers = |reading| {
-        let row = seen.rows.iter().find(|row| row.reading == reading).context("a level is missing")?;
+        let row =
+            seen.rows.iter().find(|row| row.reading == reading).context("a level is missing")?;
         anyhow::Ok(Readers {
             replicas_agree: seen.end.agree,
             writes: seen.writes,
@@ -119,7 +126,8 @@ pub(super) fn search_schedules(seed: u64) -> Result<[Schedule; 2]> {
 }
 
 pub(super) fn flp(runs: &[Schedule; 2]) -> Answer {
-    let setups = ["Paxos without random waits", "Paxos with random waits, and delays of at most 10 ms"];
+    let setups =
+        ["Paxos without random waits", "Paxos with random waits, and delays of at most 10 ms"];
     let describe = |run: &Schedule| match run {
         Schedule::Endless(lasso) => format!(
             "a search found a loop of {}, and ran it {} without a decision. {} of the {} processes kept \
@@ -130,11 +138,13 @@ pub(super) fn flp(runs: &[Schedule; 2]) -> Answer {
             lasso.inputs.len()
         ),
         Schedule::Duels(ways::Duel { patient: [all, endless], ballots, .. }) => {
-            let worst = ballots.map(|[_, worst]| format!(", after at most {}", counted(worst, "ballot")));
+            let worst =
+                ballots.map(|[_, worst]| format!(", after at most {}", counted(worst, "ballot")));
             format!("{} of {all} runs decided{}.", all - endless, worst.unwrap_or_default())
         }
     };
-    let sketch = |run: &Schedule| loop_diagram(run).map(|diagram| diagram.text()).unwrap_or_default();
+    let sketch =
+        |run: &Schedule| loop_diagram(run).map(|diagram| diagram.text()).unwrap_or_default();
     let frames = setups.iter().zip(runs).filter_map(|(setup, run)| {
         Some(page::frame(setup, "One lap of the endless loop.", &loop_diagram(run)?.svg()))
     });
@@ -156,14 +166,21 @@ fn loop_diagram(schedule: &Schedule) -> Option<Sequence> {
     for step in &lasso.cycle {
         // The search keeps a message as the text of a trace: `Prepare { slot: @1, ballot: b8n1 }`.
         let kind = step.message.split(' ').next().unwrap_or_default();
-        let round = step.message.split_once("ballot: b").and_then(|(_, ballot)| ballot.split('n').next());
+        let round =
+            step.message.split_once("ballot: b").and_then(|(_, ballot)| ballot.split('n').next());
         let label = round.map_or(kind.to_owned(), |round| format!("{kind}, ballot {round}"));
         let color = match kind {
             "Prepare" | "Promise" => Color::Blue,
             "Refused" => Color::Red,
             _ => Color::Purple,
         };
-        diagram.message(step.from as usize - 1, step.to as usize - 1, Delivery::Arrived, color, &label);
+        diagram.message(
+            step.from as usize - 1,
+            step.to as usize - 1,
+            Delivery::Arrived,
+            color,
+            &label,
+        );
     }
     Some(diagram)
 }

@@ -17,11 +17,19 @@ pub(super) fn partition(seed: u64) -> Result<[Row; 2]> {
     let run = |simulator: &dyn Simulator, reading| {
         cap::run(
             simulator,
-            &Trial { name: simulator.name(), seed, nodes: 5, set: &[], reading, networks: Networks::One },
+            &Trial {
+                name: simulator.name(),
+                seed,
+                nodes: 5,
+                set: &[],
+                reading,
+                networks: Networks::One,
+            },
         )
     };
     let rows = [run(RAFT, Reading::Linearizable)?, run(CAUSAL, Reading::Causal)?];
-    if let Some(problem) = rows.iter().find_map(|row| row.violation.as_ref().or(row.flaw.as_ref())) {
+    if let Some(problem) = rows.iter().find_map(|row| row.violation.as_ref().or(row.flaw.as_ref()))
+    {
         bail!("{problem}");
     }
     Ok(rows)
@@ -29,7 +37,8 @@ pub(super) fn partition(seed: u64) -> Result<[Row; 2]> {
 
 pub(super) fn cap(runs: &[Row; 2]) -> Answer {
     let share = |sides: &[OnSide]| {
-        let answered: u64 = sides.iter().map(|side| side.reads.answered + side.writes.answered).sum();
+        let answered: u64 =
+            sides.iter().map(|side| side.reads.answered + side.writes.answered).sum();
         let asked: u64 = sides.iter().map(|side| side.reads.asked + side.writes.asked).sum();
         command::cap::percent(answered as f64 / asked.max(1) as f64)
     };

@@ -1,4 +1,5 @@
-//! The stops that compare costs: Multi-Paxos against Raft on a bad network, and proof of work against spam.
+//! The stops that compare costs: Multi-Paxos against Raft on a bad network, and proof of work
+//! against spam.
 
 use anyhow::Result;
 use synod_chart::group_digits;
@@ -11,15 +12,19 @@ use crate::slots::{self, Comparison, Links};
 use crate::spam::{self, Outcome, SPAM_REQUESTS, Tactic, Trial, USER_REQUESTS};
 
 pub(super) fn disturb_the_network(seed: u64) -> Result<[Comparison; 3]> {
-    // Few messages are lost to both followers at once, so one run alone would depend too much on its luck.
+    // Few messages are lost to both followers at once, so one run alone would depend too much on
+    // its luck.
     let seeds = [0, 1, 2].map(|offset| seed.wrapping_add(offset));
     let compare = |links| slots::compare(links, BUSY, &seeds);
     Ok([compare(Links::Reordering)?, compare(Links::Lossy(0.05))?, compare(Links::Healthy)?])
 }
 
 pub(super) fn slots(runs: &[Comparison; 3]) -> Answer {
-    let setups =
-        ["Messages overtake each other", "5 % of the messages are lost", "All messages arrive in order"];
+    let setups = [
+        "Messages overtake each other",
+        "5 % of the messages are lost",
+        "All messages arrive in order",
+    ];
     let describe = |run: &Comparison| {
         format!(
             "{}. On average, a command took {} and {:.0} bytes under Multi-Paxos, and {} and {:.0} bytes \
@@ -57,7 +62,8 @@ pub(super) fn demand_stamps(seed: u64) -> Result<[Outcome; 3]> {
 }
 
 pub(super) fn spam(runs: &[Outcome; 3]) -> Answer {
-    let setups = ["Stamps, and the spammer pays", "Stamps, and the spammer guesses them", "No stamps"];
+    let setups =
+        ["Stamps, and the spammer pays", "Stamps, and the spammer guesses them", "No stamps"];
     let describe = |Outcome { user, spammer, server_hashes, .. }: &Outcome| {
         let spam = group_digits(&spammer.accepted.to_string());
         if user.hashes + spammer.hashes + server_hashes == 0 {
@@ -80,7 +86,11 @@ pub(super) fn spam(runs: &[Outcome; 3]) -> Answer {
     let checked = stamped.user.sent + stamped.spammer.sent;
     let hashes = [stamped.user.hashes / stamped.user.sent, stamped.server_hashes / checked];
     let cards = [
-        pictures::bars("Spam requests accepted", setups, runs.map(|run| run.spammer.accepted as f64)),
+        pictures::bars(
+            "Spam requests accepted",
+            setups,
+            runs.map(|run| run.spammer.accepted as f64),
+        ),
         pictures::bars(
             "Hashes for one stamp",
             ["To find it", "To check it"],

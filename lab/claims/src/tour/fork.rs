@@ -1,7 +1,8 @@
-//! The stop on the finality of proof of work: many races against an attacker, and the blocks of one race.
+//! The stop on the finality of proof of work: many races against an attacker, and the blocks of one
+//! race.
 //!
-//! A race only draws who finds each block. The race that is shown is then mined by two real replicas, and the tree is
-//! drawn from the blocks on the honest replica's disk.
+//! A race only draws who finds each block. The race that is shown is then mined by two real
+//! replicas, and the tree is drawn from the blocks on the honest replica's disk.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +67,8 @@ pub(super) fn race(seed: u64) -> Result<[Attacks; 2]> {
     Ok([attack(6, failed_attack)?, attack(1, successful_attack)?])
 }
 
-/// The miners of a race that the attacker lost although he found a block or two, until the shop delivered.
+/// The miners of a race that the attacker lost although he found a block or two, until the shop
+/// delivered.
 fn failed_attack(race: &Race) -> Option<&[Side]> {
     let mut honest = (0..race.found.len()).filter(|block| race.found[*block] == Side::Honest);
     let miners = &race.found[..=honest.nth(race.z as usize - 1)?];
@@ -79,7 +81,8 @@ fn successful_attack(race: &Race) -> Option<&[Side]> {
     (race.is_won && (3..=6).contains(&race.found.len())).then_some(&race.found)
 }
 
-/// Lets two replicas mine in this order without hearing each other, and then delivers all their blocks.
+/// Lets two replicas mine in this order without hearing each other, and then delivers all their
+/// blocks.
 fn mine(seed: u64, confirmations: u32, miners: &[Side]) -> Result<Fork> {
     // Gossip is so rare that each timeout of a replica is the discovery of a block.
     let mut recording = Recording::after::<PowFamily>(&format!(

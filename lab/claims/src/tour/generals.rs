@@ -1,8 +1,11 @@
-//! The stop on the Byzantine generals: all games with one traitor, and the messages of the hardest game.
+//! The stop on the Byzantine generals: all games with one traitor, and the messages of the hardest
+//! game.
 
 use anyhow::{Context as _, Result};
 use synod_chart::{Color, Delivery, Sequence};
-use synod_simulate::generals::{Algorithm, Game, General, Group, Message, Order, Outcome, Rules, Space};
+use synod_simulate::generals::{
+    Algorithm, Game, General, Group, Message, Order, Outcome, Rules, Space,
+};
 
 use super::answer::Answer;
 use super::pictures::{Drawn, answer_with_diagrams};
@@ -21,18 +24,23 @@ fn play(generals: usize, algorithm: Algorithm) -> Result<Drawn<Games>> {
     let rules = Rules::new(generals, 1, 1, algorithm)?;
     let space = Space::new(&rules);
     let mut game = Game::new(rules);
-    let games: Vec<_> = (0..).map_while(|number| space.plot(number)).map(|plot| game.record(plot)).collect();
+    let games: Vec<_> =
+        (0..).map_while(|number| space.plot(number)).map(|plot| game.record(plot)).collect();
     let lost = games.iter().filter(|(outcome, _)| is_lost(outcome)).count();
     let hardest = games.iter().max_by_key(|(outcome, messages)| difficulty(outcome, messages));
     let (outcome, messages) = hardest.context("there is no game")?;
-    Ok(Drawn { outcome: Games { played: games.len(), lost }, diagram: draw(&rules, outcome, messages) })
+    Ok(Drawn {
+        outcome: Games { played: games.len(), lost },
+        diagram: draw(&rules, outcome, messages),
+    })
 }
 
 fn is_lost(outcome: &Outcome) -> bool {
     !outcome.agrees() || !outcome.obeys()
 }
 
-/// Ranks the games for the diagram: a lost game first, then the most lies, then the plainest contradiction.
+/// Ranks the games for the diagram: a lost game first, then the most lies, then the plainest
+/// contradiction.
 fn difficulty(outcome: &Outcome, messages: &[Message]) -> impl Ord + use<> {
     let lies = messages.iter().filter(|message| message.is_lie).count();
     let orders: Vec<&Message> =
@@ -58,7 +66,9 @@ fn draw(rules: &Rules, outcome: &Outcome, messages: &[Message]) -> Sequence {
             (Algorithm::Oral, true) => order.to_string(),
             (Algorithm::Oral, false) => format!("C said {order}"),
             (Algorithm::Signed, true) => format!("{order}, signed by C"),
-            (Algorithm::Signed, false) => format!("{order}, signed by C and {}", name(message.from.place())),
+            (Algorithm::Signed, false) => {
+                format!("{order}, signed by C and {}", name(message.from.place()))
+            }
         };
         if message.is_lie {
             label += " (a lie)";
@@ -69,7 +79,10 @@ fn draw(rules: &Rules, outcome: &Outcome, messages: &[Message]) -> Sequence {
     for (place, decision) in outcome.decisions.iter().enumerate() {
         let Some(decision) = *decision else { continue };
         let heard = |order: Order| {
-            messages.iter().filter(|message| message.to.place() == place && message.order == order).count()
+            messages
+                .iter()
+                .filter(|message| message.to.place() == place && message.order == order)
+                .count()
         };
         let disobeys = outcome.order.is_some_and(|order| order != decision);
         let text = format!(
@@ -86,15 +99,23 @@ fn draw(rules: &Rules, outcome: &Outcome, messages: &[Message]) -> Sequence {
 
 fn note_traitors(diagram: &mut Sequence, traitors: Group) {
     for traitor in traitors.iter() {
-        diagram.note(traitor.place(), Color::Red, &format!("{} is the traitor", name(traitor.place())));
+        diagram.note(
+            traitor.place(),
+            Color::Red,
+            &format!("{} is the traitor", name(traitor.place())),
+        );
     }
 }
 
 pub(super) fn generals(runs: &[Drawn<Games>; 3]) -> Answer {
-    let setups =
-        ["Four generals", "Three generals who sign their messages", "Three generals without signatures"];
-    let describe =
-        |Games { played, lost }: &Games| format!("the traitor won {lost} of all {played} possible games.");
+    let setups = [
+        "Four generals",
+        "Three generals who sign their messages",
+        "Three generals without signatures",
+    ];
+    let describe = |Games { played, lost }: &Games| {
+        format!("the traitor won {lost} of all {played} possible games.")
+    };
     let caption = "Each diagram shows one of the games. C is the commander, L1 to L3 are lieutenants, and \
                    the traitor's messages are red. For each loyal lieutenant, count the arrows that reach \
                    him: does the truth have a majority?";

@@ -1,4 +1,5 @@
-//! A history as a stop shows it: in textbook notation and as a picture, with the offending reads marked.
+//! A history as a stop shows it: in textbook notation and as a picture, with the offending reads
+//! marked.
 
 use std::fmt::Write as _;
 
@@ -47,7 +48,9 @@ impl Judged {
             None => Vec::new(),
             // Convergence is about the end only, where the final reads contradict each other.
             Some(Level::Eventual) => (0..CLIENTS.len())
-                .filter_map(|client| steps.iter().rposition(|step| step.client == client && !step.is_write))
+                .filter_map(|client| {
+                    steps.iter().rposition(|step| step.client == client && !step.is_write)
+                })
                 .collect(),
             Some(level) => vec![first_offender(&steps, *level)?],
         };
@@ -96,7 +99,8 @@ impl Judged {
     }
 }
 
-/// The position of the operation with which the history first breaks a level. The whole history must break it.
+/// The position of the operation with which the history first breaks a level. The whole history
+/// must break it.
 fn first_offender(steps: &[Step], level: Level) -> Result<usize> {
     let last = steps.len() - 1;
     for position in 0..last {
@@ -123,8 +127,12 @@ fn notation(steps: &[Step], marked: &[usize], remark: &str) -> String {
             line += &if line.is_empty() { format!("{name}: ") } else { " -> ".to_owned() };
             let operation = step.notation();
             if marked.contains(&position) {
-                pointer =
-                    format!("{:indent$}{} {remark}\n", "#", "^".repeat(operation.len()), indent = line.len());
+                pointer = format!(
+                    "{:indent$}{} {remark}\n",
+                    "#",
+                    "^".repeat(operation.len()),
+                    indent = line.len()
+                );
             }
             line += &operation;
         }

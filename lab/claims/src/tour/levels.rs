@@ -1,4 +1,5 @@
-//! The stops on the four consistency levels: a few operations each, on a store with a lagging replica.
+//! The stops on the four consistency levels: a few operations each, on a store with a lagging
+//! replica.
 
 use std::time::Duration;
 
@@ -63,7 +64,11 @@ pub(super) fn sequential(runs: &[Judged; 2]) -> Answer {
         format!("{sequential}, {conjunction} {}", verdict(run, Level::Linearizable, "linearizable"))
     };
     let remark = |run: &Judged| {
-        if holds(run, Level::Sequential) { "is stale, but fits one order" } else { "fits no single order" }
+        if holds(run, Level::Sequential) {
+            "is stale, but fits one order"
+        } else {
+            "fits no single order"
+        }
     };
     let is_yes = holds(&runs[0], Level::Sequential) && runs[0].has_offender();
     answer(is_yes, setups, runs, in_words, remark)
@@ -113,7 +118,13 @@ pub(super) fn write_on_both_sides(seed: u64) -> Result<[Judged; 2]> {
 pub(super) fn eventual(runs: &[Judged; 2]) -> Answer {
     let setups = ["A second after the partition has healed", "While the partition lasts"];
     let in_words = |run: &Judged| verdict(run, Level::Eventual, "converged");
-    answer(holds(&runs[0], Level::Eventual), setups, runs, in_words, |_| "contradicts the other side")
+    answer(
+        holds(&runs[0], Level::Eventual),
+        setups,
+        runs,
+        in_words,
+        |_| "contradicts the other side",
+    )
 }
 
 fn holds(run: &Judged, level: Level) -> bool {
@@ -137,7 +148,8 @@ fn answer(
     in_words: fn(&Judged) -> String,
     remark: fn(&Judged) -> &'static str,
 ) -> Answer {
-    let describe = |run: &Judged| format!("{}. The checker's verdict: {}.", last_reads(run), in_words(run));
+    let describe =
+        |run: &Judged| format!("{}. The checker's verdict: {}.", last_reads(run), in_words(run));
     let cards = setups.iter().zip(runs).map(|(setup, run)| {
         let subtitle = if run.has_offender() {
             format!("Red: this read {}.", remark(run))
@@ -160,7 +172,8 @@ fn answer(
 /// The one or two reads with which a history ends.
 fn last_reads(run: &Judged) -> String {
     let describe = |Step { client, key, value, ms: [start, end], .. }: &Step| {
-        let wait = if end > start { format!(" after waiting {} ms", end - start) } else { String::new() };
+        let wait =
+            if end > start { format!(" after waiting {} ms", end - start) } else { String::new() };
         format!("{} read {key}={value}{wait}", CLIENTS[*client])
     };
     let last = &run.steps[run.steps.len().saturating_sub(2)..];

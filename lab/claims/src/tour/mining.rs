@@ -39,8 +39,11 @@ pub(super) fn fill_blocks(seed: u64) -> Result<[Capacity; 2]> {
 /// One miner gets more transactions than a block holds.
 fn mine(seed: u64, spacing: Duration) -> Result<Capacity> {
     let miner = NodeId(1);
-    let options =
-        Options { block_bytes_max: BLOCK_BYTES, retarget_blocks: 2016, ..Options::drawn(spacing, spacing) };
+    let options = Options {
+        block_bytes_max: BLOCK_BYTES,
+        retarget_blocks: 2016,
+        ..Options::drawn(spacing, spacing)
+    };
     let mut cluster = Cluster::<Pow>::new(options, Members::of([miner]), seed, u64::MAX);
     cluster.start(miner);
     for _ in 0..BLOCK_BYTES / PAYLOAD.len() {
@@ -61,9 +64,14 @@ fn mine(seed: u64, spacing: Duration) -> Result<Capacity> {
                 .max_by_key(|block| block.bytes())
                 .context("no block is kept")?;
             // Rounded as it is printed, so that a reader can repeat the division.
-            let seconds =
-                (cluster.now.since(Time::ZERO).as_secs_f64() / height as f64 * 100.0).round() / 100.0;
-            return Ok(Capacity { transactions: fullest.batch.len(), bytes: fullest.bytes(), seconds });
+            let seconds = (cluster.now.since(Time::ZERO).as_secs_f64() / height as f64 * 100.0)
+                .round()
+                / 100.0;
+            return Ok(Capacity {
+                transactions: fullest.batch.len(),
+                bytes: fullest.bytes(),
+                seconds,
+            });
         }
         cluster.now = replica.deadline().context("the miner is idle")?.max(cluster.now);
         cluster.with(miner, |replica, now| replica.tick(now));
@@ -86,6 +94,10 @@ pub(super) fn throughput(runs: &[Capacity; 2]) -> Answer {
         reply: yes_or_no(runs[0].per_second() >= 100.0),
         findings: findings(setups, runs, describe),
         sketch_key: "",
-        picture: bar_figure("Transactions a second", setups, runs.each_ref().map(Capacity::per_second)),
+        picture: bar_figure(
+            "Transactions a second",
+            setups,
+            runs.each_ref().map(Capacity::per_second),
+        ),
     }
 }

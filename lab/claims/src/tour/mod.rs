@@ -1,9 +1,10 @@
-//! `synod tour`: the subject in short stops. Each asks a question, and answers it from runs of the shipped code.
+//! `synod tour`: the subject in short stops. Each asks a question, and answers it from runs of the
+//! shipped code.
 //!
-//! `stops` lists them. An experiment returns the outcomes of a few runs, the last of which is a control that should
-//! end differently. A second function words the outcomes as an `Answer`, and sees nothing else.
-//! Diagrams are drawn from the messages that a `recording` has captured.
-//! `terms` finds the stops that a reader asks for.
+//! `stops` lists them. An experiment returns the outcomes of a few runs, the last of which is a
+//! control that should end differently. A second function words the outcomes as an `Answer`, and
+//! sees nothing else. Diagrams are drawn from the messages that a `recording` has captured. `terms`
+//! finds the stops that a reader asks for.
 
 mod agreement;
 mod answer;
@@ -62,7 +63,10 @@ pub struct Options {
 pub fn run(options: &Options) -> ExitCode {
     let Err(error) = tour(options) else { return ExitCode::SUCCESS };
     progress::clear();
-    if error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe) {
+    if error
+        .downcast_ref::<io::Error>()
+        .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+    {
         return ExitCode::SUCCESS;
     }
     eprintln!("synod tour: {error:#}");
@@ -113,7 +117,8 @@ fn choose(topics: &[String]) -> anyhow::Result<Vec<&'static Stop>> {
     Ok(stops)
 }
 
-/// The error for an unknown topic. `whole` is all topics together, which may be one misspelled term.
+/// The error for an unknown topic. `whole` is all topics together, which may be one misspelled
+/// term.
 fn unknown(topic: &str, whole: &str) -> String {
     let hint = if topic.parse::<u64>().is_ok() {
         format!("The stops are numbered 1 to {}.", STOPS.len())

@@ -19,7 +19,8 @@ pub(super) fn topics() -> String {
     for stop in STOPS {
         let name = format!("  {:>2}  {:<14}", stop.number(), stop.topic);
         out.push('\n');
-        out += text::hanging(&name, &format!("{} ({})", stop.title, stop.chinese), text::COLUMNS).trim_end();
+        out += text::hanging(&name, &format!("{} ({})", stop.title, stop.chinese), text::COLUMNS)
+            .trim_end();
     }
     out
 }
@@ -57,7 +58,12 @@ pub(super) fn answer(stop: &Stop, answer: &Answer) -> String {
 }
 
 /// The page. `playground` is the address of a playground that needs no server, if there is one.
-pub(super) fn page(stops: &[&Stop], answers: &[Answer], seed: u64, playground: Option<&str>) -> String {
+pub(super) fn page(
+    stops: &[&Stop],
+    answers: &[Answer],
+    seed: u64,
+    playground: Option<&str>,
+) -> String {
     const TITLE: &str = "A tour of consistency and consensus";
     let mut body = format!(
         "<h1>{TITLE}</h1><p>Each stop asks one question. The answer and its pictures come from simulated \
@@ -76,7 +82,12 @@ pub(super) fn page(stops: &[&Stop], answers: &[Answer], seed: u64, playground: O
         }
     );
     let link = |stop: &&Stop| {
-        format!("<li value=\"{}\"><a href=\"#{}\">{}</a></li>", stop.number(), stop.topic, escape(stop.title))
+        format!(
+            "<li value=\"{}\"><a href=\"#{}\">{}</a></li>",
+            stop.number(),
+            stop.topic,
+            escape(stop.title)
+        )
     };
     let _ = write!(
         body,
@@ -89,7 +100,8 @@ pub(super) fn page(stops: &[&Stop], answers: &[Answer], seed: u64, playground: O
 
 fn section(stop: &Stop, answer: &Answer, playground: Option<&str>) -> String {
     let [title, background, question, why, deeper, reply] =
-        [stop.title, stop.background, stop.question, stop.why, stop.deeper, &answer.reply].map(escape);
+        [stop.title, stop.background, stop.question, stop.why, stop.deeper, &answer.reply]
+            .map(escape);
     let Stop { topic, chinese, lesson, .. } = stop;
     let mut out = format!(
         "<section class=\"stop\" id=\"{topic}\"><h2>{}. {title} <small lang=\"zh-Hans\">{chinese}</small></h2>\
@@ -97,11 +109,15 @@ fn section(stop: &Stop, answer: &Answer, playground: Option<&str>) -> String {
         stop.number()
     );
     for finding in &answer.findings {
-        let _ = write!(out, "<li><i>{}:</i> {}</li>", escape(finding.setup), escape(&finding.outcome));
+        let _ =
+            write!(out, "<li><i>{}:</i> {}</li>", escape(finding.setup), escape(&finding.outcome));
     }
     let address = escape(playground.unwrap_or(LOCAL_PLAYGROUND));
-    let command =
-        if playground.is_none() { format!(" with <code>synod play {lesson}</code>") } else { String::new() };
+    let command = if playground.is_none() {
+        format!(" with <code>synod play {lesson}</code>")
+    } else {
+        String::new()
+    };
     format!(
         "{out}</ul>{}<p><b>Why:</b> {why}</p><p><a href=\"{address}#lesson={lesson}\">Play the \
          lesson</a>{command}<br>See more with <code>{deeper}</code></p></section>",

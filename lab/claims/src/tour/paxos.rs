@@ -1,4 +1,5 @@
-//! The stops on Paxos: the three properties of consensus, the purpose of the first phase, and the stable leader.
+//! The stops on Paxos: the three properties of consensus, the purpose of the first phase, and the
+//! stable leader.
 
 use anyhow::{Context as _, Result};
 use synod_chart::{Axis, Chart, Color, page};
@@ -16,7 +17,9 @@ const PROPOSALS: [&str; 2] = ["tea", "coffee"];
 pub(super) fn propose_two_values(seed: u64) -> Result<[Ending; 2]> {
     let [one, other] = PROPOSALS;
     let run = |crashes| {
-        let script = format!("cluster 5 seed={seed}; {crashes}; submit n1 {one}; submit n2 {other}; run 10s");
+        let script = format!(
+            "cluster 5 seed={seed}; {crashes}; submit n1 {one}; submit n2 {other}; run 10s"
+        );
         Recording::after::<PaxosFamily>(&script)?.ending()
     };
     Ok([run("crash n4; crash n5")?, run("crash n3; crash n4; crash n5")?])
@@ -51,9 +54,12 @@ pub(super) fn properties(runs: &[Ending; 2]) -> Answer {
             values.dedup();
             format!("{count} of the {running} running replicas decided on {}", values.join(" or "))
         };
-        format!("{decided}. Termination {termination}, agreement {agreement}, and validity {validity}.")
+        format!(
+            "{decided}. Termination {termination}, agreement {agreement}, and validity {validity}."
+        )
     };
-    let cards = setups.iter().zip(runs).map(|(setup, run)| page::card(setup, "", &decision_chart(run)));
+    let cards =
+        setups.iter().zip(runs).map(|(setup, run)| page::card(setup, "", &decision_chart(run)));
     Answer {
         reply: yes_or_no(verdicts(&runs[0]) == [true; 3]),
         findings: findings(setups, runs, describe),
@@ -68,7 +74,8 @@ pub(super) fn properties(runs: &[Ending; 2]) -> Answer {
 
 fn decision_chart(run: &Ending) -> Chart {
     let y = Axis::rows(run.logs.iter().map(|(id, _)| format!("{id:?}")));
-    let mut chart = Chart::new("decisions", pictures::size(run.logs.len()), Axis::linear(0.0..2.0), y);
+    let mut chart =
+        Chart::new("decisions", pictures::size(run.logs.len()), Axis::linear(0.0..2.0), y);
     for (row, (_, log)) in run.logs.iter().enumerate() {
         let top = row as f64;
         let (color, decision) = match log.first() {
@@ -98,7 +105,8 @@ pub(super) fn propose_after_a_crash(seed: u64) -> Result<[Drawn<SecondProposal>;
     Ok([interrupt_a_proposer(seed, "heal")?, interrupt_a_proposer(seed, "cut n3 -> n2")?])
 }
 
-/// n3 proposes tea and crashes in its second phase; then n1 proposes coffee. `before_accept` may cut a further link.
+/// n3 proposes tea and crashes in its second phase; then n1 proposes coffee. `before_accept` may
+/// cut a further link.
 fn interrupt_a_proposer(seed: u64, before_accept: &str) -> Result<Drawn<SecondProposal>> {
     let [first, second] = PROPOSALS;
     let mut recording = Recording::after::<PaxosFamily>(&format!("cluster 3 seed={seed}; settle"))?;
@@ -115,7 +123,9 @@ fn interrupt_a_proposer(seed: u64, before_accept: &str) -> Result<Drawn<SecondPr
     recording.run_and_settle(&format!("submit n1 {second}"))?;
 
     let reported = recording.events.iter().find_map(|event| match event.message()? {
-        paxos::Message::Promise { accepted: Some(proposal), .. } => Some(paxos_words(&proposal.value)),
+        paxos::Message::Promise { accepted: Some(proposal), .. } => {
+            Some(paxos_words(&proposal.value))
+        }
         _ => None,
     });
     let outcome = SecondProposal { reported, ending: recording.ending()? };
@@ -130,13 +140,18 @@ fn label_first_slot(event: &Event<paxos::Message>) -> Label {
         return Some((Color::Teal, format!("n1 learns that {command} is chosen")));
     }
     Some(match event.message()? {
-        Prepare { slot: FIRST, ballot } => (Color::Blue, format!("Prepare ballot {}", ballot.round)),
+        Prepare { slot: FIRST, ballot } => {
+            (Color::Blue, format!("Prepare ballot {}", ballot.round))
+        }
         Promise { slot: FIRST, accepted: None, .. } => {
             (Color::Blue, "Promise: I have accepted nothing".to_owned())
         }
         Promise { slot: FIRST, accepted: Some(earlier), .. } => {
             let value = paxos_words(&earlier.value);
-            (Color::Amber, format!("Promise: I accepted {value} in ballot {}", earlier.ballot.round))
+            (
+                Color::Amber,
+                format!("Promise: I accepted {value} in ballot {}", earlier.ballot.round),
+            )
         }
         Accept { slot: FIRST, ballot, value } => {
             (Color::Purple, format!("Accept {} in ballot {}", paxos_words(value), ballot.round))
@@ -148,7 +163,8 @@ fn label_first_slot(event: &Event<paxos::Message>) -> Label {
 
 pub(super) fn first_phase(runs: &[Drawn<SecondProposal>; 2]) -> Answer {
     let setups = ["n2 has accepted tea", "The Accept for tea reached nobody"];
-    let chosen = |run: &SecondProposal| run.ending.common_log().and_then(<[String]>::first).cloned();
+    let chosen =
+        |run: &SecondProposal| run.ending.common_log().and_then(<[String]>::first).cloned();
     let describe = |run: &SecondProposal| {
         format!(
             "n2's promise reported {}, and {} was chosen.",
@@ -173,7 +189,10 @@ pub(super) fn decide_twice(seed: u64) -> Result<[Drawn<DecisionCost>; 2]> {
     let mut with_leader = Recording::after::<MultiPaxosFamily>(&script)?;
     with_leader.run_and_settle("timeout n1")?;
     let without_leader = Recording::after::<PaxosFamily>(&script)?;
-    Ok([count_messages(with_leader, label_multipaxos)?, count_messages(without_leader, label_paxos)?])
+    Ok([
+        count_messages(with_leader, label_multipaxos)?,
+        count_messages(without_leader, label_paxos)?,
+    ])
 }
 
 fn count_messages<P: Described>(
@@ -187,7 +206,8 @@ fn count_messages<P: Described>(
         recording.run_and_settle(&format!("submit n1 {value}"))?;
         messages = recording.events[before..].iter().filter_map(Event::message).count();
     }
-    let syncs = one_at_a_time(P::NAME, 3).with_context(|| format!("{} did not commit", P::NAME))?.syncs;
+    let syncs =
+        one_at_a_time(P::NAME, 3).with_context(|| format!("{} did not commit", P::NAME))?.syncs;
     Ok(Drawn { outcome: DecisionCost { messages, syncs }, diagram: recording.diagram(label)? })
 }
 

@@ -1,4 +1,5 @@
-//! The stop on PBFT: its three phases with an honest primary, with a primary that lies, and with too few replicas.
+//! The stop on PBFT: its three phases with an honest primary, with a primary that lies, and with
+//! too few replicas.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +46,8 @@ fn request(mut recording: Recording<Pbft>) -> Result<Recording<Pbft>> {
     Ok(recording)
 }
 
-/// The first run, from this seed on, in which the primary gives the first sequence number to different requests.
+/// The first run, from this seed on, in which the primary gives the first sequence number to
+/// different requests.
 fn equivocate(seed: u64) -> Result<Recording<Pbft>> {
     for attempt in 0..SEEDS_TO_TRY {
         let mut recording = start(seed.wrapping_add(attempt))?;
@@ -88,7 +90,9 @@ fn finish(mut recording: Recording<Pbft>) -> Result<Drawn<Outcome>> {
     let ending = recording.ending()?;
     for (replica, log) in &ending.logs {
         match log.first() {
-            Some(command) => recording.note(*replica, Color::Teal, &format!("applies {command} first")),
+            Some(command) => {
+                recording.note(*replica, Color::Teal, &format!("applies {command} first"))
+            }
             None => recording.note(*replica, Color::Gray, "applies nothing"),
         }
     }
@@ -136,7 +140,9 @@ fn label_view_change(event: &Event<Sealed>) -> Label {
         Message::ViewChange(change) if change.view == View(1) => {
             (Color::Gray, "ViewChange: replace n1".to_owned())
         }
-        Message::NewView(new) if new.view == View(1) => (Color::Gray, "NewView: I am the primary".to_owned()),
+        Message::NewView(new) if new.view == View(1) => {
+            (Color::Gray, "NewView: I am the primary".to_owned())
+        }
         Message::PrePrepare { view: View(1), at: FIRST, proposal } => {
             (Color::Amber, format!("PrePrepare {}; all phases run again", proposal_words(proposal)))
         }

@@ -4,7 +4,8 @@ use synod_chart::{Axis, Chart, Color, Sequence, group_digits, page};
 
 use super::answer::{Answer, sketched_findings, yes_or_no};
 
-/// The width of a picture in pixels. A phone shows it at this size, and a laptop shows three side by side.
+/// The width of a picture in pixels. A phone shows it at this size, and a laptop shows three side
+/// by side.
 const WIDTH: u32 = 340;
 
 /// The size of a chart with named rows.
@@ -24,7 +25,8 @@ pub(super) fn cards(
 /// A card with a bar for each name. The name and the value stand above the bar.
 pub(super) fn bars<const N: usize>(title: &str, names: [&str; N], values: [f64; N]) -> String {
     let most = values.into_iter().fold(f64::MIN_POSITIVE, f64::max);
-    let mut chart = Chart::new(title, size(N), Axis::linear(0.0..most), Axis::linear(N as f64..0.0));
+    let mut chart =
+        Chart::new(title, size(N), Axis::linear(0.0..most), Axis::linear(N as f64..0.0));
     for (row, (name, value)) in names.into_iter().zip(values).enumerate() {
         let top = row as f64;
         let digits = if value < 100.0 { 1 } else { 0 };
@@ -36,7 +38,11 @@ pub(super) fn bars<const N: usize>(title: &str, names: [&str; N], values: [f64; 
 }
 
 /// A figure with one card of [`bars`].
-pub(super) fn bar_figure<const N: usize>(title: &str, names: [&str; N], values: [f64; N]) -> String {
+pub(super) fn bar_figure<const N: usize>(
+    title: &str,
+    names: [&str; N],
+    values: [f64; N],
+) -> String {
     cards([bars(title, names, values)], "", &[])
 }
 
@@ -46,7 +52,8 @@ pub(super) struct Drawn<T> {
     pub(super) diagram: Sequence,
 }
 
-/// The answer of a stop that shows a sequence diagram for each run. The caption says what to look at.
+/// The answer of a stop that shows a sequence diagram for each run. The caption says what to look
+/// at.
 pub(super) fn answer_with_diagrams<T, const N: usize>(
     is_yes: bool,
     setups: [&'static str; N],
@@ -54,14 +61,20 @@ pub(super) fn answer_with_diagrams<T, const N: usize>(
     describe: impl Fn(&T) -> String,
     caption: &str,
 ) -> Answer {
-    let frames = setups.iter().zip(runs).map(|(setup, run)| page::frame(setup, "", &run.diagram.svg()));
+    let frames =
+        setups.iter().zip(runs).map(|(setup, run)| page::frame(setup, "", &run.diagram.svg()));
     let caption = format!(
         "{caption} (Time runs downward. A dot is a sender, an arrowhead a receiver, and a cross a lost \
          message.)"
     );
     Answer {
         reply: yes_or_no(is_yes),
-        findings: sketched_findings(setups, runs, |run| describe(&run.outcome), |run| run.diagram.text()),
+        findings: sketched_findings(
+            setups,
+            runs,
+            |run| describe(&run.outcome),
+            |run| run.diagram.text(),
+        ),
         sketch_key: "Time runs downward. o sends, < and > receive, x is a lost message.",
         picture: cards(frames, &caption, &[]),
     }

@@ -12,10 +12,12 @@ use super::answer::{Answer, counted};
 use super::pictures::{Drawn, answer_with_diagrams};
 use super::recording::{Ending, Event, Label, Recording, value_words};
 
-/// Lets the election timeouts of n2 and n3 expire while both are paused, so that the script picks who notices first.
+/// Lets the election timeouts of n2 and n3 expire while both are paused, so that the script picks
+/// who notices first.
 const EXPIRE_TIMEOUTS: &str = "heal; pause n2; pause n3; tick 3s; resume n2; resume n3";
 
-/// A Raft cluster that n1 leads. It runs without pre-votes, as in the paper, which halves the arrows of an election.
+/// A Raft cluster that n1 leads. It runs without pre-votes, as in the paper, which halves the
+/// arrows of an election.
 fn raft_cluster(seed: u64, options: &str) -> Result<Recording<Raft>> {
     Recording::after::<RaftFamily>(&format!(
         "cluster 3 seed={seed} pre_vote=off {options}; timeout n1; settle"
@@ -23,8 +25,9 @@ fn raft_cluster(seed: u64, options: &str) -> Result<Recording<Raft>> {
 }
 
 pub(super) fn elect_a_lagging_replica(seed: u64) -> Result<[Drawn<Ending>; 2]> {
-    let multipaxos =
-        Recording::after::<MultiPaxosFamily>(&format!("cluster 3 seed={seed}; timeout n1; settle"))?;
+    let multipaxos = Recording::after::<MultiPaxosFamily>(&format!(
+        "cluster 3 seed={seed}; timeout n1; settle"
+    ))?;
     Ok([elect(raft_cluster(seed, "")?, label_election)?, elect(multipaxos, label_takeover)?])
 }
 
@@ -42,7 +45,9 @@ fn elect<P: Described>(
         }
     }
     // The diagram ends with the election. What follows is the subject of the next stop.
-    if let Some(elected) = recording.events.iter().position(|event| matches!(event, Event::Elected { .. })) {
+    if let Some(elected) =
+        recording.events.iter().position(|event| matches!(event, Event::Elected { .. }))
+    {
         recording.events.truncate(elected + 1);
     }
     Ok(Drawn { outcome: recording.ending()?, diagram: recording.diagram(label)? })
@@ -67,9 +72,10 @@ fn label_election(event: &Event<Message>) -> Label {
             format!("AppendEntries: {} is entry {}", entry_words(entries), previous.index.0 + 1),
         ),
         Message::Appended { .. } => (Color::Purple, "stored".to_owned()),
-        Message::RequestVote { term, last, .. } => {
-            (Color::Blue, format!("RequestVote, term {}: my log ends at entry {}", term.0, last.index.0))
-        }
+        Message::RequestVote { term, last, .. } => (
+            Color::Blue,
+            format!("RequestVote, term {}: my log ends at entry {}", term.0, last.index.0),
+        ),
         Message::Vote { granted: true, .. } => (Color::Teal, "vote granted".to_owned()),
         Message::Vote { granted: false, .. } => (Color::Red, "vote refused".to_owned()),
         _ => return None,
@@ -88,8 +94,9 @@ fn label_takeover(event: &Event<multipaxos::Message>) -> Label {
         Prepare { ballot, .. } => (Color::Blue, format!("Prepare ballot {}", ballot.round)),
         Promise { accepted, .. } if accepted.is_empty() => (Color::Teal, "Promise".to_owned()),
         Promise { accepted, .. } => {
-            let slots =
-                accepted.iter().map(|slot| format!("slot {} holds {}", slot.at.0, value_words(&slot.value)));
+            let slots = accepted
+                .iter()
+                .map(|slot| format!("slot {} holds {}", slot.at.0, value_words(&slot.value)));
             (Color::Amber, format!("Promise: {}", slots.collect::<Vec<_>>().join(", ")))
         }
         _ => return None,
@@ -137,7 +144,10 @@ pub(super) fn replace_the_leader(seed: u64) -> Result<[Drawn<Ending>; 2]> {
         // The next timeout of the leader n2 is its heartbeat, by which it finds out what n1 lacks.
         recording.run_and_settle("restart n1; timeout n2")?;
         note_log(&mut recording, NodeId(1))?;
-        anyhow::Ok(Drawn { outcome: recording.ending()?, diagram: recording.diagram(label_replication)? })
+        anyhow::Ok(Drawn {
+            outcome: recording.ending()?,
+            diagram: recording.diagram(label_replication)?,
+        })
     };
     Ok([run("n1 / n2 n3")?, run("n1 n2 / n3")?])
 }
@@ -158,16 +168,21 @@ fn label_replication(event: &Event<Message>) -> Label {
             Color::Purple,
             format!("AppendEntries [{}] after entry {}", entry_words(entries), previous.index.0),
         ),
-        Message::Appended { matched, .. } => (Color::Blue, format!("stored up to entry {}", matched.0)),
-        Message::Rejected { probe, .. } => (Color::Red, format!("rejected: no such entry {}", probe.0)),
+        Message::Appended { matched, .. } => {
+            (Color::Blue, format!("stored up to entry {}", matched.0))
+        }
+        Message::Rejected { probe, .. } => {
+            (Color::Red, format!("rejected: no such entry {}", probe.0))
+        }
         _ => return None,
     })
 }
 
 pub(super) fn replication(runs: &[Drawn<Ending>; 2]) -> Answer {
     let setups = ["Only n1 has stored x", "n1 and n2, a majority, have stored x"];
-    let describe =
-        |run: &Ending| format!("in the end, {} of {} replicas had applied x.", holders(run), run.logs.len());
+    let describe = |run: &Ending| {
+        format!("in the end, {} of {} replicas had applied x.", holders(run), run.logs.len())
+    };
     let caption = "Compare n1's log before its crash and at the end. Where a majority has x, also follow \
                    the red rejection: n3 lacks an entry, so the leader steps back by one entry and sends \
                    again.";
@@ -202,27 +217,42 @@ pub(super) fn miss_many_entries(seed: u64) -> Result<[Drawn<CatchUp>; 2]> {
         recording.note(NodeId(3), Color::Gray, "restarts");
         recording.run_and_settle("restart n3; timeout n1")?;
         let applied = recording.replica(NodeId(3))?.machine().applied.len();
-        recording.note(NodeId(3), Color::Teal, &format!("has applied {}", counted(applied, "command")));
-        let is_snapshot =
-            |event: &Event<Message>| matches!(event, Event::Packet { packet: Packet::Chunk(_), .. });
-        let outcome =
-            CatchUp { written, kept, got_snapshot: recording.events.iter().any(is_snapshot), applied };
+        recording.note(
+            NodeId(3),
+            Color::Teal,
+            &format!("has applied {}", counted(applied, "command")),
+        );
+        let is_snapshot = |event: &Event<Message>| {
+            matches!(event, Event::Packet { packet: Packet::Chunk(_), .. })
+        };
+        let outcome = CatchUp {
+            written,
+            kept,
+            got_snapshot: recording.events.iter().any(is_snapshot),
+            applied,
+        };
         anyhow::Ok(Drawn { outcome, diagram: recording.diagram(label_catch_up)? })
     };
-    // The small limit on memory makes the leader drop entries after a few commands, instead of after megabytes.
+    // The small limit on memory makes the leader drop entries after a few commands, instead of
+    // after megabytes.
     Ok([run("snapshot-every=5 log_bytes_max=300")?, run("")?])
 }
 
 fn label_catch_up(event: &Event<Message>) -> Label {
     if let Event::Packet { packet: Packet::Chunk(chunk), .. } = event {
-        return Some((Color::Amber, format!("InstallSnapshot: the state after entry {}", chunk.at.0)));
+        return Some((
+            Color::Amber,
+            format!("InstallSnapshot: the state after entry {}", chunk.at.0),
+        ));
     }
     Some(match event.message()? {
         Message::Append { previous, entries, .. } => {
             let last = previous.index.0 + entries.len() as u64;
             (Color::Purple, format!("AppendEntries: entries {} to {last}", previous.index.0 + 1))
         }
-        Message::Appended { matched, .. } => (Color::Blue, format!("stored up to entry {}", matched.0)),
+        Message::Appended { matched, .. } => {
+            (Color::Blue, format!("stored up to entry {}", matched.0))
+        }
         _ => return None,
     })
 }
@@ -242,5 +272,11 @@ pub(super) fn compaction(runs: &[Drawn<CatchUp>; 2]) -> Answer {
     let caption = "Look at which entries n1 still keeps, and at the first thing that it sends to n3. \
                    Heartbeats and the messages during n3's absence are left out.";
     let run = &runs[0].outcome;
-    answer_with_diagrams(run.got_snapshot && run.applied == MISSED.len(), setups, runs, describe, caption)
+    answer_with_diagrams(
+        run.got_snapshot && run.applied == MISSED.len(),
+        setups,
+        runs,
+        describe,
+        caption,
+    )
 }

@@ -1,4 +1,5 @@
-//! A [scripted](synod_sim::script) cluster that records its messages, so that a stop can draw what really happened.
+//! A [scripted](synod_sim::script) cluster that records its messages, so that a stop can draw what
+//! really happened.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use synod_sim::Tally;
 use synod_sim::family::Family;
 use synod_sim::script::{Cluster, Runner};
 
-/// The tour's scripts settle within a few rounds, so a script that needs more than these never will.
+/// The tour's scripts settle within a few rounds, so a script that needs more than these never
+/// will.
 const SETTLE_ROUNDS: usize = 1000;
 
 /// Something that happened during a recording.
@@ -82,7 +84,8 @@ impl<P: Described> Recording<P> {
 
     pub(super) fn replica(&self, id: NodeId) -> Result<&Replica<P, Tally>> {
         let node = self.cluster()?.nodes.get(&id);
-        node.and_then(|node| node.replica.as_ref()).with_context(|| format!("{id:?} is not running"))
+        node.and_then(|node| node.replica.as_ref())
+            .with_context(|| format!("{id:?} is not running"))
     }
 
     /// Runs commands that are separated by semicolons, and returns whether they had any effect.
@@ -114,8 +117,8 @@ impl<P: Described> Recording<P> {
         }
     }
 
-    /// Completes all disk writes, and delivers the packets in flight but not their replies. Returns whether anything
-    /// happened.
+    /// Completes all disk writes, and delivers the packets in flight but not their replies. Returns
+    /// whether anything happened.
     pub(super) fn round(&mut self) -> Result<bool> {
         let has_synced = self.run("sync all")?;
         let flights = self.cluster()?.flights.clone();
@@ -136,7 +139,8 @@ impl<P: Described> Recording<P> {
         Ok(has_synced || !flights.is_empty())
     }
 
-    /// Runs commands as [`Recording::run`] does, and then records rounds until nothing is in flight.
+    /// Runs commands as [`Recording::run`] does, and then records rounds until nothing is in
+    /// flight.
     pub(super) fn run_and_settle(&mut self, script: &str) -> Result<()> {
         self.run(script)?;
         for _ in 0..SETTLE_ROUNDS {
@@ -166,7 +170,9 @@ impl<P: Described> Recording<P> {
                 continue;
             }
             let applied = replica.machine().applied.iter();
-            let log = applied.map(|(.., payload)| String::from_utf8_lossy(payload).into_owned()).collect();
+            let log = applied
+                .map(|(.., payload)| String::from_utf8_lossy(payload).into_owned())
+                .collect();
             ending.logs.push((replica.id(), log));
             if replica.status().leader == Some(replica.id()) {
                 ending.leader = Some(replica.id());
@@ -176,13 +182,18 @@ impl<P: Described> Recording<P> {
     }
 
     /// Draws all notes, and the other events for which `label` has words.
-    pub(super) fn diagram(&self, mut label: impl FnMut(&Event<P::Message>) -> Label) -> Result<Sequence> {
+    pub(super) fn diagram(
+        &self,
+        mut label: impl FnMut(&Event<P::Message>) -> Label,
+    ) -> Result<Sequence> {
         let mut diagram = Sequence::new(self.cluster()?.nodes.keys().map(|id| format!("{id:?}")));
         // A script numbers its replicas from 1.
         let column = |id: &NodeId| id.0 as usize - 1;
         for event in &self.events {
             match (event, label(event)) {
-                (Event::Note { replica, color, text }, _) => diagram.note(column(replica), *color, text),
+                (Event::Note { replica, color, text }, _) => {
+                    diagram.note(column(replica), *color, text)
+                }
                 (_, None) => {}
                 (Event::Packet { from, to, delivery, is_lie: true, .. }, Some((_, text))) => {
                     diagram.message(
@@ -196,7 +207,10 @@ impl<P: Described> Recording<P> {
                 (Event::Packet { from, to, delivery, .. }, Some((color, text))) => {
                     diagram.message(column(from), column(to), *delivery, color, &text);
                 }
-                (Event::Applied { replica, .. } | Event::Elected { replica }, Some((color, text))) => {
+                (
+                    Event::Applied { replica, .. } | Event::Elected { replica },
+                    Some((color, text)),
+                ) => {
                     diagram.note(column(replica), color, &text);
                 }
             }
@@ -210,7 +224,8 @@ pub(super) fn words(batch: &[Command]) -> String {
     if batch.is_empty() {
         return "no-op".to_owned();
     }
-    let words: Vec<_> = batch.iter().map(|command| String::from_utf8_lossy(&command.payload)).collect();
+    let words: Vec<_> =
+        batch.iter().map(|command| String::from_utf8_lossy(&command.payload)).collect();
     words.join(", ")
 }
 

@@ -1,4 +1,5 @@
-//! The stop on synchronous and asynchronous replication: what each loses with its primary, and what each costs.
+//! The stop on synchronous and asynchronous replication: what each loses with its primary, and what
+//! each costs.
 
 use std::time::Duration;
 
@@ -66,7 +67,11 @@ pub(super) fn losses(runs: &[Takeover; 2]) -> Answer {
         )
     };
     let cards = [
-        pictures::bars("Acknowledged writes lost", setups, runs.each_ref().map(|run| run.lost as f64)),
+        pictures::bars(
+            "Acknowledged writes lost",
+            setups,
+            runs.each_ref().map(|run| run.lost as f64),
+        ),
         pictures::bars(
             "Milliseconds for a write after a backup's crash",
             setups,

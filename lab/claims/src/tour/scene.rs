@@ -1,4 +1,5 @@
-//! A simulated store of three replicas, with clients that take turns. Their history is judged by the checker.
+//! A simulated store of three replicas, with clients that take turns. Their history is judged by
+//! the checker.
 
 use std::time::Duration;
 
@@ -24,8 +25,13 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    pub(super) fn new(simulator: &dyn Simulator, seed: u64, options: &[(&str, &str)]) -> Result<Scene> {
-        let mut world = simulator.world(seed, lab::plan(simulator, seed, 3, options)?, Default::default());
+    pub(super) fn new(
+        simulator: &dyn Simulator,
+        seed: u64,
+        options: &[(&str, &str)],
+    ) -> Result<Scene> {
+        let mut world =
+            simulator.world(seed, lab::plan(simulator, seed, 3, options)?, Default::default());
         world.hush();
         world.run_for(PATIENCE);
         for client in 0..CLIENTS.len() {
@@ -38,18 +44,37 @@ impl Scene {
 
     /// Cuts the links between a replica and the others; clients still reach it.
     pub(super) fn isolate(&mut self, alone: NodeId) {
-        self.replicas.into_iter().filter(|id| *id != alone).for_each(|id| self.world.part(alone, id));
+        self.replicas
+            .into_iter()
+            .filter(|id| *id != alone)
+            .for_each(|id| self.world.part(alone, id));
     }
 
     /// Returns the latency; an error if the write is not acknowledged.
-    pub(super) fn write(&mut self, client: usize, at: NodeId, key: char, value: u64) -> Result<Duration> {
-        let record =
-            self.ask(client, at, Ask::Put { key: key.into(), value, lease: 0 }, ReadLevel::Linearizable)?;
+    pub(super) fn write(
+        &mut self,
+        client: usize,
+        at: NodeId,
+        key: char,
+        value: u64,
+    ) -> Result<Duration> {
+        let record = self.ask(
+            client,
+            at,
+            Ask::Put { key: key.into(), value, lease: 0 },
+            ReadLevel::Linearizable,
+        )?;
         self.steps.push(Step { client, is_write: true, key, value, ms: self.interval(&record) });
         Ok(lab::took(&record))
     }
 
-    pub(super) fn read(&mut self, client: usize, at: NodeId, key: char, level: ReadLevel) -> Result<u64> {
+    pub(super) fn read(
+        &mut self,
+        client: usize,
+        at: NodeId,
+        key: char,
+        level: ReadLevel,
+    ) -> Result<u64> {
         let record = self.ask(client, at, Ask::Get { key: key.into() }, level)?;
         let Ended::Said(Said { answer: Answer::Read(pair), .. }) = record.ended else {
             bail!("a read ended with {:?}", record.ended);

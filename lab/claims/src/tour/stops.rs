@@ -1,7 +1,9 @@
 //! The stops in their order: their fixed text, and their experiments.
 
 use super::answer::Answer;
-use super::{agreement, availability, costs, fork, generals, levels, mining, paxos, pbft, raft, replication};
+use super::{
+    agreement, availability, costs, fork, generals, levels, mining, paxos, pbft, raft, replication,
+};
 
 /// A topic of the tour.
 pub(super) struct Stop {
@@ -416,7 +418,8 @@ pub(super) static STOPS: &[Stop] = &[
 mod tests {
     use super::*;
 
-    /// Every stop gives the expected answer. With other outcomes its reply, every finding and its picture change.
+    /// Every stop gives the expected answer. With other outcomes its reply, every finding and its
+    /// picture change.
     #[test]
     fn other_outcomes_change_every_answer() {
         for stop in STOPS {

@@ -1,7 +1,9 @@
-//! Finds stops by the terms that readers know, in English and in Chinese, and suggests the nearest term for a miss.
+//! Finds stops by the terms that readers know, in English and in Chinese, and suggests the nearest
+//! term for a miss.
 //!
-//! Terms are compared by their *key*, which ignores letter case, punctuation, spaces, full-width forms, traditional
-//! characters and plurals. `terms.txt` lists the terms that are not in a stop's heading.
+//! Terms are compared by their *key*, which ignores letter case, punctuation, spaces, full-width
+//! forms, traditional characters and plurals. `terms.txt` lists the terms that are not in a stop's
+//! heading.
 
 use std::cmp::Reverse;
 
@@ -26,7 +28,9 @@ fn all_terms() -> Vec<(&'static str, &'static Stop)> {
         let heading = [stop.topic, stop.title].into_iter().chain(stop.chinese.split('、'));
         let lines = include_str!("terms.txt").lines();
         let lists = lines.filter_map(|line| line.strip_prefix(stop.topic)?.strip_prefix(": "));
-        terms.extend(heading.chain(lists.flat_map(|list| list.split(", "))).map(|term| (term, stop)));
+        terms.extend(
+            heading.chain(lists.flat_map(|list| list.split(", "))).map(|term| (term, stop)),
+        );
     }
     terms
 }
@@ -64,7 +68,8 @@ fn words(text: &str) -> Vec<String> {
     spaced.replace("rpc", " rpc").split_whitespace().map(singular).collect()
 }
 
-/// Strips a plural ending. It also shortens words such as "Paxos", which is harmless because both sides are shortened.
+/// Strips a plural ending. It also shortens words such as "Paxos", which is harmless because both
+/// sides are shortened.
 fn singular(word: &str) -> String {
     if let Some(stem) = word.strip_suffix("ies") {
         return format!("{stem}y");
@@ -117,7 +122,8 @@ fn find_in_headings(text: &str) -> Vec<&'static Stop> {
     // An English text must begin with a word: "Zab" is a protocol, not a part of "linearizability".
     let has_text = |stop: &&Stop| {
         let title = words(stop.title);
-        let is_in_title = (0..title.len()).any(|first| title[first..].concat().starts_with(&wanted));
+        let is_in_title =
+            (0..title.len()).any(|first| title[first..].concat().starts_with(&wanted));
         is_in_title || (!wanted.is_ascii() && key(stop.chinese).contains(&wanted))
     };
     STOPS.iter().filter(has_text).collect()
@@ -146,11 +152,12 @@ pub(super) fn find(text: &str) -> Vec<&'static Stop> {
 
 /// The term that is most like any of these texts, with its stop.
 pub(super) fn nearest(texts: &[&str]) -> (&'static str, &'static Stop) {
-    let letters =
-        |text: &str| key_without_fillers(text).chars().take(COMPARED_LETTERS).collect::<Vec<char>>();
+    let letters = |text: &str| {
+        key_without_fillers(text).chars().take(COMPARED_LETTERS).collect::<Vec<char>>()
+    };
     let texts: Vec<Vec<char>> = texts.iter().map(|text| letters(text)).collect();
-    // A long match says more than a short one, so each letter of the longer side counts for the term, and each edit
-    // counts twice against it.
+    // A long match says more than a short one, so each letter of the longer side counts for the
+    // term, and each edit counts twice against it.
     let likeness = |text: &[char], term: &[char]| {
         text.len().max(term.len()) as isize - 2 * edit_distance(text, term) as isize
     };
@@ -161,9 +168,11 @@ pub(super) fn nearest(texts: &[&str]) -> (&'static str, &'static Stop) {
     all_terms().into_iter().min_by_key(best_likeness).expect("the tour has stops")
 }
 
-/// The fewest insertions, deletions, replacements and swaps of neighbours that turn one text into the other.
+/// The fewest insertions, deletions, replacements and swaps of neighbours that turn one text into
+/// the other.
 fn edit_distance(one: &[char], other: &[char]) -> usize {
-    // `table[i][j]` is the distance between the first i letters of one text and the first j of the other.
+    // `table[i][j]` is the distance between the first i letters of one text and the first j of the
+    // other.
     let mut table = vec![vec![0; other.len() + 1]; one.len() + 1];
     for i in 0..=one.len() {
         for j in 0..=other.len() {
@@ -224,7 +233,8 @@ mod tests {
         }
     }
 
-    /// A line with a misspelled topic would be ignored, and a term of another stop could hide a stop's name.
+    /// A line with a misspelled topic would be ignored, and a term of another stop could hide a
+    /// stop's name.
     #[test]
     fn every_listed_term_leads_to_its_stop() {
         let lines = include_str!("terms.txt").lines();

@@ -1,4 +1,5 @@
-//! The right ways to sell tickets never sell a seat twice under any fault; each wrong one does within a thousand seeds.
+//! The right ways to sell tickets never sell a seat twice under any fault; each wrong one does
+//! within a thousand seeds.
 
 use std::time::Duration;
 
@@ -6,8 +7,14 @@ use synod_claims::tickets::{self, ResaleCause, Show, Sold, Way, Weather};
 use synod_store_sim::protocols::{PAXOS, RAFT};
 
 fn sell(way: Way, seed: u64) -> Sold {
-    let show =
-        Show { way, seed, seats: 40, sellers: 3, lasts: Duration::from_secs(4), weather: Weather::Rough };
+    let show = Show {
+        way,
+        seed,
+        seats: 40,
+        sellers: 3,
+        lasts: Duration::from_secs(4),
+        weather: Weather::Rough,
+    };
     let sold = match way {
         Way::AskTheOther => tickets::run(PAXOS, &show),
         _ => tickets::run(RAFT, &show),
@@ -37,12 +44,14 @@ fn wrong_ways_oversell() {
     for way in Way::ALL.into_iter().filter(|way| !way.is_right()) {
         let found = (0..1000).map(|seed| sell(way, seed)).find(|sold| sold.oversold > 0);
         let sold = found.unwrap_or_else(|| panic!("{} sold no seat twice", way.name()));
-        assert!(sold.twice.len() > 1 && sold.twice.iter().all(|sale| sale.seat == sold.twice[0].seat));
+        assert!(
+            sold.twice.len() > 1 && sold.twice.iter().all(|sale| sale.seat == sold.twice[0].seat)
+        );
     }
 }
 
-/// A seller that pauses after checking its lock is enough to break the lock, without any fault of the store. The same
-/// pauses do not break a lock whose sales compare.
+/// A seller that pauses after checking its lock is enough to break the lock, without any fault of
+/// the store. The same pauses do not break a lock whose sales compare.
 #[test]
 fn a_paused_holder_breaks_only_the_unfenced_lock() {
     for (way, oversells) in [(Way::LockAlone, true), (Way::FencedLock, false)] {
@@ -58,8 +67,9 @@ fn a_paused_holder_breaks_only_the_unfenced_lock() {
 #[test]
 fn resales_have_their_cause() {
     let mut weak = Vec::new();
-    for (way, seed) in
-        [Way::HoursAlone, Way::WeakRead].into_iter().flat_map(|way| (0..30).map(move |seed| (way, seed)))
+    for (way, seed) in [Way::HoursAlone, Way::WeakRead]
+        .into_iter()
+        .flat_map(|way| (0..30).map(move |seed| (way, seed)))
     {
         let sold = sell(way, seed);
         let Some((first, later)) = sold.twice.split_first() else { continue };
@@ -71,8 +81,14 @@ fn resales_have_their_cause() {
             } else {
                 assert_ne!(cause, ResaleCause::StaleRead, "seed {seed}: a linearizable read");
             }
-            assert!(cause == ResaleCause::Race || sale.looked_ms > first.told_ms, "seed {seed}: {sale:?}");
+            assert!(
+                cause == ResaleCause::Race || sale.looked_ms > first.told_ms,
+                "seed {seed}: {sale:?}"
+            );
         }
     }
-    assert!(weak.contains(&ResaleCause::Race) && weak.contains(&ResaleCause::StaleRead), "{weak:?}");
+    assert!(
+        weak.contains(&ResaleCause::Race) && weak.contains(&ResaleCause::StaleRead),
+        "{weak:?}"
+    );
 }

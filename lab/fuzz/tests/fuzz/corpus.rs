@@ -36,8 +36,10 @@ const CLIENTS: [(&str, Entry); 3] =
 /// The sorted entries of a directory under `fuzz/`.
 fn entries(directory: &str) -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz").join(directory);
-    let files = fs::read_dir(&directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
-    let mut paths: Vec<PathBuf> = files.map(|file| file.expect("a directory entry").path()).collect();
+    let files =
+        fs::read_dir(&directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
+    let mut paths: Vec<PathBuf> =
+        files.map(|file| file.expect("a directory entry").path()).collect();
     paths.sort();
     assert!(!paths.is_empty(), "{} is empty", directory.display());
     paths
@@ -127,7 +129,8 @@ fn every_libfuzzer_target_is_run_here() {
     let groups: [&[(&str, Entry)]; 4] = [&STORAGE, &MESSAGES, &CLIENTS, &importers::TARGETS];
     let mut here: Vec<&str> = groups.concat().into_iter().map(|(name, _)| name).collect();
     let programs = entries("fuzz_targets");
-    let mut there: Vec<&str> = programs.iter().filter_map(|path| path.file_stem()?.to_str()).collect();
+    let mut there: Vec<&str> =
+        programs.iter().filter_map(|path| path.file_stem()?.to_str()).collect();
     here.sort_unstable();
     there.sort_unstable();
     assert_eq!(here, there);

@@ -1,4 +1,5 @@
-//! A blocking gRPC client with a timeout for each call. It never retries, because a write may have been executed.
+//! A blocking gRPC client with a timeout for each call. It never retries, because a write may have
+//! been executed.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -72,14 +73,17 @@ impl Client {
     }
 
     fn connect(&mut self, member: SocketAddr, limit: Duration) -> Result<Connection, Failure> {
-        if let Some(connection) = self.connection.take().filter(|open| open.address() == member.into()) {
+        if let Some(connection) =
+            self.connection.take().filter(|open| open.address() == member.into())
+        {
             return Ok(connection);
         }
         let connecting = async { timeout(limit, Connection::connect(&[member], Vec::new())).await };
         self.runtime.block_on(connecting).ok().and_then(Result::ok).ok_or(Failure::Unreachable)
     }
 
-    /// A unary call. After a failure the connection is closed, which cancels the call on the server.
+    /// A unary call. After a failure the connection is closed, which cancels the call on the
+    /// server.
     pub(super) fn call<M: Message + Default>(
         &mut self,
         member: SocketAddr,
@@ -95,7 +99,8 @@ impl Client {
         Ok(response)
     }
 
-    /// A streaming call, until `on_response` breaks or `until` completes. `until` can send further requests.
+    /// A streaming call, until `on_response` breaks or `until` completes. `until` can send further
+    /// requests.
     pub(super) fn stream<R: Message, M: Message + Default>(
         &mut self,
         member: SocketAddr,

@@ -1,4 +1,5 @@
-//! Records what the clients saw: `history.jsonl` for the checker, and the events and figures of the report.
+//! Records what the clients saw: `history.jsonl` for the checker, and the events and figures of the
+//! report.
 
 use std::io;
 use std::ops::Range;
@@ -74,8 +75,8 @@ impl History {
         self.began.elapsed()
     }
 
-    /// Records an operation that was sent to `member`. One without a client, or of unknown outcome, gets a process of its
-    /// own, because it overlaps the client's other operations.
+    /// Records an operation that was sent to `member`. One without a client, or of unknown outcome,
+    /// gets a process of its own, because it overlaps the client's other operations.
     pub(super) fn record(
         &self,
         client: Option<usize>,
@@ -93,11 +94,13 @@ impl History {
         self.events.lock().mark(Kind::Operation, Some(member), time.end, &text);
 
         let file = &mut *self.file.lock();
-        let process = client.filter(|_| !matches!(outcome, Outcome::Unknown)).unwrap_or_else(|| {
-            file.next_process += 1;
-            file.next_process
-        });
-        let mut line = json!({ "process": process, "start": nanos(time.start), "request": request });
+        let process =
+            client.filter(|_| !matches!(outcome, Outcome::Unknown)).unwrap_or_else(|| {
+                file.next_process += 1;
+                file.next_process
+            });
+        let mut line =
+            json!({ "process": process, "start": nanos(time.start), "request": request });
         match outcome {
             Outcome::Ok(reply) => {
                 (line["end"], line["reply"]) = (nanos(time.end), reply);

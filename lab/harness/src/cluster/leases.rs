@@ -1,4 +1,5 @@
-//! The lease workload: each lease gets a key, is renewed a few times, and is then revoked or left to expire.
+//! The lease workload: each lease gets a key, is renewed a few times, and is then revoked or left
+//! to expire.
 //!
 //! The checker compares the deletion of the key, which a watcher sees, with the last renewal.
 
@@ -18,7 +19,8 @@ pub(super) const DIRECTORY: &str = "lease";
 /// The shortest time to live that etcd grants with its default election timeout, in seconds.
 pub(super) const SHORT_TTL: i64 = 2;
 
-/// A granted lease. The grant is recorded last, when it is known whether the checker can judge the lease's end.
+/// A granted lease. The grant is recorded last, when it is known whether the checker can judge the
+/// lease's end.
 pub(super) struct Lease {
     pub(super) id: i64,
     ttl: i64,
@@ -41,14 +43,16 @@ impl Lease {
         time < self.grant.start + Duration::from_secs(self.ttl.unsigned_abs())
     }
 
-    /// Ends the use of a lease whose key can have been deleted only by a recorded request, or by expiry.
+    /// Ends the use of a lease whose key can have been deleted only by a recorded request, or by
+    /// expiry.
     pub(super) fn finish(self, session: &mut Session<'_>) {
         session.record(&pb::LeaseGrantRequest { id: self.id, ttl: self.ttl }, &self.grant);
     }
 
-    /// Ends the use of a lease whose key may have been deleted by a request of unknown outcome. That request is left
-    /// out, and the lease recorded without its time to live, so that it may expire at any time. Both have the same
-    /// effect, and a second explanation of each such deletion would double the checker's search.
+    /// Ends the use of a lease whose key may have been deleted by a request of unknown outcome.
+    /// That request is left out, and the lease recorded without its time to live, so that it may
+    /// expire at any time. Both have the same effect, and a second explanation of each such
+    /// deletion would double the checker's search.
     pub(super) fn finish_untimed(self, session: &mut Session<'_>) {
         Lease { ttl: 0, ..self }.finish(session);
     }
@@ -95,8 +99,11 @@ fn renew(session: &mut Session<'_>, id: i64, key: &str) {
     let renewal: Call<pb::LeaseKeepAliveResponse> =
         session.call(Method::LeaseKeepAlive, &pb::LeaseKeepAliveRequest { id }, session.timeout());
     let read = session.send(&get(key));
-    // The checker needs a linearizable revision, and a renewal reports its member's own. So both calls are one operation.
-    if let (Ok(pb::LeaseKeepAliveResponse { ttl: 1.., .. }), Ok(response)) = (&renewal.result, &read.result) {
+    // The checker needs a linearizable revision, and a renewal reports its member's own. So both
+    // calls are one operation.
+    if let (Ok(pb::LeaseKeepAliveResponse { ttl: 1.., .. }), Ok(response)) =
+        (&renewal.result, &read.result)
+    {
         let reply = Outcome::Ok(json!({ "revision": revision(&response.header) }));
         let request = json!({ "keep_alive": { "id": id } });
         session.load.history.record(None, renewal.member, renewal.start..read.end, request, reply);

@@ -1,8 +1,9 @@
-//! The lock workload: clients take one lock through the Lock service, write while they hold it, and release it.
+//! The lock workload: clients take one lock through the Lock service, write while they hold it, and
+//! release it.
 //!
-//! Each contender has a key, and the oldest key holds the lock. The holder's write reads all these keys in the same
-//! transaction, which shows whether an earlier holder was still there. In the history, Lock is the put of the key and
-//! Unlock its deletion.
+//! Each contender has a key, and the oldest key holds the lock. The holder's write reads all these
+//! keys in the same transaction, which shows whether an earlier holder was still there. In the
+//! history, Lock is the put of the key and Unlock its deletion.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use super::session::{Call, Session};
 
 /// The name of the lock, which is the directory of the contenders' keys.
 pub(super) const DIRECTORY: &str = "lock";
-/// The time to live of a contender's lease, in seconds: long enough to outlast a holder that never unlocks.
+/// The time to live of a contender's lease, in seconds: long enough to outlast a holder that never
+/// unlocks.
 const TTL: i64 = 2 * SHORT_TTL;
 
 /// Runs one client until the load ends.
@@ -25,7 +27,9 @@ pub(super) fn run(session: &mut Session<'_>) {
     while session.next_round() {
         // Now and then a holder behaves as if it had crashed.
         let crashes = session.rng.chance(0.02);
-        let Some(lease) = Lease::grant(session, if crashes { SHORT_TTL } else { TTL }) else { continue };
+        let Some(lease) = Lease::grant(session, if crashes { SHORT_TTL } else { TTL }) else {
+            continue;
+        };
         let key = format!("{DIRECTORY}/{:x}", lease.id);
         if hold(session, &lease, &key) && (crashes || unlock(session, &lease, &key)) {
             lease.finish(session);
@@ -48,12 +52,14 @@ fn hold(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
         (None, Ok(_)) => Outcome::Unknown,
         (None, Err(failure)) => Outcome::of_write(failure),
     };
-    let contend = pb::PutRequest { key: key.to_owned().into(), lease: lease.id, ..Default::default() };
+    let contend =
+        pb::PutRequest { key: key.to_owned().into(), lease: lease.id, ..Default::default() };
     session.record_as(contend.describe(), &lock, outcome);
     created.is_some()
 }
 
-/// The write under the lock. Returns the revision that created the holder's key, if the key was still there.
+/// The write under the lock. Returns the revision that created the holder's key, if the key was
+/// still there.
 fn write(session: &mut Session<'_>, lease: &Lease, key: &str) -> Option<i64> {
     let steps = [RequestPut(put("holder", lease.id)), RequestRange(list(DIRECTORY))];
     let response = session.execute(&txn(Some(exists(key)), steps, None)).ok()?;
@@ -72,7 +78,8 @@ fn write(session: &mut Session<'_>, lease: &Lease, key: &str) -> Option<i64> {
     Some(own.create_revision)
 }
 
-/// The violation of mutual exclusion, if the lock was granted to `own` while an older key still existed.
+/// The violation of mutual exclusion, if the lock was granted to `own` while an older key still
+/// existed.
 fn earlier_holder<'a>(
     own: &mvccpb::KeyValue,
     contenders: impl Iterator<Item = &'a mvccpb::KeyValue>,
@@ -92,7 +99,8 @@ fn earlier_holder<'a>(
 /// Releases the lock; returns whether this call is known to have deleted the key.
 fn unlock(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
     let request = v3lockpb::UnlockRequest { key: key.to_owned().into() };
-    let call: Call<v3lockpb::UnlockResponse> = session.call(Method::Unlock, &request, session.timeout());
+    let call: Call<v3lockpb::UnlockResponse> =
+        session.call(Method::Unlock, &request, session.timeout());
     // Unlock succeeds without a key as well.
     let Some(response) = call.result.as_ref().ok().filter(|_| lease.is_alive_at(call.end)) else {
         return false;
@@ -117,7 +125,9 @@ mod tests {
         assert_eq!(earlier_holder(&keys[0], keys.iter()), None);
         assert_eq!(
             earlier_holder(&keys[1], keys.iter()).as_deref(),
-            Some("was granted the lock with lock/a (revision 9) while lock/b (revision 7) still held it")
+            Some(
+                "was granted the lock with lock/a (revision 9) while lock/b (revision 7) still held it"
+            )
         );
     }
 }

@@ -1,4 +1,5 @@
-//! The cluster under test: the rig's members, with their part in membership changes and their logs for the page.
+//! The cluster under test: the rig's members, with their part in membership changes and their logs
+//! for the page.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -21,7 +22,8 @@ const QUOTED_LINES: usize = 4;
 
 /// Members are numbered from 0. Dropping the cluster kills them and deletes their data.
 pub(super) struct Cluster {
-    /// The processes and their network, for faults. Members are started by [`Cluster::restart`] only.
+    /// The processes and their network, for faults. Members are started by [`Cluster::restart`]
+    /// only.
     pub(super) rig: synod_rig::Cluster,
     states: Mutex<Vec<MemberState>>,
 }
@@ -69,7 +71,8 @@ impl Cluster {
     /// Starts `count` members, without waiting for them. Their logs are kept in `logs`.
     pub(super) fn start(program: &Program, count: usize, logs: &Path) -> Result<Cluster> {
         let builder = synod_rig::Cluster::builder(program, count);
-        let rig = builder.name_prefix(NAME_PREFIX).relayed(Latency::default()).logs(logs).prepare()?;
+        let rig =
+            builder.name_prefix(NAME_PREFIX).relayed(Latency::default()).logs(logs).prepare()?;
         let states = (0..count).map(|_| MemberState::default()).collect();
         let cluster = Cluster { rig, states: Mutex::new(states) };
         (0..count).try_for_each(|number| cluster.restart(number))?;
@@ -121,7 +124,8 @@ impl Cluster {
             if let Some(status) = self.rig.member(number).take_exit() {
                 match state.role {
                     Role::Voter => {
-                        let crash = Crash { name: self.name(number), status, log: self.log_tail(number) };
+                        let crash =
+                            Crash { name: self.name(number), status, log: self.log_tail(number) };
                         return Err(crash.into());
                     }
                     Role::Joining => state.start_at = Some(Instant::now() + JOIN_RETRY),
@@ -143,10 +147,12 @@ impl Cluster {
     pub(super) fn set_role(&self, number: usize, role: Role) {
         let state = &mut self.states.lock()[number];
         state.role = role;
-        state.start_at = (role == Role::Joining && !self.rig.member(number).is_running()).then(Instant::now);
+        state.start_at =
+            (role == Role::Joining && !self.rig.member(number).is_running()).then(Instant::now);
     }
 
-    /// Kills a removed member, and gives its number to a new one with a new name, new ports and no data.
+    /// Kills a removed member, and gives its number to a new one with a new name, new ports and no
+    /// data.
     pub(super) fn create_successor(&self, number: usize) -> Result<()> {
         let state = &mut self.states.lock()[number];
         let predecessors = state.predecessors + 1;

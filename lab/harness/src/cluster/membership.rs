@@ -1,7 +1,8 @@
-//! Replaces a member, as an operator would: removes it, adds a new one, starts that, and promotes it.
+//! Replaces a member, as an operator would: removes it, adds a new one, starts that, and promotes
+//! it.
 //!
-//! Other faults continue meanwhile, so any call can fail or time out. Each step reads the member list, and repeats its
-//! request until the list shows the result.
+//! Other faults continue meanwhile, so any call can fail or time out. Each step reads the member
+//! list, and repeats its request until the list shows the result.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -54,20 +55,26 @@ impl Replacement<'_> {
             peer_urls: vec![cluster.peer_url(number)],
             is_learner: self.entry == Entry::Learner,
         };
-        self.change(client, "adding", Method::MemberAdd, |listed| listed.is_none().then(|| add.clone()))?;
+        self.change(client, "adding", Method::MemberAdd, |listed| {
+            listed.is_none().then(|| add.clone())
+        })?;
         cluster.set_role(number, Role::Joining);
         self.change(client, "promoting", Method::MemberPromote, |listed| {
-            listed.filter(|member| member.is_learner).map(|member| pb::MemberPromoteRequest { id: member.id })
+            listed
+                .filter(|member| member.is_learner)
+                .map(|member| pb::MemberPromoteRequest { id: member.id })
         })?;
         self.repeat("reading from", |_| {
-            let read = client.call(cluster.endpoint(number), Method::Range, &get("ready"), LIST_TIMEOUT);
+            let read =
+                client.call(cluster.endpoint(number), Method::Range, &get("ready"), LIST_TIMEOUT);
             read.map(|_: pb::RangeResponse| true)
         })?;
         cluster.set_role(number, Role::Voter);
         Ok(())
     }
 
-    /// Sends the request that `needed` derives from the member's entry in the list, until none is needed.
+    /// Sends the request that `needed` derives from the member's entry in the list, until none is
+    /// needed.
     fn change<R: Message>(
         &self,
         client: &mut Client,
@@ -78,7 +85,9 @@ impl Replacement<'_> {
         let url = self.cluster.peer_url(self.number);
         self.repeat(step, |other| {
             let members = list(client, other)?;
-            let Some(request) = needed(members.iter().find(|member| member.peer_urls.contains(&url))) else {
+            let Some(request) =
+                needed(members.iter().find(|member| member.peer_urls.contains(&url)))
+            else {
                 return Ok(true);
             };
             client.call(other, method, &request, CHANGE_TIMEOUT).map(|()| false)
@@ -86,7 +95,11 @@ impl Replacement<'_> {
     }
 
     /// Calls `attempt` with the endpoints of the other members in turn, until it returns true.
-    fn repeat(&self, step: &str, mut attempt: impl FnMut(SocketAddr) -> Result<bool, Failure>) -> Result<()> {
+    fn repeat(
+        &self,
+        step: &str,
+        mut attempt: impl FnMut(SocketAddr) -> Result<bool, Failure>,
+    ) -> Result<()> {
         let step = format!("{step} {}", self.cluster.name(self.number));
         self.status.lock().clone_from(&step);
         for other in (0..self.cluster.size()).filter(|other| *other != self.number).cycle() {

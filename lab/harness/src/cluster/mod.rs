@@ -41,8 +41,9 @@ use crate::subject::{Subject, Trial};
 #[derive(clap::Args, Clone, Debug)]
 #[group(id = "cluster-args")]
 pub struct Args {
-    /// Test members of this Synod or etcd executable; flags after -- are passed to them. Defaults: 3 nodes, --rate 300,
-    /// --concurrency 3n, --nemesis all, --nemesis-interval at most 2.5, and the workloads register,watch,lease,lock together
+    /// Test members of this Synod or etcd executable; flags after -- are passed to them. Defaults:
+    /// 3 nodes, --rate 300, --concurrency 3n, --nemesis all, --nemesis-interval at most 2.5, and
+    /// the workloads register,watch,lease,lock together
     #[arg(long, value_name = "PROGRAM", help_heading = "Real clusters")]
     pub cluster: Option<PathBuf>,
 }
@@ -59,13 +60,16 @@ impl Subject for ClusterTest {
     fn fault_kinds(&self) -> &[FaultKind] {
         const KINDS: [FaultKind; 4] =
             [FaultKind::Partition, FaultKind::Kill, FaultKind::Pause, FaultKind::Members];
-        // PBFT's members are fixed by their keys. With fewer than three, a removal leaves no majority of the old ones.
+        // PBFT's members are fixed by their keys. With fewer than three, a removal leaves no
+        // majority of the old ones.
         if self.program.needs_keys || self.members < 3 { &KINDS[..3] } else { &KINDS }
     }
 
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {
         let reason = match kind {
-            _ if matches!(aim, Aim::NewLeader | Aim::MidWrite) => "its target needs --server or --bin",
+            _ if matches!(aim, Aim::NewLeader | Aim::MidWrite) => {
+                "its target needs --server or --bin"
+            }
             _ if self.fault_kinds().contains(&kind) => return None,
             FaultKind::Members => "it needs three members, and a protocol that can change them",
             _ => "it needs --server or --bin",
@@ -77,8 +81,9 @@ impl Subject for ClusterTest {
         Nemesis::All
     }
 
-    /// With several kinds that are each active half of the time, a cluster rarely has a quorum, and clients learn
-    /// nothing. So faults are spaced twice as far apart. By default each lasts just long enough for an election.
+    /// With several kinds that are each active half of the time, a cluster rarely has a quorum, and
+    /// clients learn nothing. So faults are spaced twice as far apart. By default each lasts just
+    /// long enough for an election.
     fn draw(
         &self,
         seed: u64,

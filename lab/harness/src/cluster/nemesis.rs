@@ -1,4 +1,5 @@
-//! Injects the faults of a schedule into a cluster. Each fault runs on a thread of its own, from its start to its end.
+//! Injects the faults of a schedule into a cluster. Each fault runs on a thread of its own, from
+//! its start to its end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,7 +62,9 @@ impl<'a> Nemesis<'a> {
                 for &member in killed.iter().filter(|_| !load.is_finished()) {
                     cluster.restart(member)?;
                 }
-                self.downtimes.lock().extend(killed.iter().map(|member| (*member, from, load.history.now())));
+                self.downtimes
+                    .lock()
+                    .extend(killed.iter().map(|member| (*member, from, load.history.now())));
                 count(&killed, "killed")
             }
             FaultKind::Pause => {
@@ -86,7 +89,8 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// The member to hit, and why it was chosen. Without a leader or an acknowledgement, the seed chooses.
+    /// The member to hit, and why it was chosen. Without a leader or an acknowledgement, the seed
+    /// chooses.
     fn aim(&self, fault: &Fault, rng: &mut Rng) -> (usize, &'static str) {
         let (load, size) = (self.load, self.load.cluster.size());
         let random = rng.below(size as u64) as usize;
@@ -105,7 +109,13 @@ impl<'a> Nemesis<'a> {
         aimed.unwrap_or((random, ""))
     }
 
-    fn partition(&self, position: usize, fault: &Fault, member: usize, rng: &mut Rng) -> Option<String> {
+    fn partition(
+        &self,
+        position: usize,
+        fault: &Fault,
+        member: usize,
+        rng: &mut Rng,
+    ) -> Option<String> {
         let (load, cluster) = (self.load, self.load.cluster);
         let set = |links: Vec<Link>| {
             let mut cuts = self.cuts.lock();
@@ -118,8 +128,11 @@ impl<'a> Nemesis<'a> {
         while let Some(left) = end.checked_sub(load.history.now()).filter(|_| !load.is_over()) {
             set(if is_cut { links.clone() } else { Vec::new() });
             let flaps = fault.shape == Some(Shape::Flapping);
-            let phase =
-                if flaps { rng.span(Duration::from_millis(100), Duration::from_millis(1500)) } else { left };
+            let phase = if flaps {
+                rng.span(Duration::from_millis(100), Duration::from_millis(1500))
+            } else {
+                left
+            };
             load.sleep(phase.min(left));
             is_cut = !is_cut;
         }
@@ -128,18 +141,21 @@ impl<'a> Nemesis<'a> {
         (stalled > 0).then(|| format!("stalled {}", counted(stalled, "peer connection")))
     }
 
-    /// Replaces a member, however long that takes. It does nothing while another replacement is in progress.
+    /// Replaces a member, however long that takes. It does nothing while another replacement is in
+    /// progress.
     fn replace(&self, number: usize, rng: &mut Rng) -> Result<Option<String>> {
         let Some(_changing) = self.changing.try_lock() else { return Ok(None) };
         let (cluster, is_cancelled) = (self.load.cluster, &|| self.load.is_finished());
         let (entry, role) =
             if rng.chance(0.5) { (Entry::Learner, "learner") } else { (Entry::Voter, "voter") };
-        let result = Replacement { cluster, number, entry, status: &self.change_status, is_cancelled }.run();
+        let result =
+            Replacement { cluster, number, entry, status: &self.change_status, is_cancelled }.run();
         let status = std::mem::take(&mut *self.change_status.lock());
         match result {
-            Ok(()) => {
-                Ok(Some(format!("replaced it with {}, which joined as a {role}", cluster.name(number))))
-            }
+            Ok(()) => Ok(Some(format!(
+                "replaced it with {}, which joined as a {role}",
+                cluster.name(number)
+            ))),
             Err(_) if is_cancelled() => Ok(Some(format!("not completed ({status})"))),
             Err(error) => Err(error),
         }

@@ -5,7 +5,8 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use synod_rig::Program;
 
-/// Flags that the harness sets, or that would put two members in one place or hide their traffic from the relays.
+/// Flags that the harness sets, or that would put two members in one place or hide their traffic
+/// from the relays.
 const RESERVED: [&str; 11] = [
     "name",
     "config-file",
@@ -25,8 +26,12 @@ const RESERVED: [&str; 11] = [
 /// # Errors
 /// If it is neither, or a flag is one that the harness sets.
 pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
-    if let Some(name) = flags.iter().filter_map(|flag| flag_name(flag)).find(|name| RESERVED.contains(name)) {
-        bail!("--{name} cannot be passed to the members: the test sets their names, directories and URLs");
+    if let Some(name) =
+        flags.iter().filter_map(|flag| flag_name(flag)).find(|name| RESERVED.contains(name))
+    {
+        bail!(
+            "--{name} cannot be passed to the members: the test sets their names, directories and URLs"
+        );
     }
     let Some(mut program) = Program::identify(path)? else {
         bail!(

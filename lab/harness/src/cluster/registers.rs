@@ -31,8 +31,8 @@ pub(super) fn run(session: &mut Session<'_>) {
     }
 }
 
-/// A member is most likely to be stale just after a restart, a pause or a partition, when the other clients have left it.
-/// This client has a read waiting for it then.
+/// A member is most likely to be stale just after a restart, a pause or a partition, when the other
+/// clients have left it. This client has a read waiting for it then.
 fn read_from_one_member(session: &mut Session<'_>) {
     (session.member, session.is_pinned) = (session.process / 3 % session.load.cluster.size(), true);
     while session.next_round() {
@@ -42,7 +42,8 @@ fn read_from_one_member(session: &mut Session<'_>) {
     }
 }
 
-/// One random operation on a key that was last seen at revision `known`. Returns the key's revision after it.
+/// One random operation on a key that was last seen at revision `known`. Returns the key's revision
+/// after it.
 fn operate(session: &mut Session<'_>, number: usize, known: i64) -> Result<i64, Failure> {
     let (name, value) = (key(number), session.load.unique());
     let modified = |pair: Option<&KeyValue>| pair.map_or(0, |pair| pair.mod_revision);
@@ -50,14 +51,21 @@ fn operate(session: &mut Session<'_>, number: usize, known: i64) -> Result<i64, 
     let transaction = match session.rng.below(20) {
         0..8 => return Ok(modified(session.execute(&get(&name))?.kvs.first())),
         8 => {
-            return Ok(modified(session.execute(&list(DIRECTORY))?.kvs.iter().find(|pair| pair.key == name)));
+            return Ok(modified(
+                session.execute(&list(DIRECTORY))?.kvs.iter().find(|pair| pair.key == name),
+            ));
         }
         9..13 => return Ok(revision(&session.execute(&put(&name, value))?.header)),
         13..15 => txn(None, [&name, &key(number + 1)].map(|key| RequestPut(put(key, value))), None),
         15..18 => txn(unchanged, [RequestPut(put(&name, value))], read),
-        // With a condition, so that the checker need not consider a timed-out deletion for the rest of the run.
+        // With a condition, so that the checker need not consider a timed-out deletion for the rest
+        // of the run.
         _ => txn(unchanged, [RequestDeleteRange(delete(&name))], read),
     };
     let response = session.execute(&transaction)?;
-    Ok(if response.succeeded { revision(&response.header) } else { modified(pairs_read(&response).next()) })
+    Ok(if response.succeeded {
+        revision(&response.header)
+    } else {
+        modified(pairs_read(&response).next())
+    })
 }

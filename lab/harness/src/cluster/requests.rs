@@ -200,13 +200,16 @@ impl Request for pb::TxnRequest {
 
     fn describe_response(response: &Self::Response) -> Value {
         let replies = response.responses.iter().map(|step| match &step.response {
-            Some(response_op::Response::ResponseRange(range)) => json!({ "range": describe_pairs(range) }),
+            Some(response_op::Response::ResponseRange(range)) => {
+                json!({ "range": describe_pairs(range) })
+            }
             Some(response_op::Response::ResponseDeleteRange(delete)) => {
                 json!({ "delete": { "deleted": delete.deleted } })
             }
             _ => json!({ "put": {} }),
         });
-        let reply = json!({ "succeeded": response.succeeded, "replies": Value::from_iter(replies) });
+        let reply =
+            json!({ "succeeded": response.succeeded, "replies": Value::from_iter(replies) });
         with_revision(reply, &response.header)
     }
 }

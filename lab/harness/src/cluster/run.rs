@@ -1,4 +1,5 @@
-//! One run: start the members, run clients and faults until the time limit, and require that the cluster recovers.
+//! One run: start the members, run clients and faults until the time limit, and require that the
+//! cluster recovers.
 
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::thread::{self, Scope, ScopedJoinHandle};
@@ -21,7 +22,8 @@ use crate::events::Kind;
 use crate::outcome::{Outcome, Validity, Verdict};
 use crate::subject::{Subject, Trial};
 
-/// How long `synod test --cluster` waits for new members to serve, and for each step of the recovery after the faults.
+/// How long `synod test --cluster` waits for new members to serve, and for each step of the
+/// recovery after the faults.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
 /// The interval in which the members' processes and logs are looked at.
@@ -48,10 +50,18 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
         trial.time_limit,
     );
     let nemesis = Nemesis::new(&load, trial.seed);
-    // One watcher is always needed: its events show the end of leases, and which timed-out writes took effect.
+    // One watcher is always needed: its events show the end of leases, and which timed-out writes
+    // took effect.
     let watchers = if workloads.contains(&Workload::Watch) { test.members } else { 1 };
     let watched: Vec<AtomicI64> = (0..watchers).map(|_| AtomicI64::new(1)).collect();
-    let run = Run { test, trial, load: &load, nemesis: &nemesis, workloads: &workloads, watched: &watched };
+    let run = Run {
+        test,
+        trial,
+        load: &load,
+        nemesis: &nemesis,
+        workloads: &workloads,
+        watched: &watched,
+    };
     let ended = thread::scope(|scope| {
         let _stop = Stop(&load);
         run.drive(scope)
@@ -59,7 +69,8 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     let failure = |class, error: &anyhow::Error| {
         let message = error.to_string();
         let (sentence, evidence) = message.split_once('\n').unwrap_or((&message, ""));
-        let verdict = Verdict::new(Validity::Invalid(class), sentence.trim_end_matches("; its log ends:"));
+        let verdict =
+            Verdict::new(Validity::Invalid(class), sentence.trim_end_matches("; its log ends:"));
         Verdict { evidence: evidence.to_owned(), at: Some(load.history.now()), ..verdict }
     };
     let (crash, stall) = match ended {
@@ -69,7 +80,8 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
         Err(error) => return Err(error),
     };
 
-    let (mut faults, mut downtimes) = (nemesis.injected.into_inner(), nemesis.downtimes.into_inner());
+    let (mut faults, mut downtimes) =
+        (nemesis.injected.into_inner(), nemesis.downtimes.into_inner());
     let (totals, mut events) = load.history.finish().with_context(cannot_write)?;
     faults.sort_by_key(|fault| fault.from);
     downtimes.sort_by_key(|(_, from, _)| *from);
@@ -82,12 +94,17 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
             (verdict, _) => verdict,
         },
     };
-    let figures = verdict::figures(test, &totals, &workloads, load.completed.map(|count| count.into_inner()));
+    let figures =
+        verdict::figures(test, &totals, &workloads, load.completed.map(|count| count.into_inner()));
     Ok(Outcome { verdict, faults, figures, warnings, events })
 }
 
 /// Waits until every member serves, and returns the workloads that the cluster supports.
-fn prepare(test: &ClusterTest, cluster: &Cluster, warnings: &mut Vec<String>) -> Result<Vec<Workload>> {
+fn prepare(
+    test: &ClusterTest,
+    cluster: &Cluster,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Workload>> {
     let (mut client, began, timeout) = (Client::new()?, Instant::now(), Duration::from_secs(1));
     for member in 0..cluster.size() {
         let endpoint = cluster.endpoint(member);
@@ -115,7 +132,10 @@ fn prepare(test: &ClusterTest, cluster: &Cluster, warnings: &mut Vec<String>) ->
     let needs_leases = |workload: &Workload| matches!(workload, Workload::Lease | Workload::Lock);
     let probe = client.call::<()>(cluster.endpoint(0), Method::LeaseLeases, &(), RECOVERY_MAX);
     if let Some(reason) = probe.as_ref().err().and_then(Failure::unsupported) {
-        ensure!(!test.workloads.iter().any(needs_leases), "cannot test leases and locks ({reason})");
+        ensure!(
+            !test.workloads.iter().any(needs_leases),
+            "cannot test leases and locks ({reason})"
+        );
         if test.workloads.is_empty() {
             warnings.push(format!("leases and locks were not tested ({reason})"));
         }
@@ -160,12 +180,15 @@ impl<'a> Run<'a> {
                 interval,
                 Rng::new(seeds.next_u64()),
             )
-            .context("cannot create a client; lower --concurrency, or raise the limit on open files")
+            .context(
+                "cannot create a client; lower --concurrency, or raise the limit on open files",
+            )
         };
         let mut clients: Vec<(Workload, ScopedJoinHandle<'_, ()>)> = Vec::new();
         let tests = |workload| usize::from(self.workloads.contains(&workload));
         let writes = tests(Workload::Register).max(tests(Workload::Watch));
-        // More lease and lock clients would only wait for each other, and give the checker more expiries to order.
+        // More lease and lock clients would only wait for each other, and give the checker more
+        // expiries to order.
         for (workload, count, interval, body) in [
             (
                 Workload::Register,
@@ -196,7 +219,11 @@ impl<'a> Run<'a> {
             if faults.iter().all(ScopedJoinHandle::is_finished) {
                 return Ok(());
             }
-            let log = load.cluster.changing().map(|member| load.cluster.log_tail(member)).unwrap_or_default();
+            let log = load
+                .cluster
+                .changing()
+                .map(|member| load.cluster.log_tail(member))
+                .unwrap_or_default();
             Err(format!(
                 "a membership change has not completed ({})\n{log}",
                 self.nemesis.change_status.lock()
@@ -219,19 +246,24 @@ impl<'a> Run<'a> {
     /// Every member serves the registers, and lists exactly the members that run.
     fn check_members(self, session: &mut Session<'_>) -> Result<()> {
         let cluster = self.load.cluster;
-        let mut expected: Vec<String> = (0..cluster.size()).map(|member| cluster.peer_url(member)).collect();
+        let mut expected: Vec<String> =
+            (0..cluster.size()).map(|member| cluster.peer_url(member)).collect();
         expected.sort_unstable();
         (0..cluster.size()).try_for_each(|member| {
             let name = cluster.name(member);
             self.retry(|| {
                 let silent = |failure| {
-                    format!("member {name} does not serve reads ({failure})\n{}", cluster.log_tail(member))
+                    format!(
+                        "member {name} does not serve reads ({failure})\n{}",
+                        cluster.log_tail(member)
+                    )
                 };
                 session.member = member;
                 session.execute(&list(registers::DIRECTORY)).map_err(silent)?;
-                let listed =
-                    membership::list(&mut session.client, cluster.endpoint(member)).map_err(silent)?;
-                let mut urls: Vec<String> = listed.iter().map(|member| member.peer_urls.join(",")).collect();
+                let listed = membership::list(&mut session.client, cluster.endpoint(member))
+                    .map_err(silent)?;
+                let mut urls: Vec<String> =
+                    listed.iter().map(|member| member.peer_urls.join(",")).collect();
                 urls.sort_unstable();
                 match urls == expected {
                     true => Ok(()),
@@ -249,8 +281,9 @@ impl<'a> Run<'a> {
     fn check_leases_and_watches(self, session: &mut Session<'_>) -> Result<()> {
         for directory in [leases::DIRECTORY, locks::DIRECTORY] {
             self.retry(|| {
-                let response =
-                    session.execute(&list(directory)).map_err(|failure| format!("reads fail ({failure})"))?;
+                let response = session
+                    .execute(&list(directory))
+                    .map_err(|failure| format!("reads fail ({failure})"))?;
                 let Some(pair) = response.kvs.first() else { return Ok(()) };
                 thread::sleep(10 * TICK);
                 Err(format!("{} still exists, although its lease is not renewed", text(&pair.key)))
@@ -291,7 +324,8 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Copies new log lines to the page, and fails if a member has crashed or the user has interrupted the run.
+    /// Copies new log lines to the page, and fails if a member has crashed or the user has
+    /// interrupted the run.
     fn supervise(self) -> Result<()> {
         ensure!(!interrupted(), "interrupted");
         let Load { cluster, history, .. } = self.load;

@@ -19,7 +19,8 @@ use crate::outcome::{Validity, Verdict};
 
 /// How long a client waits for a response before it tries another member.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The same after the faults have ended, so that a slow machine does not count as a cluster that never recovers.
+/// The same after the faults have ended, so that a slow machine does not count as a cluster that
+/// never recovers.
 const TIMEOUT_AFTER_FAULTS: Duration = Duration::from_secs(5);
 
 /// The state that all clients and faults of a run share.
@@ -41,7 +42,16 @@ pub(super) struct Load<'a> {
 impl<'a> Load<'a> {
     pub(super) fn new(cluster: &'a Cluster, history: History, time_limit: Duration) -> Load<'a> {
         let (completed, violation, acknowledged, last_unique, finished) = Default::default();
-        Load { cluster, history, time_limit, completed, violation, acknowledged, last_unique, finished }
+        Load {
+            cluster,
+            history,
+            time_limit,
+            completed,
+            violation,
+            acknowledged,
+            last_unique,
+            finished,
+        }
     }
 
     /// A positive number that no other call returns: a value to write, or the ID of a lease.
@@ -91,7 +101,8 @@ pub(super) struct Call<M> {
     pub(super) result: Result<M, Failure>,
 }
 
-/// One client. It stays with a member for a while, as real clients do, so that it sees a deposed leader's answers.
+/// One client. It stays with a member for a while, as real clients do, so that it sees a deposed
+/// leader's answers.
 pub(super) struct Session<'a> {
     pub(super) load: &'a Load<'a>,
     pub(super) client: Client,
@@ -134,7 +145,8 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// Waits for the next round, and returns whether there is one. After the time limit, rounds continue until one succeeds.
+    /// Waits for the next round, and returns whether there is one. After the time limit, rounds
+    /// continue until one succeeds.
     pub(super) fn next_round(&mut self) -> bool {
         if self.has_recovered {
             return false;
@@ -212,13 +224,22 @@ impl<'a> Session<'a> {
 
     /// Records a call as another request with the same effect.
     pub(super) fn record_as<M>(&self, request: Value, call: &Call<M>, outcome: Outcome) {
-        self.load.history.record(Some(self.process), call.member, call.start..call.end, request, outcome);
+        self.load.history.record(
+            Some(self.process),
+            call.member,
+            call.start..call.end,
+            request,
+            outcome,
+        );
     }
 
     /// Reports a violation that the checker cannot see. `predicate` continues "process 3".
     pub(super) fn report(&self, predicate: &str) {
         let sentence = format!("process {} {predicate}", self.process);
         let verdict = Verdict::new(Validity::Invalid(self.workload.name()), sentence);
-        self.load.violation.lock().get_or_insert(Verdict { at: Some(self.load.history.now()), ..verdict });
+        self.load
+            .violation
+            .lock()
+            .get_or_insert(Verdict { at: Some(self.load.history.now()), ..verdict });
     }
 }

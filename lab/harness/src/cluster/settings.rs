@@ -1,4 +1,5 @@
-//! What a test of real members runs: the program, the workloads, and the numbers of members and clients.
+//! What a test of real members runs: the program, the workloads, and the numbers of members and
+//! clients.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,8 +38,9 @@ impl Workload {
         let parse = |name: &str| {
             let found = Workload::ALL.into_iter().find(|workload| workload.name() == name);
             let known = Workload::ALL.map(Workload::name).join(", ");
-            found
-                .ok_or_else(|| anyhow!("unknown workload `{name}` for --cluster; use one or more of {known}"))
+            found.ok_or_else(|| {
+                anyhow!("unknown workload `{name}` for --cluster; use one or more of {known}")
+            })
         };
         let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
         let mut workloads = names.map(parse).collect::<Result<Vec<_>>>()?;
@@ -81,6 +83,12 @@ impl ClusterTest {
             "--concurrency gives {clients} clients; the limit with --cluster is {CLUSTER_CLIENTS_MAX}"
         );
         let seconds = (clients as f64 / common.rate.unwrap_or(300.0)).abs().min(1e6);
-        Ok(ClusterTest { program, members, workloads, clients, interval: Duration::from_secs_f64(seconds) })
+        Ok(ClusterTest {
+            program,
+            members,
+            workloads,
+            clients,
+            interval: Duration::from_secs_f64(seconds),
+        })
     }
 }

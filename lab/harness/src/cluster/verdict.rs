@@ -14,7 +14,8 @@ use super::settings::{ClusterTest, Workload};
 use crate::judge;
 use crate::outcome::{Figure, Validity, Verdict, counted};
 
-/// Checks the watch streams and the timing of leases, and then that all operations are linearizable.
+/// Checks the watch streams and the timing of leases, and then that all operations are
+/// linearizable.
 pub(super) fn check(history: &Path, directory: &Path, workloads: &[Workload]) -> Result<Verdict> {
     let recording = judge::read(&Reader::default(), history)?;
     // First, because the search for a linearization relies on the events.
@@ -52,8 +53,10 @@ pub(super) fn figures(
     let Totals { ok, failed, unknown, latencies } = totals;
     let count = |workload: &Workload| completed[*workload as usize];
     let nouns = ["register operation", "watch event", "lease", "lock acquisition"];
-    let counts: Vec<String> =
-        workloads.iter().map(|workload| counted(count(workload), nouns[*workload as usize])).collect();
+    let counts: Vec<String> = workloads
+        .iter()
+        .map(|workload| counted(count(workload), nouns[*workload as usize]))
+        .collect();
     let figure = |name, line, json| Figure { name, lines: vec![line], json };
     vec![
         figure("program", test.program.name.clone(), json!(test.program.name)),

@@ -1,6 +1,8 @@
-//! The watch workload: a watcher follows all keys from the first revision, and moves from member to member.
+//! The watch workload: a watcher follows all keys from the first revision, and moves from member to
+//! member.
 //!
-//! Each stream is a line of the history. The events also tell the checker which of the timed-out writes took effect.
+//! Each stream is a line of the history. The events also tell the checker which of the timed-out
+//! writes took effect.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -28,7 +30,8 @@ pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
         match session.rng.below(10) {
             // In the past, so that the member must catch up while new writes arrive.
             0..3 => watch(session, (next - distance).max(1), reached),
-            // In the future. That skips events, so the next stream resumes where this one should have.
+            // In the future. That skips events, so the next stream resumes where this one should
+            // have.
             3 if !session.load.is_over() => watch(session, next + distance, &AtomicI64::new(0)),
             _ => watch(session, next, reached),
         }
@@ -67,7 +70,8 @@ fn watch(session: &mut Session<'_>, from: i64, reached: &AtomicI64) {
             if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
                 reached.fetch_max(last.mod_revision, Relaxed);
             }
-            load.completed[Workload::Watch as usize].fetch_add(response.events.len() as u64, Relaxed);
+            load.completed[Workload::Watch as usize]
+                .fetch_add(response.events.len() as u64, Relaxed);
             if !response.created {
                 responses.push(json!({
                     "time": nanos(load.history.now()),

@@ -9,7 +9,8 @@ use super::node::Stage;
 use super::run::{Run, Step};
 use crate::schedule::{Aim, Fault, FaultKind};
 
-/// A `leader` fault stays this long on a node. Programs without a leader would otherwise move it with every message.
+/// A `leader` fault stays this long on a node. Programs without a leader would otherwise move it
+/// with every message.
 const DWELL: Duration = Duration::from_millis(50);
 
 impl Run<'_> {
@@ -21,7 +22,12 @@ impl Run<'_> {
     }
 
     /// Starts the first fault that waits for this moment, and that `fits`.
-    pub(super) fn strike(&mut self, moment: &Aim, node: usize, fits: impl Fn(&Armed) -> bool) -> Step {
+    pub(super) fn strike(
+        &mut self,
+        moment: &Aim,
+        node: usize,
+        fits: impl Fn(&Armed) -> bool,
+    ) -> Step {
         let (now, leader) = (self.now(), self.leaders.current);
         let is_due = |armed: &Armed| {
             let has_successor = |number: usize| {
@@ -40,7 +46,8 @@ impl Run<'_> {
         self.start_fault(&fault, leader)
     }
 
-    /// Lets a `leader` fault move on to the next leader. Figure 8 of the Raft paper needs three such cuts in a row.
+    /// Lets a `leader` fault move on to the next leader. Figure 8 of the Raft paper needs three
+    /// such cuts in a row.
     pub(super) fn await_successor(&mut self, fault: &Fault, number: usize, rng: &mut Rng) {
         let aims = [Aim::NewLeader, Aim::NewLeader, Aim::Ack, Aim::Ack, Aim::MidWrite];
         let aim = aims[rng.below(aims.len() as u64) as usize].clone();
@@ -50,7 +57,8 @@ impl Run<'_> {
         self.nemesis.armed.push(Armed { fault, latest, continues: Some(number) });
     }
 
-    /// A node has sent something to one peer. If it replicates a write, the other peers do not have that yet.
+    /// A node has sent something to one peer. If it replicates a write, the other peers do not have
+    /// that yet.
     pub(super) fn sent_to_peer(&mut self, node: usize) -> Step {
         if !self.nemesis.armed.iter().any(|armed| armed.fault.aim == Aim::MidWrite) {
             return Ok(());
@@ -69,6 +77,8 @@ impl Run<'_> {
     /// Looks for a new leader among servers.
     pub(super) fn compare_activity(&mut self) -> Step {
         let activity: Vec<u64> = self.nodes.iter().map(|node| node.activity).collect();
-        self.leaders.compare(&activity).map_or(Ok(()), |node| self.strike(&Aim::NewLeader, node, |_| true))
+        self.leaders
+            .compare(&activity)
+            .map_or(Ok(()), |node| self.strike(&Aim::NewLeader, node, |_| true))
     }
 }

@@ -1,4 +1,5 @@
-//! The flags for testing a program that speaks Maelstrom's protocol. Their names and defaults are Maelstrom's.
+//! The flags for testing a program that speaks Maelstrom's protocol. Their names and defaults are
+//! Maelstrom's.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,8 +13,8 @@ pub(crate) struct Args {
     /// The program to test; it is started once for each node
     #[arg(long, value_name = "PROGRAM", help_heading = "Program")]
     pub(super) bin: Option<PathBuf>,
-    /// Test a server that has its own network protocol. The YAML file names its start command, its ready-port, and a
-    /// client program. Defaults: 3 nodes, --timeout 3, --init-timeout 40
+    /// Test a server that has its own network protocol. The YAML file names its start command, its
+    /// ready-port, and a client program. Defaults: 3 nodes, --timeout 3, --init-timeout 40
     #[arg(long, value_name = "FILE", conflicts_with = "bin", help_heading = "Program")]
     pub(super) server: Option<PathBuf>,
     /// Names of the nodes [default: n1 to n5; with --node-count, n0 and up]
@@ -31,13 +32,16 @@ pub(crate) struct Args {
     /// How long a client waits for a reply [default: 5; for lin-kv 1, or ten times the latency]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
     pub(super) timeout: Option<Duration>,
-    /// How long a node may take to start and answer init [default: 10, or 40 with parallel runs; at least the node count]
+    /// How long a node may take to start and answer init [default: 10, or 40 with parallel runs; at
+    /// least the node count]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
     pub(super) init_timeout: Option<Duration>,
-    /// Time without faults in which nodes must serve again, and then the wait before the final reads [default: 10]
+    /// Time without faults in which nodes must serve again, and then the wait before the final
+    /// reads [default: 10]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) recovery_time: Option<Duration>,
-    /// With --server, how much longer the final reads wait while the replicas of a set or counter differ [default: 30]
+    /// With --server, how much longer the final reads wait while the replicas of a set or counter
+    /// differ [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) convergence_time: Option<Duration>,
 
@@ -81,13 +85,16 @@ pub(super) enum Distribution {
 }
 
 fn milliseconds(text: &str) -> Result<Duration, String> {
-    let number =
-        non_negative(text.trim().strip_suffix("ms").unwrap_or(text)).ok().filter(|number| *number <= 1e6);
+    let number = non_negative(text.trim().strip_suffix("ms").unwrap_or(text))
+        .ok()
+        .filter(|number| *number <= 1e6);
     let time = number.map(|number| Duration::from_secs_f64(number / 1e3));
     time.ok_or_else(|| "expected a number of milliseconds from 0 to 1000000".to_owned())
 }
 
 fn fraction(text: &str) -> Result<f64, String> {
     let number = if text.trim() == "total" { Some(1.0) } else { non_negative(text).ok() };
-    number.filter(|number| *number <= 1.0).ok_or_else(|| "expected a number from 0 to 1, or total".to_owned())
+    number
+        .filter(|number| *number <= 1.0)
+        .ok_or_else(|| "expected a number from 0 to 1, or total".to_owned())
 }

@@ -1,11 +1,12 @@
 //! The client processes of a test with servers.
 //!
-//! A client that is written as a loop has one request in flight, so concurrency needs several processes for each node.
-//! The first process is the [`Node`] itself. Its answer to `init` makes the node ready, and it makes the final reads.
-//! The extra processes start after that, and serve only the load.
+//! A client that is written as a loop has one request in flight, so concurrency needs several
+//! processes for each node. The first process is the [`Node`] itself. Its answer to `init` makes
+//! the node ready, and it makes the final reads. The extra processes start after that, and serve
+//! only the load.
 //!
-//! An *endpoint* is any process that gets requests. The nodes have the first numbers, and the extra clients follow, so
-//! that an endpoint's number modulo the number of nodes is its node.
+//! An *endpoint* is any process that gets requests. The nodes have the first numbers, and the extra
+//! clients follow, so that an endpoint's number modulo the number of nodes is its node.
 
 use super::address::Channel;
 use super::node::{Node, Stage};
@@ -54,7 +55,8 @@ impl Run<'_> {
     /// Whether both the node and the endpoint of a client are ready for its next request.
     pub(super) fn can_send(&self, client: usize) -> bool {
         let node = &self.nodes[self.clients.all[client].node];
-        node.stage == Stage::Ready && self.endpoint(self.endpoint_of_client(client)).stage == Stage::Ready
+        node.stage == Stage::Ready
+            && self.endpoint(self.endpoint_of_client(client)).stage == Stage::Ready
     }
 
     /// Whether an extra client of a ready node is still making its first attempt to start.
@@ -68,7 +70,8 @@ impl Run<'_> {
     /// Starts the client's process unless it runs, and sends it `init`.
     pub(super) fn start_client(&mut self, file: &ServerFile, endpoint: usize) -> Step {
         if self.endpoint(endpoint).pid().is_none() {
-            let command = self.shell(self.nodes.len(), &file.client, endpoint % self.nodes.len())?;
+            let command =
+                self.shell(self.nodes.len(), &file.client, endpoint % self.nodes.len())?;
             let process = match endpoint.checked_sub(self.nodes.len()) {
                 Some(extra) => &mut self.extra_clients[extra].process,
                 None => &mut self.nodes[endpoint],
@@ -80,7 +83,8 @@ impl Run<'_> {
     }
 
     pub(super) fn supervise_extra_clients(&mut self, file: &ServerFile) -> Step {
-        // No packet is routed while a process is being spawned, so each call starts at most one client.
+        // No packet is routed while a process is being spawned, so each call starts at most one
+        // client.
         let mut may_start = true;
         for extra in 0..self.extra_clients.len() {
             let endpoint = self.nodes.len() + extra;

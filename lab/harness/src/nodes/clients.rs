@@ -1,8 +1,9 @@
 //! The clients of a run, and their requests in flight.
 //!
-//! A client has one request in flight and always calls the same node. After an unknown outcome it continues under a new
-//! name, because its old request may still take effect. The first clients, one for each node, send `init`, the
-//! workload's setup and the final reads; the others produce the load.
+//! A client has one request in flight and always calls the same node. After an unknown outcome it
+//! continues under a new name, because its old request may still take effect. The first clients,
+//! one for each node, send `init`, the workload's setup and the final reads; the others produce the
+//! load.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -70,6 +71,8 @@ impl Clients {
 
     /// Whether no operation is in flight.
     pub(super) fn are_idle(&self) -> bool {
-        self.all.iter().all(|client| client.pending.as_ref().is_none_or(|pending| pending.is_startup))
+        self.all
+            .iter()
+            .all(|client| client.pending.as_ref().is_none_or(|pending| pending.is_startup))
     }
 }

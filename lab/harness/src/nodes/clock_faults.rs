@@ -1,4 +1,5 @@
-//! The fault `clock`: decides when each server's wall clock is wrong, and records whether the fault has had an effect.
+//! The fault `clock`: decides when each server's wall clock is wrong, and records whether the fault
+//! has had an effect.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::schedule::FaultKind;
 const OFFSET_EXPONENTS: (u64, u64) = (2, 8);
 
 impl Run<'_> {
-    /// Gives each clock the offset that the present faults demand, and notes which faults a server has seen.
+    /// Gives each clock the offset that the present faults demand, and notes which faults a server
+    /// has seen.
     pub(super) fn update_clocks(&mut self, now: Duration) -> Step {
         let Some(clocks) = &mut self.clocks else { return Ok(()) };
         let readers = clocks.take_readers();
@@ -21,8 +23,10 @@ impl Run<'_> {
             let mut offset = 0;
             if let Some(number) = self.nemesis.holding(FaultKind::Clock, node) {
                 let fault = &mut self.nemesis.started[number];
-                let seconds = 1 << fault.rng.clone().between(OFFSET_EXPONENTS.0, OFFSET_EXPONENTS.1);
-                // One fault tries both directions: the clock is ahead in its first half, and behind in the second.
+                let seconds =
+                    1 << fault.rng.clone().between(OFFSET_EXPONENTS.0, OFFSET_EXPONENTS.1);
+                // One fault tries both directions: the clock is ahead in its first half, and behind
+                // in the second.
                 let middle = (fault.report.from + fault.report.to) / 2;
                 offset = if now < middle { seconds } else { -seconds };
                 let has_read = clocks.offsets[node] != 0 && readers.contains(&node);
@@ -55,9 +59,8 @@ impl Run<'_> {
         }
         let Some(&node) = fault.targets.first() else { return };
         let reason = match self.servers[node].pid() {
-            Some(pid) => {
-                find_bypass(pid).unwrap_or_else(|| "the server did not ask the C library for the time".into())
-            }
+            Some(pid) => find_bypass(pid)
+                .unwrap_or_else(|| "the server did not ask the C library for the time".into()),
             None => "the server was down".to_owned(),
         };
         let text = format!("the clock skew did not reach {}: {reason}", self.nodes[node].name);

@@ -1,7 +1,9 @@
-//! Shifts the wall clock of a server with libfaketime, and finds out whether the server has seen that.
+//! Shifts the wall clock of a server with libfaketime, and finds out whether the server has seen
+//! that.
 //!
-//! The library is preloaded into the server, and reads the node's offset from a file at each call of a clock function.
-//! The monotonic clock stays right, as it does when an administrator or NTP sets the time.
+//! The library is preloaded into the server, and reads the node's offset from a file at each call
+//! of a clock function. The monotonic clock stays right, as it does when an administrator or NTP
+//! sets the time.
 
 use std::collections::HashSet;
 use std::fs;
@@ -21,11 +23,16 @@ const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
 /// Finds libfaketime. The error says how to get it.
 pub(super) fn find_library() -> Result<PathBuf, String> {
     if let Some(path) = std::env::var_os(LIBRARY_VARIABLE).map(PathBuf::from) {
-        return if path.is_file() { Ok(path) } else { Err(format!("{LIBRARY_VARIABLE} names no file")) };
+        return if path.is_file() {
+            Ok(path)
+        } else {
+            Err(format!("{LIBRARY_VARIABLE} names no file"))
+        };
     }
     let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
     let directories = [debian.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"];
-    let mut paths = directories.iter().map(|directory| Path::new(directory).join("faketime").join(LIBRARY));
+    let mut paths =
+        directories.iter().map(|directory| Path::new(directory).join("faketime").join(LIBRARY));
     paths.find(|path| path.is_file()).ok_or_else(|| {
         format!(
             "it needs libfaketime (install that package, or set {LIBRARY_VARIABLE} to the path of {LIBRARY})"
@@ -53,7 +60,8 @@ impl Clocks {
         let mut library = fs::read(find_library().map_err(anyhow::Error::msg)?)?;
         hide_clock_nanosleep(&mut library);
         fs::write(directory.join(LIBRARY), library)?;
-        let mut clocks = Clocks { reads: reads::Watch::new(&directory)?, directory, offsets: vec![0; nodes] };
+        let mut clocks =
+            Clocks { reads: reads::Watch::new(&directory)?, directory, offsets: vec![0; nodes] };
         for node in 0..nodes {
             clocks.set(node, 0)?;
         }
@@ -87,10 +95,12 @@ impl Clocks {
     }
 }
 
-/// Renames the symbol `clock_nanosleep` in a copy of the library, so that programs get the C library's function.
+/// Renames the symbol `clock_nanosleep` in a copy of the library, so that programs get the C
+/// library's function.
 ///
-/// Version 0.9.10 shifts deadlines on the monotonic clock even though it leaves that clock alone. The call then fails
-/// with `EINVAL`, which would crash a correct server: `time.sleep` of Python 3.11 raises an exception.
+/// Version 0.9.10 shifts deadlines on the monotonic clock even though it leaves that clock alone.
+/// The call then fails with `EINVAL`, which would crash a correct server: `time.sleep` of Python
+/// 3.11 raises an exception.
 fn hide_clock_nanosleep(library: &mut [u8]) {
     const NAME: &[u8] = b"\0clock_nanosleep\0";
     // The names of the dynamic symbols come before all other strings of the file.
@@ -99,7 +109,8 @@ fn hide_clock_nanosleep(library: &mut [u8]) {
     }
 }
 
-/// Why the shifted clock does not reach a server, if it does not. Its processes are those that have a socket.
+/// Why the shifted clock does not reach a server, if it does not. Its processes are those that have
+/// a socket.
 pub(super) fn find_bypass(root: u32) -> Option<String> {
     let mut has_server = false;
     for pid in synod_rig::processes(root) {
@@ -117,7 +128,8 @@ pub(super) fn find_bypass(root: u32) -> Option<String> {
         has_server = true;
         let name = fs::read_to_string(process.join("comm")).unwrap_or_default();
         let mut header = Vec::new();
-        _ = fs::File::open(process.join("exe")).and_then(|file| file.take(64 << 10).read_to_end(&mut header));
+        _ = fs::File::open(process.join("exe"))
+            .and_then(|file| file.take(64 << 10).read_to_end(&mut header));
         if header.windows(GO_NOTE.len()).any(|bytes| bytes == GO_NOTE) {
             return Some(format!("{} is written in Go, which bypasses libfaketime", name.trim()));
         }
@@ -156,7 +168,9 @@ mod reads {
             let mut reader = Reader::new(&self.0, &mut buffer);
             let mut nodes = HashSet::new();
             while let Ok(event) = reader.next() {
-                nodes.extend(event.file_name().and_then(|name| name.to_str().ok()?.parse::<usize>().ok()));
+                nodes.extend(
+                    event.file_name().and_then(|name| name.to_str().ok()?.parse::<usize>().ok()),
+                );
             }
             nodes
         }

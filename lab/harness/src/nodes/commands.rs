@@ -1,7 +1,8 @@
-//! The faults that a server file defines: a command that runs on a node, and another that undoes it.
+//! The faults that a server file defines: a command that runs on a node, and another that undoes
+//! it.
 //!
-//! Commands run beside the load. A fault stays active until its commands have ended on all its nodes, which may be
-//! after the time that the schedule gives.
+//! Commands run beside the load. A fault stays active until its commands have ended on all its
+//! nodes, which may be after the time that the schedule gives.
 
 use std::fs::File;
 use std::process::Stdio;
@@ -19,11 +20,12 @@ use crate::schedule::FaultKind;
 /// The wait before an `undo` that has failed is repeated.
 const UNDO_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A fault stays active this long after its last command, because the exit of a server that the command has stopped
-/// is noticed a little later.
+/// A fault stays active this long after its last command, because the exit of a server that the
+/// command has stopped is noticed a little later.
 const EXIT_GRACE: Duration = Duration::from_millis(500);
 
-/// The exit status of a shell that got SIGKILL, as every process of a node does when its server exits.
+/// The exit status of a shell that got SIGKILL, as every process of a node does when its server
+/// exits.
 const KILLED_STATUS: i32 = 137;
 
 impl<'a> Run<'a> {
@@ -58,7 +60,8 @@ impl<'a> Run<'a> {
         let directory = &self.nodes[node].directory;
         // Otherwise a script whose real step has failed would count as a fault that took effect.
         let script = format!("set -e; {script}");
-        let mut command = self.switch.shell_beside(self.servers[node].pid(), &script, self.program, node)?;
+        let mut command =
+            self.switch.shell_beside(self.servers[node].pid(), &script, self.program, node)?;
         command.env("SYNOD_DATA_DIR", directory).current_dir(directory);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let process = spawn(&mut command, self.nodes[node].disk.as_ref());
@@ -79,10 +82,14 @@ impl<'a> Run<'a> {
                 Progress::Ending(time) if now >= time => continue,
                 Progress::AwaitsUndo(time) if now >= time.max(fault.report.to) => {
                     execution.progress = match &execution.commands.undo {
-                        Some(undo) => self.spawn_command(undo, fault.kind.name(), execution.node)?,
+                        Some(undo) => {
+                            self.spawn_command(undo, fault.kind.name(), execution.node)?
+                        }
                         None => Progress::Ending(now + EXIT_GRACE),
                     };
-                    execution.undo_deadline.get_or_insert(self.timeout_clock() + self.program.init_timeout);
+                    execution
+                        .undo_deadline
+                        .get_or_insert(self.timeout_clock() + self.program.init_timeout);
                 }
                 _ => {
                     if let Some(result) = self.command_result(&mut execution) {
@@ -95,8 +102,12 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// How a command has ended, if it has. The text continues a sentence that starts with the command.
-    fn command_result(&self, execution: &mut Execution<'a>) -> Option<Result<&'static str, String>> {
+    /// How a command has ended, if it has. The text continues a sentence that starts with the
+    /// command.
+    fn command_result(
+        &self,
+        execution: &mut Execution<'a>,
+    ) -> Option<Result<&'static str, String>> {
         match &mut execution.progress {
             Progress::NotStarted(error) => return Some(Err(format!("could not start: {error}"))),
             Progress::Killed => {}
@@ -115,12 +126,20 @@ impl<'a> Run<'a> {
         Some(Ok("ended with the server"))
     }
 
-    fn command_ended(&mut self, execution: &mut Execution<'a>, result: Result<&'static str, String>) {
+    fn command_ended(
+        &mut self,
+        execution: &mut Execution<'a>,
+        result: Result<&'static str, String>,
+    ) {
         let now = self.now();
         let node = execution.node;
         let kind = self.nemesis.started[execution.fault].kind;
-        let command =
-            format!("`{}` of the fault {} on {}", execution.key(), kind.name(), self.nodes[node].name);
+        let command = format!(
+            "`{}` of the fault {} on {}",
+            execution.key(),
+            kind.name(),
+            self.nodes[node].name
+        );
         let text = match &result {
             Ok(how) => format!("{command} {how}"),
             Err(how) => {
@@ -136,7 +155,8 @@ impl<'a> Run<'a> {
         let Some(undo_deadline) = execution.undo_deadline else {
             match result {
                 Ok(how) => {
-                    self.nemesis.started[execution.fault].report.effect = Some(format!("its command {how}"))
+                    self.nemesis.started[execution.fault].report.effect =
+                        Some(format!("its command {how}"))
                 }
                 Err(_) => {
                     execution.has_run_failed = true;
@@ -169,7 +189,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Whether a command may have stopped the server of a node. The server then stays down until that fault ends.
+    /// Whether a command may have stopped the server of a node. The server then stays down until
+    /// that fault ends.
     pub(super) fn excuse_exit_by_command(&mut self, node: usize) -> bool {
         let mut is_excused = false;
         for execution in self.executions.iter_mut().filter(|execution| execution.node == node) {
@@ -183,7 +204,8 @@ impl<'a> Run<'a> {
         self.executions.iter().any(|execution| execution.node == node && execution.holds_server)
     }
 
-    /// Whether the commands of an earlier fault of this kind have not ended. Scripts do not expect to run twice at once.
+    /// Whether the commands of an earlier fault of this kind have not ended. Scripts do not expect
+    /// to run twice at once.
     pub(super) fn is_command_active(&self, kind: FaultKind) -> bool {
         self.executions.iter().any(|execution| self.nemesis.started[execution.fault].kind == kind)
     }

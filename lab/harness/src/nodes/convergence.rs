@@ -1,4 +1,5 @@
-//! Tells a late replica from one that has lost data: before the final reads, servers are read until they agree.
+//! Tells a late replica from one that has lost data: before the final reads, servers are read until
+//! they agree.
 
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ const COMPARISON_INTERVAL: Duration = Duration::from_millis(500);
 impl Run<'_> {
     /// Reads all replicas until they agree, or until `--convergence-time` has passed.
     ///
-    /// A replica that still changes in the last third of that time may only need longer. Then `catching_up` is set, so
-    /// that what the final reads lack does not count as lost.
+    /// A replica that still changes in the last third of that time may only need longer. Then
+    /// `catching_up` is set, so that what the final reads lack does not count as lost.
     pub(super) fn await_convergence(&mut self) -> Step {
         if self.servers.len() < 2 || self.program.workload.comparable_read().is_none() {
             return Ok(());
@@ -64,7 +65,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Reads each node that is still part of the run. The answer of a node is `None` if its read has failed.
+    /// Reads each node that is still part of the run. The answer of a node is `None` if its read
+    /// has failed.
     fn read_replicas(&mut self) -> Step<Vec<(usize, Option<Value>)>> {
         self.settle()?;
         for node in 0..self.nodes.len() {

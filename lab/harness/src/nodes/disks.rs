@@ -1,5 +1,6 @@
-//! The faults of the nodes' disks: power loss, slow syncs, I/O errors, a full disk, and lost or damaged files.
-//! It also tells what these faults have exercised, because a fault that reaches no data proves nothing.
+//! The faults of the nodes' disks: power loss, slow syncs, I/O errors, a full disk, and lost or
+//! damaged files. It also tells what these faults have exercised, because a fault that reaches no
+//! data proves nothing.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,7 +25,8 @@ const SLOW_SYNC: (Duration, Duration) = (Duration::from_millis(100), Duration::f
 /// While a power loss waits for a sync, syncs take long enough to be hit.
 const AWAITED_SYNC: Duration = Duration::from_millis(200);
 
-/// While a power loss waits for an acknowledgement, syncs take long enough for other writes to arrive meanwhile.
+/// While a power loss waits for an acknowledgement, syncs take long enough for other writes to
+/// arrive meanwhile.
 const SYNC_BEFORE_ACK: Duration = Duration::from_millis(50);
 
 /// How long a power loss lets further acknowledgements follow the first, while no sync completes.
@@ -50,7 +52,12 @@ pub(super) struct DiskExercise {
 
 impl fmt::Display for DiskExercise {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} reached data", self.faults_reached, counted(self.faults, "disk fault"))?;
+        write!(
+            f,
+            "{} of {} reached data",
+            self.faults_reached,
+            counted(self.faults, "disk fault")
+        )?;
         write!(f, ", with {} at risk", counted(self.unsynced_bytes, "unsynced byte"))?;
         if self.failed_calls > 0 {
             write!(f, " and {}", counted(self.failed_calls, "failed call"))?;
@@ -59,7 +66,8 @@ impl fmt::Display for DiskExercise {
     }
 }
 
-/// The space that a full disk has left. With some room, the error comes in the middle of the program's work.
+/// The space that a full disk has left. With some room, the error comes in the middle of the
+/// program's work.
 fn draw_free_bytes(rng: &mut Rng) -> u64 {
     if rng.chance(0.5) { 0 } else { 1 << rng.below(10) }
 }
@@ -75,16 +83,17 @@ fn awaits_ack(armed: &Armed) -> bool {
 impl Run<'_> {
     /// Starts a fault that waits for this acknowledgement of an update.
     ///
-    /// A group commit acknowledges several writes at once, and the first one is the most likely to be durable. So a power
-    /// loss waits for the others, if there are any.
+    /// A group commit acknowledges several writes at once, and the first one is the most likely to
+    /// be durable. So a power loss waits for the others, if there are any.
     pub(super) fn acknowledged(&mut self, node: usize) -> Step {
         // Without the other clients there would be no group.
         if self.nodes[node].power_due.is_some() || self.awaits_extra_clients() {
             return self.strike(&Aim::Ack, node, |armed| !awaits_ack(armed));
         }
         let clients = self.clients.all.iter().filter(|client| client.node == node);
-        let has_updates =
-            clients.filter_map(|client| client.pending.as_ref()).any(|pending| pending.request.is_update);
+        let has_updates = clients
+            .filter_map(|client| client.pending.as_ref())
+            .any(|pending| pending.request.is_update);
         if has_updates && !self.servers.is_empty() && self.nemesis.armed.iter().any(awaits_ack) {
             self.nodes[node].power_due = Some(self.now() + ACK_WINDOW);
             return self.update_disks();
@@ -114,7 +123,8 @@ impl Run<'_> {
         self.nodes[node].disk.as_ref().map(Disk::activity).unwrap_or_default()
     }
 
-    /// Gives each disk the condition that the present faults demand, and counts the calls that they affect.
+    /// Gives each disk the condition that the present faults demand, and counts the calls that they
+    /// affect.
     pub(super) fn update_disks(&mut self) -> Step {
         let awaited = self.busiest().filter(|_| self.nemesis.armed.iter().any(awaits_sync));
         for (number, node) in self.nodes.iter_mut().enumerate() {
@@ -136,7 +146,8 @@ impl Run<'_> {
             }
             if let Some(failing) = self.nemesis.holding(FaultKind::DiskError, number) {
                 let fault = &mut self.nemesis.started[failing];
-                condition.failing = FAILURES[fault.rng.clone().below(FAILURES.len() as u64) as usize];
+                condition.failing =
+                    FAILURES[fault.rng.clone().below(FAILURES.len() as u64) as usize];
                 fault.disk_calls += node.disk_activity.errors - before.errors;
             }
             if let Some(full) = self.nemesis.holding(FaultKind::DiskFull, number) {
@@ -152,12 +163,14 @@ impl Run<'_> {
         }
     }
 
-    /// Whether a node has got an I/O error since it last lost power. To exit is then a correct reaction.
+    /// Whether a node has got an I/O error since it last lost power. To exit is then a correct
+    /// reaction.
     pub(super) fn had_disk_error(&self, node: usize) -> bool {
         self.disk_activity(node).errors > self.nodes[node].errors_at_boot
     }
 
-    /// Kills a node and rolls back its unsynced changes, as an effect of the fault with this number.
+    /// Kills a node and rolls back its unsynced changes, as an effect of the fault with this
+    /// number.
     pub(super) fn cut_power(&mut self, node: usize, number: usize) -> Step {
         self.nemesis.started[number].requests += self.kill_node(node)?;
         let activity = self.disk_activity(node);
@@ -167,8 +180,8 @@ impl Run<'_> {
         let fault = &mut self.nemesis.started[number];
         let disk = self.nodes[node].disk.as_ref().expect("a run with disk faults has disks");
         let loss = disk.lose_power(&mut fault.rng);
-        let loss =
-            loss.with_context(|| format!("cannot roll back the files of {}", self.nodes[node].name))?;
+        let loss = loss
+            .with_context(|| format!("cannot roll back the files of {}", self.nodes[node].name))?;
         fault.report.to = fault.report.to.max(now);
         fault.loss.writes += loss.writes;
         fault.loss.names += loss.names;
@@ -180,7 +193,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Empties the directory and the temporary directories of a node that is down. Returns the number of entries.
+    /// Empties the directory and the temporary directories of a node that is down. Returns the
+    /// number of entries.
     pub(super) fn erase_files(&mut self, node: usize) -> anyhow::Result<u64> {
         self.switch.machines.reboot(node)?;
         let node = &self.nodes[node];
@@ -197,14 +211,16 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Kills a node and damages one of its files, as an effect of the fault with this number. Returns the damage.
+    /// Kills a node and damages one of its files, as an effect of the fault with this number.
+    /// Returns the damage.
     pub(super) fn corrupt_node(&mut self, node: usize, number: usize) -> Step<Option<String>> {
         self.nemesis.started[number].requests += self.kill_node(node)?;
         let now = self.now();
         let fault = &mut self.nemesis.started[number];
         let disk = self.nodes[node].disk.as_ref().expect("a run with disk faults has disks");
         let damage = disk.corrupt(&mut fault.rng);
-        let damage = damage.with_context(|| format!("cannot damage a file of {}", self.nodes[node].name))?;
+        let damage =
+            damage.with_context(|| format!("cannot damage a file of {}", self.nodes[node].name))?;
         if let Some(damage) = &damage {
             fault.disk_calls += 1;
             self.events.mark(Kind::Fault, Some(node), now, damage);
@@ -232,8 +248,10 @@ impl Run<'_> {
     /// Everything that kept the disk faults from doing all their work.
     pub(super) fn disk_warnings(&self) -> Vec<String> {
         let activities = self.disk_activities();
-        let mut warnings = Vec::from_iter(misplaced_data(&activities).or_else(|| outside_files(&activities)));
-        let reasons: BTreeSet<&String> = activities.iter().flat_map(|activity| &activity.untracked).collect();
+        let mut warnings =
+            Vec::from_iter(misplaced_data(&activities).or_else(|| outside_files(&activities)));
+        let reasons: BTreeSet<&String> =
+            activities.iter().flat_map(|activity| &activity.untracked).collect();
         for reason in reasons {
             warnings.push(format!("some unsynced changes were treated as synced: {reason}"));
         }
@@ -257,16 +275,18 @@ impl Run<'_> {
 
 /// Names the files outside their directories that the nodes have written.
 fn outside_files(activities: &[Activity]) -> Option<String> {
-    let files: BTreeSet<&PathBuf> = activities.iter().flat_map(|activity| &activity.outside).collect();
-    let mut names: Vec<String> = files.iter().take(3).map(|file| file.display().to_string()).collect();
+    let files: BTreeSet<&PathBuf> =
+        activities.iter().flat_map(|activity| &activity.outside).collect();
+    let mut names: Vec<String> =
+        files.iter().take(3).map(|file| file.display().to_string()).collect();
     if files.len() > names.len() {
         names.push("others".to_owned());
     }
     (!names.is_empty()).then(|| format!("{REACH}, but a node wrote to {}", names.join(", ")))
 }
 
-/// Says so if the nodes seem to keep no data in their directories. What a node writes while it starts may be settings,
-/// and what it never syncs may be a log.
+/// Says so if the nodes seem to keep no data in their directories. What a node writes while it
+/// starts may be settings, and what it never syncs may be a log.
 fn misplaced_data(activities: &[Activity]) -> Option<String> {
     let usages = || activities.iter().map(|activity| activity.under_load);
     let has_written = usages().any(|usage| usage.writes > 0);
@@ -278,7 +298,9 @@ fn misplaced_data(activities: &[Activity]) -> Option<String> {
     let missing = if has_written { "synced a file" } else { "wrote" };
     Some(match outside_files(activities) {
         Some(outside) => {
-            format!("{outside}, and none {missing} in its directory during the load; store the data there")
+            format!(
+                "{outside}, and none {missing} in its directory during the load; store the data there"
+            )
         }
         None => format!("{REACH}, and no node wrote there during the load; store the data there"),
     })

@@ -14,7 +14,8 @@ const AMBIENT: &str = "HOME HOSTNAME LANG LC_ALL LOGNAME OLDPWD PATH PWD SHELL S
     ADDRESS ADDRESSES HERE NODE NODES NUMBER PEERS SYNOD SYNOD_DATA_DIR SYNOD_WORKLOAD";
 
 impl Program {
-    /// The names of the variables that are set, and that the server file, the program or their scripts mention.
+    /// The names of the variables that are set, and that the server file, the program or their
+    /// scripts mention.
     pub(super) fn mentioned_variables(&self) -> Vec<String> {
         let mut texts = Vec::new();
         let mut scripts: BTreeSet<PathBuf> = self.arguments.iter().map(PathBuf::from).collect();
@@ -22,15 +23,19 @@ impl Program {
         if let Some(file) = &self.server {
             for command in file.commands() {
                 texts.push(command.to_owned());
-                for word in command.split(|letter: char| letter.is_whitespace() || ";&|()".contains(letter)) {
-                    let path = word.replace(['"', '\''], "").replace("${HERE}/", "").replace("$HERE/", "");
+                for word in
+                    command.split(|letter: char| letter.is_whitespace() || ";&|()".contains(letter))
+                {
+                    let path =
+                        word.replace(['"', '\''], "").replace("${HERE}/", "").replace("$HERE/", "");
                     scripts.insert(file.directory.join(path));
                 }
             }
         }
         texts.extend(scripts.iter().filter_map(|path| read_script(path)));
         let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
-        let words: BTreeSet<&str> = texts.iter().flat_map(|text| text.split(is_separator)).collect();
+        let words: BTreeSet<&str> =
+            texts.iter().flat_map(|text| text.split(is_separator)).collect();
         let mut names = Vec::new();
         for word in words {
             let is_name = word.starts_with(|letter: char| letter.is_ascii_alphabetic());
@@ -42,7 +47,8 @@ impl Program {
     }
 }
 
-/// Whether a variable is set and may configure a server. The names of proxies are removed from its environment.
+/// Whether a variable is set and may configure a server. The names of proxies are removed from its
+/// environment.
 fn is_setting(name: &str) -> bool {
     std::env::var_os(name).is_some() && !name.to_ascii_lowercase().ends_with("_proxy")
 }

@@ -1,5 +1,5 @@
-//! Measures what a run with servers has exercised. A history without concurrency satisfies every isolation level, and
-//! so shows nothing.
+//! Measures what a run with servers has exercised. A history without concurrency satisfies every
+//! isolation level, and so shows nothing.
 
 use serde_json::json;
 
@@ -33,8 +33,7 @@ impl Run<'_> {
         if !self.needs_overlap() || self.overlaps.count > 0 {
             return None;
         }
-        let finding =
-            "no two successful operations on the same key overlapped, so concurrency was not tested";
+        let finding = "no two successful operations on the same key overlapped, so concurrency was not tested";
         Some(Verdict::new(Validity::Unknown, format!("{finding}; {}", self.overlap_advice())))
     }
 
@@ -43,7 +42,10 @@ impl Run<'_> {
         if !self.needs_overlap() || !(1..FEW_OVERLAPS).contains(&count) {
             return None;
         }
-        Some(format!("only {count} operations on the same keys overlapped; {}", self.overlap_advice()))
+        Some(format!(
+            "only {count} operations on the same keys overlapped; {}",
+            self.overlap_advice()
+        ))
     }
 
     /// A bank that loses whole transfers, or even all its accounts, still has the right total.
@@ -60,7 +62,10 @@ impl Run<'_> {
         }
         let mut lines = Vec::new();
         if self.needs_overlap() {
-            lines.push(format!("{} overlapped on the same keys", counted(self.overlaps.count, "operation")));
+            lines.push(format!(
+                "{} overlapped on the same keys",
+                counted(self.overlaps.count, "operation")
+            ));
         }
         let hits = faults.iter().filter(|fault| fault.effect.is_some()).count();
         if faults.is_empty() {

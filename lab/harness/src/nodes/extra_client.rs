@@ -1,4 +1,5 @@
-//! A client process beyond the first one of its node. [`super::client_processes`] starts and supervises these.
+//! A client process beyond the first one of its node. [`super::client_processes`] starts and
+//! supervises these.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use super::server_file::CLIENT_PROCESSES_MAX;
 /// A client process beyond the first one of its node.
 pub(super) struct ExtraClient {
     pub(super) process: Node,
-    /// When it is started or initialized again after a failure. The run does not wait for a client that has failed.
+    /// When it is started or initialized again after a failure. The run does not wait for a client
+    /// that has failed.
     pub(super) retry_at: Option<Duration>,
 }
 

@@ -14,8 +14,9 @@ use crate::schedule::{Aim, Fault, FaultKind, Shape};
 const ACK_WAIT: Duration = Duration::from_millis(300);
 
 impl Run<'_> {
-    /// A server that syncs on a timer often has nothing unsynced at a random moment. So a power loss of all servers
-    /// waits a little for the next acknowledgement, unless the load would end first.
+    /// A server that syncs on a timer often has nothing unsynced at a random moment. So a power
+    /// loss of all servers waits a little for the next acknowledgement, unless the load would end
+    /// first.
     fn waits_briefly_for_ack(&self, fault: &Fault) -> bool {
         fault.kind == FaultKind::Power
             && !self.servers.is_empty()
@@ -33,13 +34,18 @@ impl Run<'_> {
                     self.nemesis.armed.push(Armed { fault, latest, continues: None });
                 }
                 Aim::All if self.waits_briefly_for_ack(&fault) => {
-                    self.nemesis.armed.push(Armed { fault, latest: now + ACK_WAIT, continues: None });
+                    self.nemesis.armed.push(Armed {
+                        fault,
+                        latest: now + ACK_WAIT,
+                        continues: None,
+                    });
                 }
                 _ => self.start_fault(&fault, None)?,
             }
         }
         self.cut_power_after_acks(now)?;
-        let overdue: Vec<_> = self.nemesis.armed.extract_if(.., |armed| armed.latest <= now).collect();
+        let overdue: Vec<_> =
+            self.nemesis.armed.extract_if(.., |armed| armed.latest <= now).collect();
         for armed in overdue.iter().filter(|armed| armed.continues.is_none()) {
             self.start_fault(&armed.fault, None)?;
         }
@@ -51,7 +57,8 @@ impl Run<'_> {
     pub(super) fn heal(&mut self) -> Step {
         self.nemesis.planned.clear();
         // They are reported as faults without an effect.
-        for armed in std::mem::take(&mut self.nemesis.armed).iter().filter(|armed| armed.continues.is_none())
+        for armed in
+            std::mem::take(&mut self.nemesis.armed).iter().filter(|armed| armed.continues.is_none())
         {
             let missing = match armed.fault.aim {
                 Aim::Ack => "no update was acknowledged",
@@ -65,7 +72,8 @@ impl Run<'_> {
             self.nemesis.started[number].report.to = now;
         }
         self.end_faults(now)?;
-        // Only faults of the server file remain, until their commands have ended. Timeouts bound that.
+        // Only faults of the server file remain, until their commands have ended. Timeouts bound
+        // that.
         while !self.nemesis.active.is_empty() {
             self.turn(Duration::MAX)?;
         }
@@ -75,7 +83,11 @@ impl Run<'_> {
     /// `awaited` is the node whose moment the fault has waited for.
     pub(super) fn start_fault(&mut self, fault: &Fault, awaited: Option<usize>) -> Step {
         if self.is_command_active(fault.kind) {
-            self.record_fault(fault, Vec::new(), "no node (the previous one has not ended)".to_owned());
+            self.record_fault(
+                fault,
+                Vec::new(),
+                "no node (the previous one has not ended)".to_owned(),
+            );
             return Ok(());
         }
         let mut rng = fault.rng(self.trial.seed);
@@ -93,12 +105,16 @@ impl Run<'_> {
             (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
             (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, _) => (
                 candidates
-                    .max_by_key(|&it| (self.nodes[it].stage != Stage::Down, self.nodes[it].activity))
+                    .max_by_key(|&it| {
+                        (self.nodes[it].stage != Stage::Down, self.nodes[it].activity)
+                    })
                     .into_iter()
                     .collect(),
                 " (the busiest)",
             ),
-            (Aim::Node(name), _) => (candidates.filter(|&it| self.nodes[it].name == *name).collect(), ""),
+            (Aim::Node(name), _) => {
+                (candidates.filter(|&it| self.nodes[it].name == *name).collect(), "")
+            }
             (Aim::Ack | Aim::Random, _) => (candidates.take(1).collect(), ""),
         };
         let target = match targets[..] {
@@ -179,8 +195,10 @@ impl Run<'_> {
 
     pub(super) fn end_faults(&mut self, until: Duration) -> Step {
         let (now, Nemesis { active, started, .. }) = (self.now(), &mut self.nemesis);
-        let has_commands = |number: usize| self.executions.iter().any(|execution| execution.fault == number);
-        let is_over = |number: &mut usize| started[*number].report.to <= until && !has_commands(*number);
+        let has_commands =
+            |number: usize| self.executions.iter().any(|execution| execution.fault == number);
+        let is_over =
+            |number: &mut usize| started[*number].report.to <= until && !has_commands(*number);
         let over: Vec<usize> = active.extract_if(.., is_over).collect();
         for number in over {
             let fault = &mut self.nemesis.started[number];
@@ -192,7 +210,8 @@ impl Run<'_> {
                 self.explain_clock_fault(number);
             }
             for &node in &targets {
-                // A failed disk is repaired with the machine off. That also exposes a program that ignored the error.
+                // A failed disk is repaired with the machine off. That also exposes a program that
+                // ignored the error.
                 if kind == FaultKind::DiskError && self.had_disk_error(node) {
                     self.cut_power(node, number)?;
                 } else if kind == FaultKind::Pause && self.nemesis.holding(kind, node).is_none() {
@@ -215,8 +234,8 @@ impl Run<'_> {
     pub(super) fn restart_node(&mut self, node: usize) -> Step {
         let is_held = self.is_held_down(node) || self.is_held_by_command(node);
         let is_failing = |kind: &FaultKind| self.nemesis.holding(*kind, node).is_some();
-        let has_bad_disk =
-            [FaultKind::DiskError, FaultKind::DiskFull].iter().any(is_failing) && self.had_disk_error(node);
+        let has_bad_disk = [FaultKind::DiskError, FaultKind::DiskFull].iter().any(is_failing)
+            && self.had_disk_error(node);
         if is_held || has_bad_disk || self.is_abandoned(node) {
             return Ok(());
         }

@@ -1,4 +1,5 @@
-//! Writes the operations of the clients to `history.jsonl`, as the events that `synod check` reads, and counts them.
+//! Writes the operations of the clients to `history.jsonl`, as the events that `synod check` reads,
+//! and counts them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,8 @@ use synod_rig::HistoryFile;
 use crate::outcome::Latencies;
 use crate::workloads::Request;
 
-/// The size of the history at which `synod test` ends the load early, because the checker holds it in memory.
+/// The size of the history at which `synod test` ends the load early, because the checker holds it
+/// in memory.
 pub(super) const HISTORY_BYTES_MAX: usize = 256 << 20;
 
 /// How an operation ended.
@@ -19,7 +21,8 @@ pub(super) const HISTORY_BYTES_MAX: usize = 256 << 20;
 pub(super) enum Completion {
     /// It succeeded, with this value for the history.
     Ok(Value),
-    /// A compare-and-set found another value. If that is to be judged, it has the `refusal` for the history.
+    /// A compare-and-set found another value. If that is to be judged, it has the `refusal` for the
+    /// history.
     Mismatch(String, Option<&'static str>),
     /// It definitely did not happen.
     Failed(String),
@@ -59,11 +62,25 @@ pub(super) struct History {
 impl History {
     pub(super) fn create(directory: &Path) -> anyhow::Result<History> {
         let path = directory.join("history.jsonl");
-        let file = HistoryFile::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
-        Ok(History { path, file, lines: 0, bytes: 0, tallies: BTreeMap::new(), operations: 0, succeeded: 0 })
+        let file = HistoryFile::create(&path)
+            .with_context(|| format!("cannot create {}", path.display()))?;
+        Ok(History {
+            path,
+            file,
+            lines: 0,
+            bytes: 0,
+            tallies: BTreeMap::new(),
+            operations: 0,
+            succeeded: 0,
+        })
     }
 
-    pub(super) fn invoke(&mut self, process: &str, request: &Request, now: Duration) -> anyhow::Result<()> {
+    pub(super) fn invoke(
+        &mut self,
+        process: &str,
+        request: &Request,
+        now: Duration,
+    ) -> anyhow::Result<()> {
         self.operations += u64::from(request.function.is_some());
         self.write(process, "invoke", request, &request.value, "", now)
     }
@@ -84,7 +101,9 @@ impl History {
         };
         let (kind, count, value, error) = match completion {
             Completion::Ok(value) => ("ok", &mut tally.ok, value, ""),
-            Completion::Mismatch(error, _) => ("fail", &mut tally.mismatched, &request.value, &**error),
+            Completion::Mismatch(error, _) => {
+                ("fail", &mut tally.mismatched, &request.value, &**error)
+            }
             Completion::Failed(error) => ("fail", &mut tally.failed, &request.value, &**error),
             Completion::Unknown(error) => ("info", &mut tally.unknown, &request.value, &**error),
         };
@@ -116,7 +135,8 @@ impl History {
         let Some(function) = request.function else { return Ok(()) };
         let (index, time) = (self.lines, now.as_nanos());
         let key = request.key.map(|key| format!(r#","key":{key}"#)).unwrap_or_default();
-        let mark = if request.is_final && request.kind == "read" { r#","final?":true"# } else { "" };
+        let mark =
+            if request.is_final && request.kind == "read" { r#","final?":true"# } else { "" };
         let line = format!(
             r#"{{"index":{index},"time":{time},"process":"{process}","type":"{kind}","f":"{function}"{key},"value":{value}{mark}{fields}}}"#
         );

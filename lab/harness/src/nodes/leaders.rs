@@ -1,8 +1,9 @@
 //! Recognizes a change of leadership from the traffic alone.
 //!
-//! A leader keeps broadcasting one type of message, which so becomes the most common broadcast. A node that starts to
-//! send that type is the new leader, and is known before its first such message arrives. Packets have no types, so among
-//! servers the new leader is the node that has clearly become the busiest.
+//! A leader keeps broadcasting one type of message, which so becomes the most common broadcast. A
+//! node that starts to send that type is the new leader, and is known before its first such message
+//! arrives. Packets have no types, so among servers the new leader is the node that has clearly
+//! become the busiest.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -47,7 +48,8 @@ impl Leaders {
         if last_label == label && last_to != to && now - last_time < BROADCAST_GAP {
             sender.acts_as_leader &= label == self.heartbeat.0;
             if self.broadcasts.len() < TYPES_MAX || self.broadcasts.contains_key(label) {
-                let count = *self.broadcasts.entry(last_label).and_modify(|count| *count += 1).or_insert(1);
+                let count =
+                    *self.broadcasts.entry(last_label).and_modify(|count| *count += 1).or_insert(1);
                 if count > self.heartbeat.1 {
                     self.heartbeat = (label.to_owned(), count);
                 }
@@ -70,7 +72,8 @@ impl Leaders {
 mod tests {
     use super::*;
 
-    /// A new leader is known by its first heartbeat. Neither a candidate nor the isolated former leader counts.
+    /// A new leader is known by its first heartbeat. Neither a candidate nor the isolated former
+    /// leader counts.
     #[test]
     fn the_first_heartbeat_shows_the_leader() {
         let mut leaders = Leaders::default();

@@ -29,14 +29,18 @@ impl TryFrom<String> for LogPattern {
             Ok(automaton) => LogPattern(automaton),
             Err(error) => {
                 let error = anyhow::Error::from(error);
-                // The lines before the last one draw the pattern, and would be escaped in the message of the YAML reader.
+                // The lines before the last one draw the pattern, and would be escaped in the
+                // message of the YAML reader.
                 let cause = error.root_cause().to_string();
                 let reason = cause.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                return Err(format!("the field fatal-log is not a usable regular expression: {reason}"));
+                return Err(format!(
+                    "the field fatal-log is not a usable regular expression: {reason}"
+                ));
             }
         };
         if pattern.matches("") {
-            return Err("the field fatal-log matches even an empty line; look for a stray | or *".to_owned());
+            return Err("the field fatal-log matches even an empty line; look for a stray | or *"
+                .to_owned());
         }
         Ok(pattern)
     }

@@ -1,4 +1,5 @@
-//! What a server or a client finds on its machine besides the network: temporary directories, and its user.
+//! What a server or a client finds on its machine besides the network: temporary directories, and
+//! its user.
 
 use std::cell::Cell;
 use std::fs;
@@ -42,15 +43,22 @@ impl Machines {
             .with_context(|| format!("cannot create the temporary directories of {name}"))
     }
 
-    /// A shell on the machine of a node. The number after the last node's gives a client a machine of its own: JVMs
-    /// with the same process ID must not share `/tmp`. `host` is `None` where namespaces are forbidden.
-    pub(super) fn shell(&self, number: usize, host: Option<&Host>, hosts_file: &Path) -> Result<Command> {
+    /// A shell on the machine of a node. The number after the last node's gives a client a machine
+    /// of its own: JVMs with the same process ID must not share `/tmp`. `host` is `None` where
+    /// namespaces are forbidden.
+    pub(super) fn shell(
+        &self,
+        number: usize,
+        host: Option<&Host>,
+        hosts_file: &Path,
+    ) -> Result<Command> {
         let of_client;
         let (temporary, user) = match self.nodes.get(number) {
             Some((temporary, user)) => (temporary, *user),
             None => {
                 self.started_clients.update(|count| count + 1);
-                of_client = self.create_temporary(&format!("client+{}", self.started_clients.get()))?;
+                of_client =
+                    self.create_temporary(&format!("client+{}", self.started_clients.get()))?;
                 (&of_client, User::Unchanged)
             }
         };
@@ -89,10 +97,13 @@ impl Drop for Machines {
 /// A text with the paths that the commands of a server's file may need.
 fn needed_paths(program: &Program, run: &Path) -> Result<String> {
     let file = program.server.as_ref().context("the test has no server")?;
-    let mut paths = vec![std::path::absolute(run)?, std::env::current_exe()?, file.directory.clone()];
+    let mut paths =
+        vec![std::path::absolute(run)?, std::env::current_exe()?, file.directory.clone()];
     paths.extend(program.arguments.iter().map(PathBuf::from));
     // The file's neighbors may be links to a build, or the file may lie in /tmp itself.
-    paths.extend(fs::read_dir(&file.directory).into_iter().flatten().flatten().map(|entry| entry.path()));
+    paths.extend(
+        fs::read_dir(&file.directory).into_iter().flatten().flatten().map(|entry| entry.path()),
+    );
     for (name, value) in std::env::vars_os() {
         if name != "TMPDIR" && name != "OLDPWD" {
             paths.extend(std::env::split_paths(&value));

@@ -1,14 +1,17 @@
-//! Tests a program that speaks Maelstrom's protocol: its processes exchange JSON lines on standard input and output.
+//! Tests a program that speaks Maelstrom's protocol: its processes exchange JSON lines on standard
+//! input and output.
 //!
-//! One thread runs a whole test. [`run`] is its event loop, which routes every message among the [`node`]s, the
-//! [`services`] and the [`clients`], through the [`network`] and past the [`nemesis`]. The run sends the clients'
-//! [`requests`] and injects the [`faults`]. [`phases`] is its course, and [`verdict`] its conclusion.
-//! Faults may wait for their [`aims`], such as new [`leaders`], or affect the [`disks`]. [`recovery`] must follow them.
+//! One thread runs a whole test. [`run`] is its event loop, which routes every message among the
+//! [`node`]s, the [`services`] and the [`clients`], through the [`network`] and past the
+//! [`nemesis`]. The run sends the clients' [`requests`] and injects the [`faults`]. [`phases`] is
+//! its course, and [`verdict`] its conclusion. Faults may wait for their [`aims`], such as new
+//! [`leaders`], or affect the [`disks`]. [`recovery`] must follow them.
 //!
-//! With a [`server_file`], each node is a real [`server`] under [`supervision`], and the program is only its client. The
-//! servers' [`packets`] cross the [`switch`], and meet the same nemesis. Each node then has several [`client_processes`],
-//! and there are more faults: the user's [`commands`], wrong [`clocks`], and a power loss during the [`first_start`].
-//! The final reads wait for [`convergence`], and the verdict depends on the run's [`exercise`].
+//! With a [`server_file`], each node is a real [`server`] under [`supervision`], and the program is
+//! only its client. The servers' [`packets`] cross the [`switch`], and meet the same nemesis. Each
+//! node then has several [`client_processes`], and there are more faults: the user's [`commands`],
+//! wrong [`clocks`], and a power loss during the [`first_start`]. The final reads wait for
+//! [`convergence`], and the verdict depends on the run's [`exercise`].
 
 mod address;
 mod aims;
@@ -83,10 +86,13 @@ impl Program {
             kinds.retain(|kind| program.obstacle(*kind, &Aim::Random).is_none());
             kinds.extend(program.own_fault_kinds()?);
             let concurrency = Concurrency::PerNode(client_processes::CLIENTS_PER_NODE);
-            program.clients = common.concurrency.unwrap_or(concurrency).clients(program.nodes.len())?;
+            program.clients =
+                common.concurrency.unwrap_or(concurrency).clients(program.nodes.len())?;
         }
         program.fault_kinds = kinds;
-        if let Some(reason) = program.obstacle(Partition, &Aim::Random).filter(|_| args.latency.is_some()) {
+        if let Some(reason) =
+            program.obstacle(Partition, &Aim::Random).filter(|_| args.latency.is_some())
+        {
             anyhow::bail!("--latency is not available in this test: {reason}");
         }
         Ok(program)
@@ -108,7 +114,8 @@ impl Program {
         Ok(kinds)
     }
 
-    /// Gives a fault of the server file the target that the file names, unless it has a target other than `random`.
+    /// Gives a fault of the server file the target that the file names, unless it has a target
+    /// other than `random`.
     fn apply_own_target(&self, fault: &mut Fault) {
         let commands = self.server.as_ref().and_then(|file| file.faults.get(fault.kind.name()));
         if let Some(target) = commands.and_then(|commands| commands.target.as_deref())
@@ -125,7 +132,8 @@ impl Program {
         let reasons: Vec<String> =
             kinds.iter().filter_map(|kind| self.obstacle(*kind, &Aim::Random)).collect();
         let remaining = FaultKind::list(&self.fault_kinds);
-        (!reasons.is_empty()).then(|| format!("{}; the remaining faults are {remaining}", reasons.join("; ")))
+        (!reasons.is_empty())
+            .then(|| format!("{}; the remaining faults are {remaining}", reasons.join("; ")))
     }
 }
 
@@ -144,7 +152,8 @@ impl Subject for Program {
 
     fn obstacle(&self, kind: FaultKind, _: &Aim) -> Option<String> {
         use FaultKind::{Clock, Corrupt, DiskFull, StartupPower, Wipe};
-        if self.server.is_none() && matches!(kind, Wipe | Corrupt | DiskFull | StartupPower | Clock) {
+        if self.server.is_none() && matches!(kind, Wipe | Corrupt | DiskFull | StartupPower | Clock)
+        {
             return Some("it needs --server".to_owned());
         }
         if kind == Clock {
@@ -156,9 +165,9 @@ impl Subject for Program {
                 .map(|error| format!("disk faults need seccomp notification ({error})"));
         }
         match self.without_namespaces.as_ref().filter(|_| kind.is_of_network()) {
-            Some(why) => {
-                Some(format!("namespaces are forbidden ({why}), so the nodes share this machine's network"))
-            }
+            Some(why) => Some(format!(
+                "namespaces are forbidden ({why}), so the nodes share this machine's network"
+            )),
             None => (kind == FaultKind::Members).then(|| "it needs --cluster".to_owned()),
         }
     }
@@ -178,7 +187,8 @@ impl Subject for Program {
         } else {
             Schedule::draw(seed, &during_load, interval, time_limit)
         };
-        // No cluster survives the loss of all its copies, so a run destroys the data of only one node.
+        // No cluster survives the loss of all its copies, so a run destroys the data of only one
+        // node.
         let victim = &self.nodes[Rng::new(seed).below(self.nodes.len() as u64) as usize];
         for fault in &mut faults {
             self.apply_own_target(fault);
@@ -186,8 +196,13 @@ impl Subject for Program {
                 fault.aim = Aim::Node(victim.clone());
             }
         }
-        if let Some(first) = Schedule::draw(seed, &at_startup, interval, time_limit).0.into_iter().next() {
-            faults.insert(0, Fault { at: Duration::ZERO, duration: Duration::from_millis(100), ..first });
+        if let Some(first) =
+            Schedule::draw(seed, &at_startup, interval, time_limit).0.into_iter().next()
+        {
+            faults.insert(
+                0,
+                Fault { at: Duration::ZERO, duration: Duration::from_millis(100), ..first },
+            );
         }
         Schedule(faults)
     }

@@ -1,6 +1,7 @@
 //! The faults of a run: what they do to each message, and the count of that.
 //!
-//! Network faults affect only messages between nodes. Clients and services stay reachable, as in Maelstrom.
+//! Network faults affect only messages between nodes. Clients and services stay reachable, as in
+//! Maelstrom.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -77,7 +78,8 @@ impl Nemesis {
         self.planned = during_load.map(|fault| (start + fault.at, fault.clone())).collect();
     }
 
-    /// The extra delay of a message between two nodes, and that of its duplicate; `None` if it is lost.
+    /// The extra delay of a message between two nodes, and that of its duplicate; `None` if it is
+    /// lost.
     pub(super) fn disturb(
         &mut self,
         envelope: &mut Envelope,
@@ -87,7 +89,8 @@ impl Nemesis {
         let (mut delay, mut duplicate) = (Duration::ZERO, None);
         for &number in &self.active {
             let fault = &mut self.started[number];
-            let is_random = matches!(fault.kind, FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder);
+            let is_random =
+                matches!(fault.kind, FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder);
             if !is_random
                 || !fault.targets.iter().any(|node| [from, to].contains(node))
                 || !fault.rng.chance(PROBABILITY)
@@ -112,13 +115,19 @@ impl Nemesis {
     }
 
     /// Whether a message between two nodes gets through at its time of delivery.
-    pub(super) fn passes(&mut self, envelope: &Envelope, link: (usize, usize), now: Duration) -> bool {
+    pub(super) fn passes(
+        &mut self,
+        envelope: &Envelope,
+        link: (usize, usize),
+        now: Duration,
+    ) -> bool {
         let is_tracked = self.held > 0;
         self.held -= usize::from(envelope.held_by.is_some());
         for &number in &self.active {
             let fault = &mut self.started[number];
             let is_healed = || {
-                fault.flaps && now.saturating_sub(fault.report.from).as_millis() / FLAP.as_millis() % 2 == 1
+                fault.flaps
+                    && now.saturating_sub(fault.report.from).as_millis() / FLAP.as_millis() % 2 == 1
             };
             if fault.cuts.contains(&link) && !is_healed() {
                 fault.messages += 1;
@@ -149,12 +158,15 @@ impl Nemesis {
         }
     }
 
-    /// What the faults did, in a run that ended at `end`. `unit` is what nodes send: "message" or "packet".
+    /// What the faults did, in a run that ended at `end`. `unit` is what nodes send: "message" or
+    /// "packet".
     pub(super) fn reports(&self, end: Duration, unit: &str) -> Vec<InjectedFault> {
         let report = |fault: &Started| {
             let messages = counted(fault.messages, unit);
-            let (writes, names) =
-                (counted(fault.loss.writes, "unsynced write"), counted(fault.loss.names, "directory change"));
+            let (writes, names) = (
+                counted(fault.loss.writes, "unsynced write"),
+                counted(fault.loss.names, "directory change"),
+            );
             let effect = match fault.kind {
                 FaultKind::Wipe | FaultKind::Corrupt | FaultKind::Clock | FaultKind::Command(_) => {
                     fault.report.effect.clone()

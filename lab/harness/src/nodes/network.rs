@@ -50,9 +50,13 @@ const OVERHEAD_BYTES: usize = 256;
 
 impl Network {
     pub(super) fn new(program: &Program, rng: Rng) -> Network {
-        let nodes =
-            program.nodes.iter().enumerate().map(|(number, name)| (name.clone(), Address::Node(number)));
-        let services = (0..).zip(SERVICES).map(|(number, name)| (name.to_owned(), Address::Service(number)));
+        let nodes = program
+            .nodes
+            .iter()
+            .enumerate()
+            .map(|(number, name)| (name.clone(), Address::Node(number)));
+        let services =
+            (0..).zip(SERVICES).map(|(number, name)| (name.to_owned(), Address::Service(number)));
         Network {
             addresses: nodes.chain(services).collect(),
             latency: program.args.latency.unwrap_or_default(),
@@ -66,7 +70,10 @@ impl Network {
     }
 
     pub(super) fn address(&self, name: &str) -> Option<Address> {
-        self.addresses.get(name).copied().or_else(|| message::client_number(name).map(Address::Client))
+        self.addresses
+            .get(name)
+            .copied()
+            .or_else(|| message::client_number(name).map(Address::Client))
     }
 
     /// Counts a new message, and returns it with its latency. As in Maelstrom, clients have none.
@@ -103,7 +110,8 @@ impl Network {
     }
 
     pub(super) fn pop_due(&mut self, now: Duration) -> Option<(Envelope, Box<str>)> {
-        let (envelope, body) = self.delayed.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
+        let (envelope, body) =
+            self.delayed.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
         self.delayed_bytes -= body.len() + OVERHEAD_BYTES;
         Some((envelope, body))
     }

@@ -1,4 +1,5 @@
-//! One node: its process, its three non-blocking pipes, and its files. With `--server`, the process is the client.
+//! One node: its process, its three non-blocking pipes, and its files. With `--server`, the process
+//! is the client.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -46,7 +47,8 @@ pub(super) struct Node {
     pub(super) stage: Stage,
     pub(super) paused: bool,
     pub(super) was_killed: bool,
-    /// Messages from peers that wait while the node starts. Few programs expect one before they have handled `init`.
+    /// Messages from peers that wait while the node starts. Few programs expect one before they
+    /// have handled `init`.
     pub(super) held: Option<VecDeque<u8>>,
     /// Input that the process has not taken yet.
     pub(super) backlog: VecDeque<u8>,
@@ -79,7 +81,8 @@ impl Node {
     /// Creates the node's directory within the directory of a run.
     pub(super) fn create(name: &str, log: Log, run: &Path) -> anyhow::Result<Node> {
         let directory = std::path::absolute(run.join("data").join(name))?;
-        fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+        fs::create_dir_all(&directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         Ok(Node {
             name: name.to_owned(),
             stage: Stage::Down,
@@ -134,7 +137,8 @@ impl Node {
         if let Some(mut process) = self.process.take() {
             process.group.signal_descendants(Signal::KILL);
         }
-        (self.stage, self.paused, self.was_killed, self.unanswered) = (Stage::Down, false, true, None);
+        (self.stage, self.paused, self.was_killed, self.unanswered) =
+            (Stage::Down, false, true, None);
         (self.backlog, self.held) = (VecDeque::new(), None);
     }
 
@@ -175,7 +179,9 @@ impl Node {
 
     /// Whether there is output left for which no further event will come.
     pub(super) fn has_output(&self) -> bool {
-        self.process.as_ref().is_some_and(|it| it.stderr.readable || (it.stdout.readable && !self.paused))
+        self.process
+            .as_ref()
+            .is_some_and(|it| it.stderr.readable || (it.stdout.readable && !self.paused))
     }
 
     pub(super) fn write_input(&mut self, now: Duration) {
@@ -204,7 +210,8 @@ impl Node {
         }
     }
 
-    /// The next line of standard output. A pause also holds back what the node has printed but not yet got through.
+    /// The next line of standard output. A pause also holds back what the node has printed but not
+    /// yet got through.
     pub(super) fn next_line(&mut self) -> Option<&[u8]> {
         self.process.as_mut().filter(|_| !self.paused)?.stdout.next(LINE_BYTES_MAX)
     }
@@ -215,7 +222,9 @@ impl Node {
     }
 
     pub(super) fn read_log(&mut self, limit: usize, each: impl FnMut(&str)) -> anyhow::Result<()> {
-        self.process.as_mut().map_or(Ok(()), |process| self.log.read(&mut process.stderr, limit, each))
+        self.process
+            .as_mut()
+            .map_or(Ok(()), |process| self.log.read(&mut process.stderr, limit, each))
     }
 
     pub(super) fn pid(&self) -> Option<u32> {
@@ -246,7 +255,8 @@ pub(super) fn describe_exit(status: ExitStatus) -> String {
     }
 }
 
-/// Whether [`describe_exit`] has described a signal that a program gets for its own error, such as SIGSEGV.
+/// Whether [`describe_exit`] has described a signal that a program gets for its own error, such as
+/// SIGSEGV.
 pub(super) fn is_fatal_signal(how: &str) -> bool {
     use signal_hook::consts::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV};
     [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV].into_iter().any(|signal| {
@@ -272,7 +282,8 @@ fn cannot_start(path: &Path, error: &io::Error) -> anyhow::Error {
     anyhow!("cannot start {}: {advice}", path.display())
 }
 
-/// The disk for the directory of a node. The logs and the temporary files of the run are not the node's data.
+/// The disk for the directory of a node. The logs and the temporary files of the run are not the
+/// node's data.
 pub(super) fn create_disk(directory: &Path, run: &Path) -> std::io::Result<Disk> {
     let disk = Disk::new(directory)?;
     for name in ["node-logs", "temporary", "clocks"] {

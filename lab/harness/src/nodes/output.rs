@@ -38,7 +38,8 @@ impl Lines {
         Ok(Lines { pipe, readable: true, buffer: Vec::new(), start: 0, scanned: 0 })
     }
 
-    /// Reads once, so that a node that never stops printing cannot starve the others. Returns the new bytes.
+    /// Reads once, so that a node that never stops printing cannot starve the others. Returns the
+    /// new bytes.
     pub(super) fn fill(&mut self) -> &[u8] {
         if !self.readable {
             return &[];
@@ -85,7 +86,8 @@ impl Log {
         Ok(Log { path, bytes: 0, lines: 0, tail: VecDeque::new(), file })
     }
 
-    /// Copies new output to the file, and passes on its lines; one longer than `limit` even if it is incomplete.
+    /// Copies new output to the file, and passes on its lines; one longer than `limit` even if it
+    /// is incomplete.
     pub(super) fn read(
         &mut self,
         output: &mut Lines,
@@ -94,7 +96,9 @@ impl Log {
     ) -> anyhow::Result<()> {
         let new = output.fill();
         if self.bytes < LOG_BYTES_MAX && !new.is_empty() {
-            self.file.write_all(new).with_context(|| format!("cannot write {}", self.path.display()))?;
+            self.file
+                .write_all(new)
+                .with_context(|| format!("cannot write {}", self.path.display()))?;
         }
         self.bytes += new.len() as u64;
         while let Some(line) = output.next(limit) {
@@ -111,8 +115,8 @@ impl Log {
 
     /// Its last lines under a heading, or nothing.
     pub(super) fn quote(&self) -> String {
-        let heading =
-            (!self.tail.is_empty()).then(|| format!("The end of its log ({}):", self.path.display()));
+        let heading = (!self.tail.is_empty())
+            .then(|| format!("The end of its log ({}):", self.path.display()));
         heading.into_iter().chain(self.tail.iter().map(|line| format!("\n  {line}"))).collect()
     }
 }

@@ -1,4 +1,5 @@
-//! Counts the operations that ran at the same time as a conflicting one. Only those can show an anomaly of concurrency.
+//! Counts the operations that ran at the same time as a conflicting one. Only those can show an
+//! anomaly of concurrency.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,7 +8,8 @@ use serde_json::{Value, json};
 
 use crate::workloads::Request;
 
-/// How many of the last operations `synod test` compares with a new one, to count the operations that overlap.
+/// How many of the last operations `synod test` compares with a new one, to count the operations
+/// that overlap.
 const RECENT_OPERATIONS_MAX: usize = 1024;
 
 /// The use of one key by an operation.
@@ -47,7 +49,8 @@ struct Operation {
     overlaps: bool,
 }
 
-/// Counts the successful operations that ran at the same time as another one that conflicts with them.
+/// Counts the successful operations that ran at the same time as another one that conflicts with
+/// them.
 #[derive(Default)]
 pub(super) struct Overlaps {
     /// The last operations, in the order of their replies.
@@ -56,16 +59,25 @@ pub(super) struct Overlaps {
 }
 
 impl Overlaps {
-    pub(super) fn record(&mut self, endpoint: usize, request: &Request, sent: Duration, received: Duration) {
+    pub(super) fn record(
+        &mut self,
+        endpoint: usize,
+        request: &Request,
+        sent: Duration,
+        received: Duration,
+    ) {
         let accesses = Access::all_of(request);
         let mut overlaps = false;
         for earlier in self.recent.iter_mut().rev().take_while(|earlier| earlier.received > sent) {
-            // A request may only have waited in the input of its client process. It has certainly run at the same
-            // time as another request of that process only if it was overtaken.
+            // A request may only have waited in the input of its client process. It has certainly
+            // run at the same time as another request of that process only if it was overtaken.
             if earlier.endpoint == endpoint && earlier.sent <= sent {
                 continue;
             }
-            if accesses.iter().any(|own| earlier.accesses.iter().any(|other| own.conflicts_with(other))) {
+            if accesses
+                .iter()
+                .any(|own| earlier.accesses.iter().any(|other| own.conflicts_with(other)))
+            {
                 overlaps = true;
                 self.count += u64::from(!earlier.overlaps);
                 earlier.overlaps = true;
@@ -83,7 +95,8 @@ impl Overlaps {
 mod tests {
     use super::*;
 
-    /// Two operations overlap only at the same time, with a write to a common key, and not in one client's queue.
+    /// Two operations overlap only at the same time, with a write to a common key, and not in one
+    /// client's queue.
     #[test]
     fn only_conflicting_concurrent_operations_count() {
         let cases = [
@@ -96,8 +109,18 @@ mod tests {
         let time = Duration::from_millis;
         for (name, endpoint, step, sent, expected) in cases {
             let mut overlaps = Overlaps::default();
-            overlaps.record(0, &Request::new("txn", json!({"txn": [["append", 1, 1]]})), time(1), time(5));
-            overlaps.record(endpoint, &Request::new("txn", json!({"txn": [step]})), time(sent), time(9));
+            overlaps.record(
+                0,
+                &Request::new("txn", json!({"txn": [["append", 1, 1]]})),
+                time(1),
+                time(5),
+            );
+            overlaps.record(
+                endpoint,
+                &Request::new("txn", json!({"txn": [step]})),
+                time(sent),
+                time(9),
+            );
             assert_eq!(overlaps.count, expected, "{name}");
         }
     }

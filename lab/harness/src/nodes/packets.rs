@@ -1,8 +1,9 @@
 //! Routes the packets of servers past the same faults as the messages of other nodes.
 //!
-//! TCP doubles its wait after each lost segment, so after a long partition a connection would stay silent for about as
-//! long again. To keep that from deciding a verdict, the last dropped segment of each connection is delivered when a
-//! fault ends. Its acknowledgement ends the sender's wait. A real network may delay a packet in the same way.
+//! TCP doubles its wait after each lost segment, so after a long partition a connection would stay
+//! silent for about as long again. To keep that from deciding a verdict, the last dropped segment
+//! of each connection is delivered when a fault ends. Its acknowledgement ends the sender's wait. A
+//! real network may delay a packet in the same way.
 
 use std::time::Duration;
 
@@ -25,8 +26,15 @@ const SHOWN_BYTES: usize = 240;
 const DROPPED_SEGMENTS_MAX: usize = 1024;
 
 impl Run<'_> {
-    /// Keeps a TCP segment that was dropped, and forgets the kept one when a later segment of its flow gets through.
-    fn track_segment(&mut self, link: (usize, usize), packet: &Packet<'_>, frame: &[u8], is_dropped: bool) {
+    /// Keeps a TCP segment that was dropped, and forgets the kept one when a later segment of its
+    /// flow gets through.
+    fn track_segment(
+        &mut self,
+        link: (usize, usize),
+        packet: &Packet<'_>,
+        frame: &[u8],
+        is_dropped: bool,
+    ) {
         if packet.protocol != "tcp" {
             return;
         }
@@ -42,7 +50,8 @@ impl Run<'_> {
     pub(super) fn resend_dropped_segments(&mut self) {
         for (flow, frame) in std::mem::take(&mut self.switch.dropped) {
             let sender = Address::Node(flow.link.0);
-            let (envelope, _) = self.network.admit(sender, sender, Address::Node(flow.link.1), self.now());
+            let (envelope, _) =
+                self.network.admit(sender, sender, Address::Node(flow.link.1), self.now());
             self.deliver_packet(&envelope, &frame);
         }
     }
@@ -63,7 +72,8 @@ impl Run<'_> {
     fn route_frame(&mut self, from: usize, frame: &[u8]) -> Step {
         let (address, packet) = match Frame::parse(frame) {
             Some(Frame::Arp(address)) => (Some(address), None),
-            // The kernel closes the connections of a killed process, which a machine without power cannot do.
+            // The kernel closes the connections of a killed process, which a machine without power
+            // cannot do.
             Some(Frame::Packet(packet)) if self.has_power(from) => (packet.to, Some(packet)),
             _ => return Ok(()),
         };
@@ -85,7 +95,12 @@ impl Run<'_> {
         self.nemesis.holding(FaultKind::Power, host).is_none()
     }
 
-    fn send_packet(&mut self, (from, to): (usize, usize), packet: &Packet<'_>, frame: &[u8]) -> Step {
+    fn send_packet(
+        &mut self,
+        (from, to): (usize, usize),
+        packet: &Packet<'_>,
+        frame: &[u8],
+    ) -> Step {
         let (now, sender) = (self.now(), Address::Node(from));
         let (mut envelope, latency) = self.network.admit(sender, sender, Address::Node(to), now);
         if self.program.args.log_net_send {
@@ -111,7 +126,10 @@ impl Run<'_> {
     }
 
     fn deliver_packet(&mut self, envelope: &Envelope, frame: &[u8]) {
-        let (Some(link), Some(Frame::Packet(packet))) = (link(envelope), Frame::parse(frame)) else { return };
+        let (Some(link), Some(Frame::Packet(packet))) = (link(envelope), Frame::parse(frame))
+        else {
+            return;
+        };
         let now = self.now();
         let lost = match self.nemesis.passes(envelope, link, now) {
             true => (!self.has_power(link.1)).then_some("no power"),

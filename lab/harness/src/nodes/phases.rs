@@ -21,7 +21,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the final reads of `synod test` may take in all.
 const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// How many rounds of requests restarted nodes get after the load, and the time after which no round starts.
+/// How many rounds of requests restarted nodes get after the load, and the time after which no
+/// round starts.
 const CLOSING_ROUNDS: (usize, Duration) = (10, Duration::from_secs(2));
 
 /// The pace of requests while a cluster that has refused them recovers.
@@ -36,7 +37,8 @@ const BURST_REQUESTS_MAX: usize = 8;
 /// How many rounds of requests may pass beyond the recovery time, as long as none of them fails.
 const SPARE_ROUNDS: usize = 30;
 
-/// Below this share of `--rate`, and above this share of time spent waiting for a CPU, a run gets a warning.
+/// Below this share of `--rate`, and above this share of time spent waiting for a CPU, a run gets a
+/// warning.
 const LOW_RATE: f64 = 0.8;
 const BUSY_SHARE: f64 = 0.25;
 
@@ -61,7 +63,8 @@ impl Run<'_> {
         }
         // Only the faults during the load can harm the clients' data.
         self.recovery.faults_ended = Duration::ZERO;
-        // The machines were set up long ago: installations rarely sync, and the kernel would have done it.
+        // The machines were set up long ago: installations rarely sync, and the kernel would have
+        // done it.
         self.nodes.iter().filter_map(|node| node.disk.as_ref()).for_each(Disk::sync);
         if self.program.workload.has_reads() {
             self.recovery.expect_reads_and_writes();
@@ -82,7 +85,9 @@ impl Run<'_> {
             return Ok(None);
         }
         if self.are_all_abandoned() {
-            return Ok(Some("no node runs any more, so nothing shows which data is left".to_owned()));
+            return Ok(Some(
+                "no node runs any more, so nothing shows which data is left".to_owned(),
+            ));
         }
         let readers = self.program.workload.final_readers();
         let deadline = self.deadline_after(self.program.recovery_time);
@@ -116,7 +121,8 @@ impl Run<'_> {
         (0..self.nodes.len()).all(|node| self.is_abandoned(node))
     }
 
-    /// Reports the rate that was reached and the waits for a CPU, since both distort the other figures.
+    /// Reports the rate that was reached and the waits for a CPU, since both distort the other
+    /// figures.
     fn measure_load(&mut self, duration: Duration, waited: Duration) {
         let (sent, wanted) = (self.history.operations as f64, self.program.rate);
         let rate = sent / duration.as_secs_f64();
@@ -135,8 +141,11 @@ impl Run<'_> {
             ));
         }
         let lines = vec![format!("{rate:.1} requests a second; {waits}")];
-        self.load_figure =
-            Some(Figure { name: "load", lines, json: json!({"per_second": rate, "cpu_wait": busy}) });
+        self.load_figure = Some(Figure {
+            name: "load",
+            lines,
+            json: json!({"per_second": rate, "cpu_wait": busy}),
+        });
     }
 
     pub(super) fn deadline_after(&self, time: Duration) -> Deadline {
@@ -147,13 +156,17 @@ impl Run<'_> {
         self.timeout_clock() >= deadline.0 || self.now() >= deadline.1
     }
 
-    /// A server that has lost data often cannot rejoin. If the others show the loss, the wait for it would add nothing.
+    /// A server that has lost data often cannot rejoin. If the others show the loss, the wait for
+    /// it would add nothing.
     fn is_lost_already(&mut self) -> Step<bool> {
         let end = self.now() + SLOW_RESTART;
         while !self.is_settled() && self.now() < end {
             self.turn(end)?;
         }
-        if self.is_settled() || self.servers.is_empty() || !self.program.workload.is_linearizable_register() {
+        if self.is_settled()
+            || self.servers.is_empty()
+            || !self.program.workload.is_linearizable_register()
+        {
             return Ok(false);
         }
         let end = self.now() + CLOSING_ROUNDS.1;
@@ -202,8 +215,9 @@ impl Run<'_> {
             }
             if self.history.bytes > HISTORY_BYTES_MAX {
                 let (seconds, limit) = ((now - start).as_secs(), HISTORY_BYTES_MAX >> 20);
-                self.warnings
-                    .push(format!("the load ended after {seconds} s, when the history reached {limit} MiB"));
+                self.warnings.push(format!(
+                    "the load ended after {seconds} s, when the history reached {limit} MiB"
+                ));
                 return Ok(());
             }
             next = next.max(now.saturating_sub(CATCH_UP));
@@ -223,7 +237,8 @@ impl Run<'_> {
 
     /// Sends the next requests of the load, and returns their number.
     ///
-    /// Servers get several at once. They answer in a millisecond or two, so evenly spaced requests would rarely overlap.
+    /// Servers get several at once. They answer in a millisecond or two, so evenly spaced requests
+    /// would rarely overlap.
     fn send_burst(&mut self) -> Step<u64> {
         let mut wanted = 1;
         if !self.servers.is_empty() {
@@ -236,7 +251,8 @@ impl Run<'_> {
         Ok(sent)
     }
 
-    /// Lets a random idle client send a request, if there is one whose node is ready and `eligible`.
+    /// Lets a random idle client send a request, if there is one whose node is ready and
+    /// `eligible`.
     fn send_next(&mut self, eligible: fn(&Node) -> bool) -> Step<bool> {
         let idle = &self.clients.idle;
         if idle.is_empty() {
@@ -247,13 +263,16 @@ impl Run<'_> {
             let client = idle[*place];
             self.can_send(client) && eligible(&self.nodes[self.clients.all[client].node])
         };
-        let Some(place) = (first..idle.len()).chain(0..first).find(can_send) else { return Ok(false) };
+        let Some(place) = (first..idle.len()).chain(0..first).find(can_send) else {
+            return Ok(false);
+        };
         let client = self.clients.idle.swap_remove(place);
         let request = self.workload.next(client);
         self.request(client, request).map(|()| true)
     }
 
-    /// A node that starts slowly may have got no request since its restart, and then nothing shows what it has lost.
+    /// A node that starts slowly may have got no request since its restart, and then nothing shows
+    /// what it has lost.
     fn exercise_restarted_nodes(&mut self) -> Step {
         let (rounds, end) = (CLOSING_ROUNDS.0, self.now() + CLOSING_ROUNDS.1);
         for _ in 0..rounds {
@@ -268,8 +287,8 @@ impl Run<'_> {
     fn await_recovery(&mut self, deadline: Deadline) -> Step {
         for round in 0.. {
             let lacks_success = self.history.tallies.values().any(|tally| tally.ok == 0);
-            let is_late =
-                self.has_passed(deadline) && (self.recovery.has_failures() || round >= SPARE_ROUNDS);
+            let is_late = self.has_passed(deadline)
+                && (self.recovery.has_failures() || round >= SPARE_ROUNDS);
             if is_late || !(lacks_success || self.recovery.is_open()) {
                 break;
             }
@@ -286,17 +305,20 @@ impl Run<'_> {
         self.settle()
     }
 
-    /// A timeout under faults is normal. A node whose last request timed out now gets more, to show that it is alive.
+    /// A timeout under faults is normal. A node whose last request timed out now gets more, to show
+    /// that it is alive.
     fn probe_unresponsive_nodes(&mut self, deadline: Deadline) -> Step {
         let start = self.now();
         loop {
             self.send_round(|node| node.unanswered.is_some())?;
-            if self.has_passed(deadline) || self.nodes.iter().all(|node| node.unanswered.is_none()) {
+            if self.has_passed(deadline) || self.nodes.iter().all(|node| node.unanswered.is_none())
+            {
                 break;
             }
             self.turn(Duration::MAX)?;
         }
-        let unresponsive = || (0..self.nodes.len()).filter(|&node| self.nodes[node].unanswered.is_some());
+        let unresponsive =
+            || (0..self.nodes.len()).filter(|&node| self.nodes[node].unanswered.is_some());
         if let Some(silent) = unresponsive().find(|&node| self.nodes[node].last_output < start) {
             return Err(self.hangs(silent));
         }
@@ -360,7 +382,8 @@ impl Run<'_> {
         if readers == FinalReaders::Any && given_up.len() < asked {
             return Ok(None);
         }
-        // Elsewhere a node may be waiting for a leader, or the silence may be that of a server's client.
+        // Elsewhere a node may be waiting for a leader, or the silence may be that of a server's
+        // client.
         let must_answer = readers == FinalReaders::All && self.servers.is_empty();
         let hanging = given_up
             .iter()

@@ -51,12 +51,17 @@ impl Program {
         let server = args.server.as_deref().map(ServerFile::read).transpose()?;
         let nodes = node_names(common, args, server.as_ref())?;
         if let Some(server) = &server {
-            ensure!(nodes.len() <= SERVERS_MAX, "too many nodes; the limit with --server is {SERVERS_MAX}");
+            ensure!(
+                nodes.len() <= SERVERS_MAX,
+                "too many nodes; the limit with --server is {SERVERS_MAX}"
+            );
             let uses_arguments = |script: &String| {
                 ["$@", "$*", "$1", "${@", "${*", "${1"].iter().any(|it| script.contains(it))
             };
             ensure!(
-                arguments.is_empty() || uses_arguments(&server.start) || uses_arguments(&server.client),
+                arguments.is_empty()
+                    || uses_arguments(&server.start)
+                    || uses_arguments(&server.client),
                 "nothing takes the arguments `{}`; add \"$@\" to start in the file of --server",
                 arguments.join(" ")
             );
@@ -77,15 +82,18 @@ impl Program {
             _ => Duration::from_secs(5),
         };
         // Nodes that start together share the CPU.
-        let is_parallel = common.shrink || common.seeds.or(common.repeat).is_some_and(|runs| runs > 1);
-        let start_seconds = nodes.len().max(if is_parallel || server.is_some() { 40 } else { 10 }) as u64;
+        let is_parallel =
+            common.shrink || common.seeds.or(common.repeat).is_some_and(|runs| runs > 1);
+        let start_seconds =
+            nodes.len().max(if is_parallel || server.is_some() { 40 } else { 10 }) as u64;
         // Web pages turn `--` into a dash. Maelstrom passes such a word on as well, silently.
         if let Some(word) = arguments.iter().find(|word| word.starts_with(['–', '—'])) {
             eprintln!(
                 "synod test: warning: `{word}` starts with a dash instead of two hyphens, so it is not a flag; it is passed to the program"
             );
         }
-        // A node runs in its own directory, where a relative name such as that of a script would not be found.
+        // A node runs in its own directory, where a relative name such as that of a script would
+        // not be found.
         let argument = |word: &String| match std::path::absolute(word) {
             Ok(path) if path.is_file() => path.into_os_string(),
             _ => word.into(),
@@ -109,21 +117,35 @@ impl Program {
     }
 }
 
-/// The absolute path of the program. A bare name is looked up in the current directory first, then in `PATH`.
+/// The absolute path of the program. A bare name is looked up in the current directory first, then
+/// in `PATH`.
 fn locate(bin: &Path) -> anyhow::Result<PathBuf> {
-    let search = std::env::var_os("PATH").filter(|_| bin.components().count() == 1).unwrap_or_default();
+    let search =
+        std::env::var_os("PATH").filter(|_| bin.components().count() == 1).unwrap_or_default();
     let in_path = std::env::split_paths(&search).map(|directory| directory.join(bin));
     match [bin.to_owned()].into_iter().chain(in_path).find(|path| path.is_file()) {
         Some(path) => Ok(std::path::absolute(path)?),
-        None if bin.is_dir() => bail!("--bin {} is a directory; name the executable file", bin.display()),
-        None if bin.to_string_lossy().contains(' ') => {
-            bail!("--bin '{}' does not exist; put the program's arguments last, after --", bin.display())
+        None if bin.is_dir() => {
+            bail!("--bin {} is a directory; name the executable file", bin.display())
         }
-        None => bail!("--bin {} does not exist; check the path, or build the program first", bin.display()),
+        None if bin.to_string_lossy().contains(' ') => {
+            bail!(
+                "--bin '{}' does not exist; put the program's arguments last, after --",
+                bin.display()
+            )
+        }
+        None => bail!(
+            "--bin {} does not exist; check the path, or build the program first",
+            bin.display()
+        ),
     }
 }
 
-fn node_names(common: &Common, args: &Args, server: Option<&ServerFile>) -> anyhow::Result<Vec<String>> {
+fn node_names(
+    common: &Common,
+    args: &Args,
+    server: Option<&ServerFile>,
+) -> anyhow::Result<Vec<String>> {
     if let Some(count) = common.node_count {
         // Only Maelstrom counts from 0.
         return Ok((usize::from(server.is_some())..)
@@ -137,26 +159,34 @@ fn node_names(common: &Common, args: &Args, server: Option<&ServerFile>) -> anyh
             .collect());
     }
     let file = match &args.nodes_file {
-        Some(file) => {
-            std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?
-        }
+        Some(file) => std::fs::read_to_string(file)
+            .with_context(|| format!("cannot read {}", file.display()))?,
         None => String::new(),
     };
-    let given = file.trim_start_matches('\u{feff}').lines().chain(args.nodes.iter().map(String::as_str));
+    let given =
+        file.trim_start_matches('\u{feff}').lines().chain(args.nodes.iter().map(String::as_str));
     let mut names: Vec<String> = Vec::new();
     for name in given.map(str::trim).filter(|name| !name.is_empty()) {
-        let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
+        let is_plain =
+            name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
         ensure!(
             is_plain && !name.starts_with('.'),
             "invalid node name {name:?}; use letters, digits, - and _"
         );
-        let is_reserved =
-            name == CLIENTS_ROW || message::client_number(name).is_some() || SERVICES.contains(&name);
-        ensure!(!is_reserved, "the node name {name} belongs to a client or a service; choose another");
+        let is_reserved = name == CLIENTS_ROW
+            || message::client_number(name).is_some()
+            || SERVICES.contains(&name);
+        ensure!(
+            !is_reserved,
+            "the node name {name} belongs to a client or a service; choose another"
+        );
         ensure!(!names.iter().any(|known| known == name), "the node name {name} is given twice");
         ensure!(names.len() < NODES_MAX, "too many nodes; the limit is {NODES_MAX}");
         names.push(name.to_owned());
     }
-    ensure!(!names.is_empty(), "the list of nodes is empty; give at least one name, or use --node-count");
+    ensure!(
+        !names.is_empty(),
+        "the list of nodes is empty; give at least one name, or use --node-count"
+    );
     Ok(names)
 }

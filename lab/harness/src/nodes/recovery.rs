@@ -1,4 +1,5 @@
-//! Whether reads, writes and nodes work again after the last fault. A cluster that stays down violates no level.
+//! Whether reads, writes and nodes work again after the last fault. A cluster that stays down
+//! violates no level.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +38,13 @@ impl Recovery {
         self.records.extend([Part::Writes, Part::Reads].map(|part| (part, Record::default())));
     }
 
-    pub(super) fn record(&mut self, node: usize, request: &Request, completion: &Completion, sent: Duration) {
+    pub(super) fn record(
+        &mut self,
+        node: usize,
+        request: &Request,
+        completion: &Completion,
+        sent: Duration,
+    ) {
         if request.is_update && matches!(completion, Completion::Ok(_)) {
             self.first_write.get_or_insert(sent);
         }
@@ -111,8 +118,9 @@ impl Recovery {
                 Part::Type(kind) => format!("{kind} request"),
                 Part::Node(node) => format!("request to {}", names[*node]),
             };
-            let since =
-                record.success.map_or(String::new(), |at| format!(" after {:.2} s", at.as_secs_f64()));
+            let since = record
+                .success
+                .map_or(String::new(), |at| format!(" after {:.2} s", at.as_secs_f64()));
             let sentence = format!(
                 "no {what} succeeded{since}, not even without faults (--recovery-time); the last one got {}",
                 record.error

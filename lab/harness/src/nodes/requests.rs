@@ -18,7 +18,8 @@ use crate::workloads::{Reply, Request};
 /// The error codes that promise that the request had no effect.
 const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, 20, 21, 22, 30];
 
-/// How many messages to clients that answer no request make a node of `synod test` count as flooding.
+/// How many messages to clients that answer no request make a node of `synod test` count as
+/// flooding.
 const STRAY_MESSAGES_MAX: u64 = 100_000;
 
 impl Run<'_> {
@@ -29,7 +30,8 @@ impl Run<'_> {
     }
 
     pub(super) fn send_init(&mut self, endpoint: usize) -> Step {
-        let fields = json!({"node_id": self.endpoint(endpoint).name, "node_ids": self.program.nodes});
+        let fields =
+            json!({"node_id": self.endpoint(endpoint).name, "node_ids": self.program.nodes});
         self.request(self.first_client_of(endpoint), Request::new("init", fields))
     }
 
@@ -89,7 +91,8 @@ impl Run<'_> {
         let in_reply_to = reply.as_ref().and_then(|reply| reply.get::<u64>("in_reply_to"));
         let at = self.clients.by_number.get(&number).copied();
         let awaits = |at: &usize| {
-            self.clients.all[*at].pending.is_some() && Some(self.clients.all[*at].last_msg_id) == in_reply_to
+            self.clients.all[*at].pending.is_some()
+                && Some(self.clients.all[*at].last_msg_id) == in_reply_to
         };
         let (Some(at), Some(reply)) = (at.filter(awaits), reply) else {
             return self.stray(envelope, at.is_none() && in_reply_to.is_some(), body);
@@ -117,7 +120,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A message that no client waits for. A late reply is normal, and shows that the node is alive.
+    /// A message that no client waits for. A late reply is normal, and shows that the node is
+    /// alive.
     fn stray(&mut self, envelope: &Envelope, is_late: bool, body: &str) -> Step {
         let Address::Node(sender) = envelope.from else { return Ok(()) };
         let node = &mut self.nodes[sender];
@@ -148,11 +152,12 @@ impl Run<'_> {
             // Go's library leaves out the code 0, a timeout.
             let code = match body.raw("code") {
                 None | Some("null") => 0,
-                Some(_) => body
-                    .get("code")
-                    .ok_or(format!("answered {asked} with an error whose \"code\" is not an integer"))?,
+                Some(_) => body.get("code").ok_or(format!(
+                    "answered {asked} with an error whose \"code\" is not an integer"
+                ))?,
             };
-            let text = body.text("text").map(|text| format!(" ({})", excerpt(&text))).unwrap_or_default();
+            let text =
+                body.text("text").map(|text| format!(" ({})", excerpt(&text))).unwrap_or_default();
             let error = format!("error {code}{text}");
             return Ok(match (asked, code) {
                 // For a register this is a result: it was never written.
@@ -176,11 +181,15 @@ impl Run<'_> {
             return Ok(Completion::Ok(Value::Null));
         }
         let process = &self.process(at);
-        let result = self.workload.result(at, request, &Reply { body, process, sent: *sent, received: now });
-        result.map(Completion::Ok).map_err(|expected| format!("answered {asked} without {expected}"))
+        let result =
+            self.workload.result(at, request, &Reply { body, process, sent: *sent, received: now });
+        result
+            .map(Completion::Ok)
+            .map_err(|expected| format!("answered {asked} without {expected}"))
     }
 
-    /// Takes a node from `init` through the setup to being ready. An extra client needs only `init`.
+    /// Takes a node from `init` through the setup to being ready. An extra client needs only
+    /// `init`.
     fn advance_startup(&mut self, endpoint: usize, completion: &Completion) -> Step {
         let node = endpoint % self.nodes.len();
         let client = self.first_client_of(endpoint);
@@ -198,7 +207,8 @@ impl Run<'_> {
             self.extra_clients[extra].retry_at = None;
             return Ok(());
         }
-        // Many nodes that start at once slow each other down, so each success extends the wait for the others.
+        // Many nodes that start at once slow each other down, so each success extends the wait for
+        // the others.
         let deadline = self.timeout_clock() + self.program.init_timeout;
         for (client, other) in self.clients.all.iter_mut().zip(&self.nodes) {
             if let Some(pending) = client
@@ -213,7 +223,8 @@ impl Run<'_> {
             Stage::Starting => self.nodes[node].stage = Stage::Initialized,
             _ => self.set_ready(node),
         }
-        // A peer may need this node's answer for its own `init`, and the first setup waits for that peer.
+        // A peer may need this node's answer for its own `init`, and the first setup waits for that
+        // peer.
         if !self.nodes[node].was_killed {
             self.nodes[node].admit_peers();
         }
@@ -222,7 +233,9 @@ impl Run<'_> {
 
     fn complete(&mut self, at: usize, completion: Completion) -> Step {
         let (now, process) = (self.now(), self.process(at));
-        let Some(Pending { request, sent, .. }) = self.clients.all[at].pending.take() else { return Ok(()) };
+        let Some(Pending { request, sent, .. }) = self.clients.all[at].pending.take() else {
+            return Ok(());
+        };
         self.history.complete(&process, &request, &completion, sent, now)?;
         if !request.is_final && !request.body.is_null() {
             self.recovery.record(self.clients.all[at].node, &request, &completion, sent);
@@ -240,7 +253,12 @@ impl Run<'_> {
             Completion::Unknown(error) => format!("{} unknown: {error}", request.value),
         };
         let (node, name) = (self.clients.all[at].node, request.function.unwrap_or(request.kind));
-        self.events.mark(Kind::Operation, Some(node), now, &format!("{process} {name}{key}: {text}"));
+        self.events.mark(
+            Kind::Operation,
+            Some(node),
+            now,
+            &format!("{process} {name}{key}: {text}"),
+        );
         if matches!(completion, Completion::Unknown(_)) {
             self.clients.rename(at);
             self.workload.forget(at);
@@ -249,7 +267,9 @@ impl Run<'_> {
         client.failed = None;
         client.answer = None;
         match completion {
-            Completion::Failed(error) | Completion::Unknown(error) => client.failed = Some((request, error)),
+            Completion::Failed(error) | Completion::Unknown(error) => {
+                client.failed = Some((request, error))
+            }
             Completion::Ok(value) => client.answer = Some(value),
             Completion::Mismatch(..) => {}
         }
@@ -310,13 +330,17 @@ impl Run<'_> {
                 self.restart_client(number, &what)?;
                 continue;
             }
-            node.unanswered.get_or_insert_with(|| (pending.sent, excerpt(&pending.request.body.to_string())));
+            node.unanswered
+                .get_or_insert_with(|| (pending.sent, excerpt(&pending.request.body.to_string())));
             if node.stage != Stage::Ready {
                 return Err(self.hangs(number));
             }
             self.complete(
                 at,
-                Completion::Unknown(format!("no reply within {} s", self.program.timeout.as_secs_f64())),
+                Completion::Unknown(format!(
+                    "no reply within {} s",
+                    self.program.timeout.as_secs_f64()
+                )),
             )?;
         }
         Ok(())

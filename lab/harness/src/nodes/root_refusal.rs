@@ -6,7 +6,8 @@ use synod_rig::host::{NOBODY, User};
 use super::run::{Phase, Run, Step};
 use crate::events::Kind;
 
-/// Whether a line of a log complains about the user root, and does not merely name `/root` or the root of a tree.
+/// Whether a line of a log complains about the user root, and does not merely name `/root` or the
+/// root of a tree.
 fn refuses_root(line: &str) -> bool {
     let line = line.to_lowercase();
     let mut words = line.split(|letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter));
@@ -15,10 +16,11 @@ fn refuses_root(line: &str) -> bool {
 }
 
 impl Run<'_> {
-    /// Prepares another first start of a server that has exited because it refuses root. Returns whether it did.
+    /// Prepares another first start of a server that has exited because it refuses root. Returns
+    /// whether it did.
     pub(super) fn retry_without_root(&mut self, node: usize) -> Step<bool> {
-        let is_root =
-            rustix::process::geteuid().is_root() && self.switch.machines.user(node) == User::Unchanged;
+        let is_root = rustix::process::geteuid().is_root()
+            && self.switch.machines.user(node) == User::Unchanged;
         let has_complained = self.servers[node].log.tail.iter().any(|line| refuses_root(line));
         if self.phase != Phase::Startup || !is_root || !has_complained {
             return Ok(false);

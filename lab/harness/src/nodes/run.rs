@@ -1,4 +1,5 @@
-//! The event loop of a run: it reads what the nodes print, routes it, and watches for nodes that misbehave.
+//! The event loop of a run: it reads what the nodes print, routes it, and watches for nodes that
+//! misbehave.
 
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
@@ -123,14 +124,18 @@ impl<'a> Run<'a> {
             }
             let mut node = Node::create(name, Log::create(&log, directory)?, directory)?;
             if faults.iter().any(|fault| fault.kind.is_of_disk()) {
-                node.disk =
-                    Some(create_disk(&node.directory, directory).context("cannot prepare disk faults")?);
+                node.disk = Some(
+                    create_disk(&node.directory, directory)
+                        .context("cannot prepare disk faults")?,
+                );
             }
             nodes.push(node);
         }
         let mut clocks = None;
         if faults.iter().any(|fault| fault.kind == FaultKind::Clock) {
-            clocks = Some(Clocks::create(directory, nodes.len()).context("cannot prepare clock faults")?);
+            clocks = Some(
+                Clocks::create(directory, nodes.len()).context("cannot prepare clock faults")?,
+            );
         }
         let poll = Poll::new().context("cannot create an event queue")?;
         Ok(Run {
@@ -162,7 +167,9 @@ impl<'a> Run<'a> {
             cpu_wait: CpuWait::default(),
             load_figure: None,
             poll,
-            awaits_leaders: faults.iter().any(|it| it.kind == FaultKind::Leader || it.aim == Aim::NewLeader),
+            awaits_leaders: faults
+                .iter()
+                .any(|it| it.kind == FaultKind::Leader || it.aim == Aim::NewLeader),
             ready: Events::with_capacity(256),
             next_tick: Duration::ZERO,
             next_second: Duration::ZERO,
@@ -173,7 +180,8 @@ impl<'a> Run<'a> {
         self.start.elapsed()
     }
 
-    /// The time without the waits for a CPU. A busy machine is not the program's fault, so all timeouts use this clock.
+    /// The time without the waits for a CPU. A busy machine is not the program's fault, so all
+    /// timeouts use this clock.
     pub(super) fn timeout_clock(&self) -> Duration {
         self.now().saturating_sub(self.cpu_wait.total())
     }
@@ -225,7 +233,8 @@ impl<'a> Run<'a> {
         }
         let due = [self.network.next_due(), self.switch.next_due(), Some(self.next_tick)];
         let wake = due.into_iter().flatten().fold(wake, Duration::min);
-        let wait = if (0..self.endpoint_count()).any(|endpoint| self.endpoint(endpoint).has_output())
+        let wait = if (0..self.endpoint_count())
+            .any(|endpoint| self.endpoint(endpoint).has_output())
             || self.servers.iter().any(Server::has_output)
             || self.switch.readable.contains(&true)
         {
@@ -246,7 +255,8 @@ impl<'a> Run<'a> {
                 },
             }),
         }
-        // Taken before the reads: a reply that was there by now cannot time out, however slow this loop is.
+        // Taken before the reads: a reply that was there by now cannot time out, however slow this
+        // loop is.
         let now = self.now();
         for node in 0..self.nodes.len() {
             self.read_log(node, LOG_PIECE_BYTES)?;
@@ -278,8 +288,10 @@ impl<'a> Run<'a> {
     fn tick(&mut self, now: Duration) -> Step {
         let servers = self.servers.iter().filter_map(Server::pid);
         let extra_clients = self.extra_clients.iter().map(|client| &client.process);
-        self.cpu_wait
-            .sample(now, self.nodes.iter().chain(extra_clients).filter_map(Node::pid).chain(servers));
+        self.cpu_wait.sample(
+            now,
+            self.nodes.iter().chain(extra_clients).filter_map(Node::pid).chain(servers),
+        );
         self.cut_power_at_startup()?;
         for node in 0..self.nodes.len() {
             if let Some(file) = &self.program.server {
@@ -297,8 +309,8 @@ impl<'a> Run<'a> {
                     None => return Err(self.crashed(node, &how)),
                 }
             }
-            let awaits_setup =
-                self.nodes[node].stage == Stage::Initialized && self.clients.all[node].pending.is_none();
+            let awaits_setup = self.nodes[node].stage == Stage::Initialized
+                && self.clients.all[node].pending.is_none();
             // At the start of the run, the setup waits until all nodes are initialized.
             if awaits_setup
                 && (self.nodes[node].was_killed
@@ -333,7 +345,9 @@ impl<'a> Run<'a> {
         let Some(file) = &program.server else { return self.nodes[node].read_log(limit, show) };
         let mut fatal_line = None;
         self.servers[node].read_log(file, limit, |line| {
-            if fatal_line.is_none() && file.fatal_log.as_ref().is_some_and(|pattern| pattern.matches(line)) {
+            if fatal_line.is_none()
+                && file.fatal_log.as_ref().is_some_and(|pattern| pattern.matches(line))
+            {
                 fatal_line = Some(excerpt(line));
             }
             show(line);
@@ -377,14 +391,18 @@ impl<'a> Run<'a> {
             ));
         }
         let Ok(text) = str::from_utf8(line) else {
-            return Err(refuse(self, "protocol", "printed a line that is not UTF-8, and so not JSON"));
+            return Err(refuse(
+                self,
+                "protocol",
+                "printed a line that is not UTF-8, and so not JSON",
+            ));
         };
         let text = text.trim_start_matches('\u{feff}').trim_ascii();
         if text.is_empty() {
             return Ok(());
         }
-        let message =
-            Message::parse(text).map_err(|what| refuse(self, "protocol", &format!("printed {what}")))?;
+        let message = Message::parse(text)
+            .map_err(|what| refuse(self, "protocol", &format!("printed {what}")))?;
         let address = |field: &str, name: &str| match self.network.address(name) {
             Some(Address::Client(number)) if number >= self.clients.named => Err(field.to_owned()),
             address => address.ok_or_else(|| field.to_owned()),
@@ -395,7 +413,9 @@ impl<'a> Run<'a> {
                 refuse(
                     self,
                     "protocol",
-                    &format!("printed a message whose \"{field}\" is not a node, client or service"),
+                    &format!(
+                        "printed a message whose \"{field}\" is not a node, client or service"
+                    ),
                 )
             })?;
         let now = self.now();
@@ -453,9 +473,13 @@ impl<'a> Run<'a> {
         match envelope.dest {
             Address::Node(node) => {
                 let id = envelope.id;
-                let Node { backlog, held, .. } = self.endpoint_mut(self.receiving_endpoint(envelope, node));
+                let Node { backlog, held, .. } =
+                    self.endpoint_mut(self.receiving_endpoint(envelope, node));
                 let backlog = held.as_mut().filter(|_| link(envelope).is_some()).unwrap_or(backlog);
-                _ = writeln!(backlog, r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#);
+                _ = writeln!(
+                    backlog,
+                    r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#
+                );
                 Ok(())
             }
             Address::Client(number) => self.reply(number, envelope, body),
@@ -496,7 +520,8 @@ impl<'a> Run<'a> {
         }
         if node.paused {
             self.nemesis.count_message(FaultKind::Pause, to);
-            // The senders are not to blame for this backlog, so it must stay below the limit for floods.
+            // The senders are not to blame for this backlog, so it must stay below the limit for
+            // floods.
             if node.queued_bytes() > BACKLOG_BYTES_MAX / 2 / self.nodes.len() {
                 return Some("the paused node's input is full");
             }
@@ -512,8 +537,10 @@ impl<'a> Run<'a> {
         let most = |measure: fn(&Node) -> u64| {
             (0..self.nodes.len()).max_by_key(|&it| measure(&self.nodes[it])).unwrap_or(0)
         };
-        let (sender, receiver) = (most(|node| node.sent_bytes), most(|node| node.queued_bytes() as u64));
-        let (limit, stalled) = (BACKLOG_BYTES_MAX >> 20, now.saturating_sub(self.nodes[receiver].last_input));
+        let (sender, receiver) =
+            (most(|node| node.sent_bytes), most(|node| node.queued_bytes() as u64));
+        let (limit, stalled) =
+            (BACKLOG_BYTES_MAX >> 20, now.saturating_sub(self.nodes[receiver].last_input));
         let is_silent = now.saturating_sub(self.nodes[receiver].last_output) > self.program.timeout;
         if stalled > self.program.timeout && is_silent && !self.nodes[receiver].paused {
             let what = format!(

@@ -122,7 +122,8 @@ impl Server {
         })
     }
 
-    /// The first sign of readiness that is missing. `probe` is `ready-command`, which is repeated until it succeeds.
+    /// The first sign of readiness that is missing. `probe` is `ready-command`, which is repeated
+    /// until it succeeds.
     pub(super) fn missing_sign(
         &mut self,
         file: &ServerFile,
@@ -133,7 +134,9 @@ impl Server {
         if let Some(text) = file.ready_log.as_ref().filter(|_| !running.has_logged_ready) {
             return Ok(Some(format!("it has not printed {text:?} (ready-log)")));
         }
-        if let Some(port) = file.ready_port.filter(|port| !listens(running.group.id(), address, port.get())) {
+        if let Some(port) =
+            file.ready_port.filter(|port| !listens(running.group.id(), address, port.get()))
+        {
             return Ok(Some(format!(
                 "it does not listen on $ADDRESS, {address}, at TCP port {port} (ready-port)"
             )));
@@ -149,10 +152,12 @@ impl Server {
     }
 }
 
-/// Whether a socket listens at an address in the network of a process. This process cannot connect to it.
+/// Whether a socket listens at an address in the network of a process. This process cannot connect
+/// to it.
 fn listens(pid: u32, address: Ipv4Addr, port: u16) -> bool {
     const LISTEN: &str = "0A";
-    let ends = [u32::from_ne_bytes(address.octets()), 0].map(|address| format!("{address:08X}:{port:04X}"));
+    let ends = [u32::from_ne_bytes(address.octets()), 0]
+        .map(|address| format!("{address:08X}:{port:04X}"));
     ["tcp", "tcp6"].iter().any(|table| {
         let sockets = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
         sockets.lines().any(|line| {

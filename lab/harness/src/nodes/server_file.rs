@@ -1,4 +1,5 @@
-//! The file of `--server`: how to start a node, when it is ready, its client, and the user's own faults.
+//! The file of `--server`: how to start a node, when it is ready, its client, and the user's own
+//! faults.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,7 +13,8 @@ use serde::Deserialize;
 use super::log_pattern::LogPattern;
 use crate::schedule::FaultKind;
 
-/// The most client processes for one node of `synod test --server`. Further clients share these processes.
+/// The most client processes for one node of `synod test --server`. Further clients share these
+/// processes.
 pub(super) const CLIENT_PROCESSES_MAX: usize = 32;
 
 /// The size of the file for `synod test --server`.
@@ -78,7 +80,8 @@ impl ServerFile {
         File::open(path)
             .and_then(|file| file.take(SERVER_FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
             .with_context(|| format!("cannot read --server {}", path.display()))?;
-        let mut file = ServerFile::parse(&bytes).with_context(|| format!("--server {}", path.display()))?;
+        let mut file =
+            ServerFile::parse(&bytes).with_context(|| format!("--server {}", path.display()))?;
         file.directory = std::path::absolute(path)?;
         file.directory.pop();
         Ok(file)
@@ -95,11 +98,16 @@ impl ServerFile {
         ensure!(!text.trim().is_empty(), "it is empty; {EXPECTED}");
         // An invisible space after a backslash would end a command early.
         let text: String = text.lines().flat_map(|line| [line.trim_end(), "\n"]).collect();
-        let file: ServerFile =
-            serde_saphyr::from_str_with_options(&text, serde_saphyr::options! { with_snippet: false })
-                .map_err(|error| explain(&error.to_string()))?;
+        let file: ServerFile = serde_saphyr::from_str_with_options(
+            &text,
+            serde_saphyr::options! { with_snippet: false },
+        )
+        .map_err(|error| explain(&error.to_string()))?;
         ensure!(!file.start.trim().is_empty(), "start is empty; give the command that runs a node");
-        ensure!(!file.client.trim().is_empty(), "client is empty; give the command that runs the client");
+        ensure!(
+            !file.client.trim().is_empty(),
+            "client is empty; give the command that runs the client"
+        );
         ensure!(
             file.ready_port.is_some() || file.ready_log.is_some() || file.ready_command.is_some(),
             "it does not say when a node is ready; add ready-port, ready-log or ready-command"
@@ -117,7 +125,10 @@ impl ServerFile {
                 matches!(name.parse(), Ok(FaultKind::Command(_))),
                 "a fault cannot be named {name:?}; use letters, digits, - and _, and not the name of a built-in fault"
             );
-            ensure!(!fault.run.trim().is_empty(), "run of the fault {name} is empty; give a command");
+            ensure!(
+                !fault.run.trim().is_empty(),
+                "run of the fault {name} is empty; give a command"
+            );
         }
         Ok(file)
     }

@@ -1,4 +1,5 @@
-//! The services that nodes can call: three key-value stores of different consistency, and a timestamp oracle.
+//! The services that nodes can call: three key-value stores of different consistency, and a
+//! timestamp oracle.
 
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
@@ -34,10 +35,14 @@ impl Operation<'_> {
     fn apply(&self, current: &Stored) -> (String, Stored) {
         let done = |kind: &str, value: &str| (format!(r#""type":"{kind}_ok""#), Some(value.into()));
         match (self, current) {
-            (Operation::Read, Some(value)) => (format!(r#""type":"read_ok","value":{value}"#), None),
+            (Operation::Read, Some(value)) => {
+                (format!(r#""type":"read_ok","value":{value}"#), None)
+            }
             (Operation::Write(value), _) => done("write", value),
             (Operation::Cas { to, creates: true, .. }, None) => done("cas", to),
-            (Operation::Cas { from, to, .. }, Some(value)) if canonical(from) == canonical(value) => {
+            (Operation::Cas { from, to, .. }, Some(value))
+                if canonical(from) == canonical(value) =>
+            {
                 done("cas", to)
             }
             (Operation::Cas { from, .. }, Some(value)) => {
@@ -82,11 +87,14 @@ impl Sequential {
         let seen = self.seen.entry(caller).or_default();
         *seen = rng.between(oldest.max(*seen) as u64, self.version as u64) as usize;
         let current = self.current.get(&key).cloned();
-        let later_update = self.undo.iter().skip(*seen - oldest).find(|(updated, _)| *updated == key);
+        let later_update =
+            self.undo.iter().skip(*seen - oldest).find(|(updated, _)| *updated == key);
         let past = later_update.map_or(&current, |(_, before)| before);
         // An operation that changes nothing can be ordered in the past.
         let (reply, new) = operation.apply(past);
-        if new.is_none_or(|new| past.as_deref().is_some_and(|past| canonical(past) == canonical(&new))) {
+        if new.is_none_or(|new| {
+            past.as_deref().is_some_and(|past| canonical(past) == canonical(&new))
+        }) {
             return (reply, 0);
         }
         let (reply, new) = operation.apply(&current);
@@ -112,8 +120,15 @@ struct Replicated {
 }
 
 impl Replicated {
-    /// One pair of replicas gossips for each request to the service. A key catches up on that when it is used.
-    fn call(&mut self, clock: u64, key: &str, operation: &Operation<'_>, rng: &mut Rng) -> (String, Growth) {
+    /// One pair of replicas gossips for each request to the service. A key catches up on that when
+    /// it is used.
+    fn call(
+        &mut self,
+        clock: u64,
+        key: &str,
+        operation: &Operation<'_>,
+        rng: &mut Rng,
+    ) -> (String, Growth) {
         let mut any = || rng.below(LWW_REPLICAS as u64) as usize;
         let size = |replicas: &[(u64, Stored)]| {
             replicas.iter().map(|(_, value)| growth(key, &None, value)).sum::<Growth>()
@@ -139,8 +154,9 @@ impl Replicated {
 type Growth = isize;
 
 fn growth(key: &str, old: &Stored, new: &Stored) -> Growth {
-    let size =
-        |value: &Stored| value.as_ref().map_or(0, |value| key.len() + value.len() + OVERHEAD_BYTES) as isize;
+    let size = |value: &Stored| {
+        value.as_ref().map_or(0, |value| key.len() + value.len() + OVERHEAD_BYTES) as isize
+    };
     if new.is_some() { size(new) - size(old) } else { 0 }
 }
 
@@ -224,14 +240,22 @@ mod tests {
     }
 
     fn write(services: &mut Services, service: &str, value: i64) {
-        call(services, service, 0, &json!({"type": "write", "key": "x", "value": value}).to_string());
+        call(
+            services,
+            service,
+            0,
+            &json!({"type": "write", "key": "x", "value": value}).to_string(),
+        );
     }
 
     fn read(services: &mut Services, service: &str, caller: usize) -> i64 {
-        call(services, service, caller, r#"{"type":"read","key":"x"}"#)["value"].as_i64().unwrap_or(0)
+        call(services, service, caller, r#"{"type":"read","key":"x"}"#)["value"]
+            .as_i64()
+            .unwrap_or(0)
     }
 
-    /// lin-kv compares values by their meaning, keeps long integers, and answers with the documented error codes.
+    /// lin-kv compares values by their meaning, keeps long integers, and answers with the
+    /// documented error codes.
     #[test]
     fn lin_kv_and_lin_tso_answer_as_documented() {
         let services = &mut Services::new(Rng::new(1));
@@ -251,7 +275,12 @@ mod tests {
                 "type",
                 json!("cas_ok"),
             ),
-            ("lin-kv", r#"{"type":"cas","key":1,"from":100000000000000000000002,"to":3}"#, "code", json!(22)),
+            (
+                "lin-kv",
+                r#"{"type":"cas","key":1,"from":100000000000000000000002,"to":3}"#,
+                "code",
+                json!(22),
+            ),
             ("lin-kv", r#"{"type":"delete","msg_id":9}"#, "code", json!(10)),
             ("lin-tso", r#"{"type":"ts","msg_id":9}"#, "in_reply_to", json!(9)),
             ("lin-tso", r#"{"type":"ts"}"#, "ts", json!(1)),

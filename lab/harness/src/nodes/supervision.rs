@@ -1,7 +1,8 @@
 //! Keeps the servers of a run and their clients running, as a service manager would.
 //!
-//! The client program takes the place of the node for the rest of the run: it gets `init` and the requests. Its own
-//! failures are never the server's fault. A server that crashes is restarted, because the history may show more.
+//! The client program takes the place of the node for the rest of the run: it gets `init` and the
+//! requests. Its own failures are never the server's fault. A server that crashes is restarted,
+//! because the history may show more.
 
 use std::process::Command;
 use std::time::Duration;
@@ -65,7 +66,8 @@ impl Run<'_> {
     }
 
     fn start_client_if_ready(&mut self, file: &ServerFile, node: usize) -> Step {
-        let probe = file.ready_command.as_ref().map(|script| self.shell(node, script, node)).transpose()?;
+        let probe =
+            file.ready_command.as_ref().map(|script| self.shell(node, script, node)).transpose()?;
         self.servers[node].next_attempt = self.now() + READY_INTERVAL;
         let server = &mut self.servers[node];
         if let Some(missing) = server.missing_sign(file, self.switch.addresses[node], probe)? {
@@ -74,7 +76,8 @@ impl Run<'_> {
         }
         if self.nodes[node].pid().is_none() {
             server.obstacle =
-                "its client has not answered init (flush standard output after each message)".into();
+                "its client has not answered init (flush standard output after each message)"
+                    .into();
         }
         self.start_client(file, node)
     }
@@ -94,7 +97,12 @@ impl Run<'_> {
     /// Replaces a client process, and with it its connections.
     pub(super) fn restart_client(&mut self, endpoint: usize, what: &str) -> Step {
         let node = endpoint % self.nodes.len();
-        self.events.mark(Kind::Note, Some(node), self.now(), &format!("its client {what}, and is restarted"));
+        self.events.mark(
+            Kind::Note,
+            Some(node),
+            self.now(),
+            &format!("its client {what}, and is restarted"),
+        );
         self.finish_logs(node)?;
         self.endpoint_mut(endpoint).kill();
         self.retry_init(endpoint, what);
@@ -104,14 +112,20 @@ impl Run<'_> {
     pub(super) fn client_exited(&mut self, endpoint: usize, how: &str) -> Step {
         self.restart_client(endpoint, how)?;
         let node = endpoint % self.nodes.len();
-        let last_words = self.endpoint(endpoint).log.tail.back().map_or(how, String::as_str).to_owned();
+        let last_words =
+            self.endpoint(endpoint).log.tail.back().map_or(how, String::as_str).to_owned();
         let exits = &mut self.servers[node].client_exits;
         *exits = (exits.0 + 1, last_words);
-        // If only a second process fails, the client cannot run twice, and the first process still serves.
+        // If only a second process fails, the client cannot run twice, and the first process still
+        // serves.
         if self.phase == Phase::Startup && endpoint == node {
             let (name, log) = (&self.nodes[node].name, self.nodes[node].log.quote());
-            let advice = "if the server is not usable yet, answer init with an error to get another try";
-            return Err(anyhow!("the client of {name} {how} before the load began; {advice}\n{log}").into());
+            let advice =
+                "if the server is not usable yet, answer init with an error to get another try";
+            return Err(anyhow!(
+                "the client of {name} {how} before the load began; {advice}\n{log}"
+            )
+            .into());
         }
         Ok(())
     }
@@ -124,7 +138,8 @@ impl Run<'_> {
         if self.retry_without_root(node)? {
             return Ok(());
         }
-        // A user's command may stop a server. A server that aborts on such a command has crashed nevertheless.
+        // A user's command may stop a server. A server that aborts on such a command has crashed
+        // nevertheless.
         if self.excuse_exit_by_command(node) && !is_fatal_signal(how) {
             return Ok(());
         }
@@ -139,9 +154,9 @@ impl Run<'_> {
         }
         let is_interrupted =
             |line: &String| line.contains("nterrupted system call") || line.contains("EINTR");
-        if self.nodes[node].disk.is_some() && self.servers[node].log.tail.iter().any(is_interrupted) {
-            let cause =
-                "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
+        if self.nodes[node].disk.is_some() && self.servers[node].log.tail.iter().any(is_interrupted)
+        {
+            let cause = "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
             self.blame_server(node, Validity::Unknown, &format!("{how} after EINTR; {cause}"));
         } else if !file.may_exit && !self.had_disk_error(node) {
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
@@ -158,13 +173,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Whether the load has not begun and no fault has hit the node. A failure is then a mistake in the server file.
+    /// Whether the load has not begun and no fault has hit the node. A failure is then a mistake in
+    /// the server file.
     fn is_first_start(&self, node: usize) -> bool {
         self.phase == Phase::Startup
             && !self.nemesis.started.iter().any(|fault| fault.targets.contains(&node))
     }
 
-    /// Whether a fault has wiped or corrupted the node's directory. Its server is then right to refuse to run.
+    /// Whether a fault has wiped or corrupted the node's directory. Its server is then right to
+    /// refuse to run.
     fn is_damaged(&self, node: usize) -> bool {
         self.nemesis.started.iter().any(|fault| {
             let is_damage = matches!(fault.kind, FaultKind::Wipe | FaultKind::Corrupt);
@@ -195,8 +212,9 @@ impl Run<'_> {
             _ => return,
         };
         let name = &self.nodes[node].name;
-        self.warnings
-            .push(format!("{name} {how} after its data was damaged, and {consequence}: {last_line}"));
+        self.warnings.push(format!(
+            "{name} {how} after its data was damaged, and {consequence}: {last_line}"
+        ));
     }
 
     fn give_up(&mut self, node: usize) -> Step {
@@ -205,25 +223,30 @@ impl Run<'_> {
         let server = &mut self.servers[node];
         server.is_abandoned = true;
         let seconds = self.program.init_timeout.as_secs_f64();
-        let what = format!("was not ready within {seconds} s (--init-timeout): {}", server.obstacle);
+        let what =
+            format!("was not ready within {seconds} s (--init-timeout): {}", server.obstacle);
         if is_first_start {
             let logs = [server.log.quote(), self.nodes[node].log.quote()].join("\n");
             return Err(anyhow!("{} {what}\n{}", self.nodes[node].name, logs.trim()).into());
         }
         if self.is_damaged(node) {
             let name = &self.nodes[node].name;
-            self.warnings
-                .push(format!("the run continues without {name}, whose data was damaged; it {what}"));
+            self.warnings.push(format!(
+                "the run continues without {name}, whose data was damaged; it {what}"
+            ));
         } else {
             self.blame_server(node, Validity::Unknown, &format!("did not recover; it {what}"));
         }
         Ok(())
     }
 
-    /// Records the first failure of each class of each server. The first of the worst becomes the verdict, unless the
-    /// history has a violation, and the others become warnings.
+    /// Records the first failure of each class of each server. The first of the worst becomes the
+    /// verdict, unless the history has a violation, and the others become warnings.
     fn blame_server(&mut self, node: usize, validity: Validity, what: &str) {
-        if self.server_failures.iter().any(|(known, failure)| *known == node && failure.validity == validity)
+        if self
+            .server_failures
+            .iter()
+            .any(|(known, failure)| *known == node && failure.validity == validity)
         {
             return;
         }

@@ -1,6 +1,7 @@
 //! The hosts of a run with servers: one for each node, and last one for all clients.
 //!
-//! Where namespaces are forbidden, each node has only an address on loopback, and no packet passes through here.
+//! Where namespaces are forbidden, each node has only an address on loopback, and no packet passes
+//! through here.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -26,7 +27,8 @@ use super::server_file::ServerFile;
 /// How many bytes of delayed packets `synod test --server` holds; further ones are dropped.
 const DELAYED_BYTES_MAX: usize = 64 << 20;
 
-/// One direction of a TCP connection. Segments without data count apart, so that they do not displace those with data.
+/// One direction of a TCP connection. Segments without data count apart, so that they do not
+/// displace those with data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Flow {
     pub(super) link: (usize, usize),
@@ -70,8 +72,10 @@ impl Switch {
         if program.without_namespaces.is_some() {
             // Runs at the same time use the same ports, so each takes its own part of 127.0.0.0/8.
             let [second, third, ..] = RandomState::new().hash_one(run).to_le_bytes();
-            switch.addresses =
-                (1..).zip(names).map(|(n, _)| Ipv4Addr::new(127, second.max(1), third, n)).collect();
+            switch.addresses = (1..)
+                .zip(names)
+                .map(|(n, _)| Ipv4Addr::new(127, second.max(1), third, n))
+                .collect();
             return Ok(switch);
         }
         let mut hosts = "127.0.0.1 localhost\n".to_owned();
@@ -79,7 +83,11 @@ impl Switch {
             let address = Ipv4Addr::new(10, 0, 0, number as u8 + 1);
             let host = Host::create(name, address)?;
             let cable = host.cable().as_raw_fd();
-            registry.register(&mut SourceFd(&cable), Channel::Cable.token(number), Interest::READABLE)?;
+            registry.register(
+                &mut SourceFd(&cable),
+                Channel::Cable.token(number),
+                Interest::READABLE,
+            )?;
             hosts += &format!("{address} {name}\n");
             switch.addresses.push(address);
             switch.hosts.push(host);
@@ -93,7 +101,13 @@ impl Switch {
     }
 
     /// A shell on a host that runs a command of the server's file, with the variables of a node.
-    pub(super) fn shell(&self, host: usize, script: &str, program: &Program, node: usize) -> Result<Command> {
+    pub(super) fn shell(
+        &self,
+        host: usize,
+        script: &str,
+        program: &Program,
+        node: usize,
+    ) -> Result<Command> {
         let shell = self.machines.shell(host, self.hosts.get(host), &self.hosts_file)?;
         self.with_script(shell, script, program, node)
     }
@@ -158,7 +172,8 @@ impl Switch {
     /// The next frame that a host has sent.
     pub(super) fn receive(&mut self, host: usize) -> Option<Vec<u8>> {
         let read = self.readable[host].then(|| self.hosts[host].cable().read(&mut self.buffer))?;
-        self.readable[host] = !matches!(&read, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock);
+        self.readable[host] =
+            !matches!(&read, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock);
         Some(self.buffer[..read.ok()?].to_vec())
     }
 
@@ -179,7 +194,8 @@ impl Switch {
     }
 
     pub(super) fn pop_due(&mut self, now: Duration) -> Option<(Envelope, Vec<u8>)> {
-        let (envelope, frame) = self.delayed.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
+        let (envelope, frame) =
+            self.delayed.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
         self.delayed_bytes -= frame.len();
         Some((envelope, frame))
     }

@@ -34,15 +34,19 @@ impl Node {
 }
 
 impl Run<'_> {
-    /// Ends the run because of a node or a client process. `what` continues a sentence that starts with the node's name.
+    /// Ends the run because of a node or a client process. `what` continues a sentence that starts
+    /// with the node's name.
     pub(super) fn misbehaved(&self, endpoint: usize, class: &'static str, what: &str) -> Stop {
-        let verdict =
-            Verdict::new(Validity::Invalid(class), format!("{} {what}", self.endpoint(endpoint).name));
+        let verdict = Verdict::new(
+            Validity::Invalid(class),
+            format!("{} {what}", self.endpoint(endpoint).name),
+        );
         Stop::Misbehaved(endpoint, Verdict { at: Some(self.now()), ..verdict })
     }
 
     pub(super) fn crashed(&self, node: usize, how: &str) -> Stop {
-        let when = if self.nodes[node].stage == Stage::Starting { " before it answered init" } else { "" };
+        let when =
+            if self.nodes[node].stage == Stage::Starting { " before it answered init" } else { "" };
         let output = match self.nodes[node].partial_line() {
             [] => String::new(),
             partial => format!("; its last output: {}", excerpt(&String::from_utf8_lossy(partial))),
@@ -77,10 +81,15 @@ impl Run<'_> {
             }
             ([], stray) if stray.is_empty() => String::new(),
             ([], stray) => {
-                format!("; this reply of it matches no request (check \"dest\" and \"in_reply_to\"): {stray}")
+                format!(
+                    "; this reply of it matches no request (check \"dest\" and \"in_reply_to\"): {stray}"
+                )
             }
             (partial, _) => {
-                format!("; its output lacks a newline: {}", excerpt(&String::from_utf8_lossy(partial)))
+                format!(
+                    "; its output lacks a newline: {}",
+                    excerpt(&String::from_utf8_lossy(partial))
+                )
             }
         };
         self.misbehaved(number, "hang", &format!("hangs: it {what}{hint}"))
@@ -98,13 +107,18 @@ impl Run<'_> {
                 Verdict { evidence: self.nodes[node].log.quote(), ..verdict }
             }
             Err(Stop::Misbehaved(endpoint, verdict)) => {
-                anyhow::bail!("the client of {}\n{}", verdict.sentence, self.endpoint(endpoint).log.quote())
+                anyhow::bail!(
+                    "the client of {}\n{}",
+                    verdict.sentence,
+                    self.endpoint(endpoint).log.quote()
+                )
             }
         };
         if self.program.discards_valid_data && verdict.validity == Validity::Valid {
             self.nodes.iter().for_each(|node| _ = std::fs::remove_dir_all(&node.directory));
         }
-        let (seconds, limit) = (end.as_secs_f64().max(1.0), FLOOD_RATE.max(10.0 * self.program.rate));
+        let (seconds, limit) =
+            (end.as_secs_f64().max(1.0), FLOOD_RATE.max(10.0 * self.program.rate));
         for node in &self.nodes {
             let (name, rate) = (&node.name, node.sent as f64 / seconds);
             if rate > limit {
@@ -142,7 +156,8 @@ impl Run<'_> {
         let mut figures = self.figures(end.as_secs_f64());
         // A reason that the verdict gives is not repeated, and neither is any other warning.
         let mut seen = HashSet::new();
-        self.warnings.retain(|warning| !verdict.sentence.contains(warning) && seen.insert(warning.clone()));
+        self.warnings
+            .retain(|warning| !verdict.sentence.contains(warning) && seen.insert(warning.clone()));
         if let Some(exercise) = self.exercise_figure(&faults) {
             if verdict.validity == Validity::Valid {
                 verdict.sentence += &format!("; {}", exercise.lines.join(", "));
@@ -152,7 +167,8 @@ impl Run<'_> {
         Ok(Outcome { verdict, faults, figures, warnings: self.warnings, events: self.events })
     }
 
-    /// The first of the worst findings. The other findings that speak against the run become warnings.
+    /// The first of the worst findings. The other findings that speak against the run become
+    /// warnings.
     fn judge(&mut self, incomplete: Option<String>) -> anyhow::Result<Verdict> {
         let mut findings: Vec<Verdict> =
             self.server_failures.iter().map(|(_, failure)| failure.clone()).collect();
@@ -219,7 +235,11 @@ impl Run<'_> {
     }
 
     fn share_of_successes(&self) -> String {
-        format!("{} of {} succeeded", self.history.succeeded, counted(self.history.operations, "operation"))
+        format!(
+            "{} of {} succeeded",
+            self.history.succeeded,
+            counted(self.history.operations, "operation")
+        )
     }
 
     /// What speaks against the run besides its history and the failures of its servers.
@@ -227,10 +247,14 @@ impl Run<'_> {
         let all = self.history.operations;
         let succeeded = self.history.succeeded;
         let share = self.share_of_successes();
-        let required =
-            self.program.args.availability.filter(|required| (succeeded as f64) < required * all as f64);
+        let required = self
+            .program
+            .args
+            .availability
+            .filter(|required| (succeeded as f64) < required * all as f64);
         let unavailable = required.map(|required| {
-            let errors = self.history.tallies.iter().filter(|(_, tally)| tally.failed + tally.unknown > 0);
+            let errors =
+                self.history.tallies.iter().filter(|(_, tally)| tally.failed + tally.unknown > 0);
             let evidence: Vec<String> =
                 errors.map(|(kind, tally)| format!("{kind}: {}", tally.last_error)).collect();
             let sentence = format!(
@@ -242,7 +266,11 @@ impl Run<'_> {
                 ..Verdict::new(Validity::Invalid("availability"), sentence)
             }
         });
-        let never = self.history.tallies.iter().filter_map(|(kind, tally)| self.never_succeeded(kind, tally));
+        let never = self
+            .history
+            .tallies
+            .iter()
+            .filter_map(|(kind, tally)| self.never_succeeded(kind, tally));
         let incomplete = incomplete.map(|reason| Verdict::new(Validity::Unknown, reason));
         let failed_undos =
             self.nemesis.failed_undos.iter().map(|reason| Verdict::new(Validity::Unknown, reason));
@@ -273,7 +301,8 @@ impl Run<'_> {
         objections
     }
 
-    /// A program that refuses every request of a type has a consistent history, but has not passed the test.
+    /// A program that refuses every request of a type has a consistent history, but has not passed
+    /// the test.
     fn never_succeeded(&self, kind: &str, tally: &Tally) -> Option<Verdict> {
         if tally.ok > 0 {
             return None;
@@ -284,7 +313,8 @@ impl Run<'_> {
             0 => self.trial.schedule.0.is_empty(),
             mismatched => mismatched >= CONCLUSIVE_MISMATCHES,
         };
-        let validity = if is_conclusive { Validity::Invalid("no success") } else { Validity::Unknown };
+        let validity =
+            if is_conclusive { Validity::Invalid("no success") } else { Validity::Unknown };
         let requests = counted(tally.total(), &format!("{kind} request"));
         Some(Verdict::new(validity, format!("none of {requests} succeeded; {}", tally.last_error)))
     }
@@ -294,8 +324,11 @@ impl Run<'_> {
         for (kind, tally) in &self.history.tallies {
             let Tally { ok, unknown, latencies, .. } = tally;
             let failed = tally.failed + tally.mismatched;
-            let latency =
-                if latencies.is_empty() { String::new() } else { format!("; {}", latencies.text()) };
+            let latency = if latencies.is_empty() {
+                String::new()
+            } else {
+                format!("; {}", latencies.text())
+            };
             lines.push(format!("{kind}: {ok} ok, {failed} failed, {unknown} unknown{latency}"));
             by_type.insert(
                 (*kind).to_owned(),
@@ -303,9 +336,11 @@ impl Run<'_> {
             );
         }
         let traffic = &self.network.traffic;
-        let (servers, clients, operations) = (traffic.servers, traffic.clients, self.history.operations);
+        let (servers, clients, operations) =
+            (traffic.servers, traffic.clients, self.history.operations);
         let per_operation = (operations > 0).then(|| servers as f64 / operations as f64);
-        let ratio = per_operation.map(|ratio| format!(" ({ratio:.2} per operation)")).unwrap_or_default();
+        let ratio =
+            per_operation.map(|ratio| format!(" ({ratio:.2} per operation)")).unwrap_or_default();
         let rate = (traffic.delivered as f64 / seconds).round();
         let unit = if self.servers.is_empty() { "" } else { " packets" };
         let messages = Figure {

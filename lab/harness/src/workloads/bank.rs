@@ -1,4 +1,5 @@
-//! The bank workload: clients transfer money between accounts, and every read of all accounts must have the same total.
+//! The bank workload: clients transfer money between accounts, and every read of all accounts must
+//! have the same total.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,10 @@ pub(super) struct Bank(pub(super) Rng);
 impl Workload for Bank {
     fn setup(&self, _nodes: &[String]) -> Option<Request> {
         let accounts: Vec<u64> = (0..ACCOUNTS).collect();
-        Some(Request::new("open_accounts", json!({"accounts": accounts, "balance": OPENING_BALANCE})))
+        Some(Request::new(
+            "open_accounts",
+            json!({"accounts": accounts, "balance": OPENING_BALANCE}),
+        ))
     }
 
     fn next(&mut self, _client: usize) -> Request {
@@ -34,7 +38,12 @@ impl Workload for Bank {
         Request::update("transfer", transfer.clone(), transfer)
     }
 
-    fn result(&mut self, _client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        _client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         if request.is_update {
             return Ok(request.value.clone());
         }

@@ -1,7 +1,8 @@
 //! The kafka workload: clients append to logs, and consume them as Kafka's consumers do.
 //!
-//! A consumer is assigned some keys and starts at their committed offsets. It polls from its position, and commits what
-//! it has polled. In the end a new consumer on each node reads every log from its start.
+//! A consumer is assigned some keys and starts at their committed offsets. It polls from its
+//! position, and commits what it has polled. In the end a new consumer on each node reads every log
+//! from its start.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -16,7 +17,8 @@ use crate::outcome::{Validity, Verdict};
 /// How many keys a final poll asks for, so that it does not time out.
 const FINAL_POLL_KEYS: usize = 8;
 
-/// How many final polls of a client in a row may miss an acknowledged message. A poll is allowed to be stale.
+/// How many final polls of a client in a row may miss an acknowledged message. A poll is allowed to
+/// be stale.
 const STALE_POLLS: u32 = 200;
 
 type Offsets = BTreeMap<String, i64>;
@@ -55,15 +57,22 @@ impl Kafka {
         }
     }
 
-    fn polled(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn polled(
+        &mut self,
+        client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         type Messages = Option<BTreeMap<String, Option<Vec<(i64, i64)>>>>;
         let messages = reply
             .body
             .get::<Messages>("msgs")
             .ok_or("lists of [offset, message] for each key in \"msgs\"")?;
         let mut messages = messages.unwrap_or_default();
-        let Consumer { positions, uncommitted, stale_polls } = self.consumers.entry(client).or_default();
-        let positions = if request.is_final { self.unread.entry(client).or_default() } else { positions };
+        let Consumer { positions, uncommitted, stale_polls } =
+            self.consumers.entry(client).or_default();
+        let positions =
+            if request.is_final { self.unread.entry(client).or_default() } else { positions };
         let mut result = BTreeMap::new();
         *stale_polls += 1;
         for (key, from) in request.body["offsets"].as_object().into_iter().flatten() {
@@ -71,7 +80,11 @@ impl Kafka {
             if let (Some(from), Some((first, _))) = (from.as_i64(), records.first()) {
                 self.checker.polled(key, from, *first, reply);
             }
-            match records.iter().map(|(offset, _)| *offset).max().filter(|last| Some(*last) >= from.as_i64())
+            match records
+                .iter()
+                .map(|(offset, _)| *offset)
+                .max()
+                .filter(|last| Some(*last) >= from.as_i64())
             {
                 Some(last) => {
                     positions.insert(key.clone(), last.saturating_add(1));
@@ -81,7 +94,9 @@ impl Kafka {
                     }
                 }
                 None if !request.is_final => {}
-                None if from.as_i64() > self.existing.get(key).copied() => _ = positions.remove(key),
+                None if from.as_i64() > self.existing.get(key).copied() => {
+                    _ = positions.remove(key)
+                }
                 None if *stale_polls < STALE_POLLS => {}
                 None => {
                     positions.remove(key);
@@ -96,11 +111,18 @@ impl Kafka {
         Ok(json!([["poll", result]]))
     }
 
-    fn assigned(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn assigned(
+        &mut self,
+        client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         let committed = reply.body.get::<Option<BTreeMap<String, Option<i64>>>>("offsets");
-        let committed = committed.ok_or("an integer for each key in \"offsets\"")?.unwrap_or_default();
+        let committed =
+            committed.ok_or("an integer for each key in \"offsets\"")?.unwrap_or_default();
         let positions = &mut self.consumers.entry(client).or_default().positions;
-        let start = |key: &str| positions.get(key).copied().or_else(|| *committed.get(key)?).unwrap_or(0);
+        let start =
+            |key: &str| positions.get(key).copied().or_else(|| *committed.get(key)?).unwrap_or(0);
         let keys = request.value.as_array().into_iter().flatten().filter_map(Value::as_str);
         for key in keys.clone() {
             self.checker.listed(client, key, committed.get(key).copied().flatten(), reply);
@@ -121,25 +143,43 @@ impl Workload for Kafka {
         if consumes && !reassigns && !positions.is_empty() {
             return poll(positions);
         }
-        let keys: BTreeSet<String> = (0..3).map(|_| self.keys.read(&mut self.rng).to_string()).collect();
-        let keys: Vec<&String> = keys.iter().filter(|key| self.existing.contains_key(*key)).collect();
+        let keys: BTreeSet<String> =
+            (0..3).map(|_| self.keys.read(&mut self.rng).to_string()).collect();
+        let keys: Vec<&String> =
+            keys.iter().filter(|key| self.existing.contains_key(*key)).collect();
         if consumes && !keys.is_empty() {
             let request = Request::new("list_committed_offsets", json!({"keys": keys}));
             return Request { function: Some("assign"), value: json!(keys), ..request };
         }
         let (key, message) = self.keys.write(&mut self.rng);
         let key = key.to_string();
-        Request::update("send", json!({"key": key, "msg": message}), json!([["send", key, message]]))
+        Request::update(
+            "send",
+            json!({"key": key, "msg": message}),
+            json!([["send", key, message]]),
+        )
     }
 
-    fn result(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         match request.kind {
             "send" => {
                 let offset: i64 = reply.body.get("offset").ok_or("an integer \"offset\"")?;
                 let key = &request.body["key"];
-                self.checker.sent(key.as_str().unwrap_or_default(), offset, &request.body["msg"], reply);
-                let highest =
-                    self.existing.entry(key.as_str().unwrap_or_default().to_owned()).or_insert(offset);
+                self.checker.sent(
+                    key.as_str().unwrap_or_default(),
+                    offset,
+                    &request.body["msg"],
+                    reply,
+                );
+                let highest = self
+                    .existing
+                    .entry(key.as_str().unwrap_or_default().to_owned())
+                    .or_insert(offset);
                 *highest = offset.max(*highest);
                 Ok(json!([["send", key, [offset, request.body["msg"]]]]))
             }
@@ -147,7 +187,11 @@ impl Workload for Kafka {
             "list_committed_offsets" => self.assigned(client, request, reply),
             _ => {
                 for (key, offset) in request.body["offsets"].as_object().into_iter().flatten() {
-                    self.checker.commit_acknowledged(client, key, offset.as_i64().unwrap_or_default());
+                    self.checker.commit_acknowledged(
+                        client,
+                        key,
+                        offset.as_i64().unwrap_or_default(),
+                    );
                 }
                 Ok(request.body["offsets"].clone())
             }
@@ -165,7 +209,8 @@ impl Workload for Kafka {
     }
 
     fn objection(&self) -> Option<Verdict> {
-        let shortfall = self.shortfall.as_ref().map(|reason| Verdict::new(Validity::Unknown, reason));
+        let shortfall =
+            self.shortfall.as_ref().map(|reason| Verdict::new(Validity::Unknown, reason));
         self.checker.violation.clone().or(shortfall)
     }
 

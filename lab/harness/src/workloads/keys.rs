@@ -1,8 +1,10 @@
-//! Chooses keys and values. Each write of a key has its own value, so that a read shows which write it saw.
+//! Chooses keys and values. Each write of a key has its own value, so that a read shows which write
+//! it saw.
 
 use synod_core::Rng;
 
-/// The keys in use. A key that has had its share of writes is replaced, which keeps the checker's work small.
+/// The keys in use. A key that has had its share of writes is replaced, which keeps the checker's
+/// work small.
 pub(super) struct KeyPool {
     /// Each key with its number of writes.
     active: Vec<(u64, u64)>,

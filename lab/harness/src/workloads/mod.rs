@@ -1,4 +1,5 @@
-//! Maelstrom's workloads: what clients ask, what a reply means for the history, and what the history must satisfy.
+//! Maelstrom's workloads: what clients ask, what a reply means for the history, and what the
+//! history must satisfy.
 
 mod bank;
 mod kafka;
@@ -89,9 +90,11 @@ pub(crate) enum FinalReaders {
 impl Options {
     pub(crate) fn final_readers(&self) -> FinalReaders {
         match self.name {
-            Name::Echo | Name::UniqueIds | Name::TxnListAppend | Name::TxnRwRegister | Name::Bank => {
-                FinalReaders::None
-            }
+            Name::Echo
+            | Name::UniqueIds
+            | Name::TxnListAppend
+            | Name::TxnRwRegister
+            | Name::Bank => FinalReaders::None,
             Name::LinKv => FinalReaders::Any,
             Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter | Name::Kafka => {
                 FinalReaders::All
@@ -101,7 +104,8 @@ impl Options {
 
     /// A read that all replicas must answer alike in the end, if the workload has one.
     pub(crate) fn comparable_read(&self) -> Option<Request> {
-        let converges = matches!(self.name, Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter);
+        let converges =
+            matches!(self.name, Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter);
         converges.then(|| Request::query("read", serde_json::json!({})))
     }
 
@@ -129,7 +133,8 @@ impl Options {
         }
     }
 
-    /// Warnings for flags of other workloads. They are no error, because scripts pass the same flags to all.
+    /// Warnings for flags of other workloads. They are no error, because scripts pass the same
+    /// flags to all.
     pub(crate) fn unused_flags(&self) -> Vec<String> {
         let has_models = self.is_transactional() || self.name == Name::LinKv;
         let has_keys = has_models || self.name == Name::Kafka;
@@ -141,24 +146,35 @@ impl Options {
             ("--consistency-models", !self.models.is_empty(), has_models),
         ];
         let unused = flags.into_iter().filter(|(_, given, applies)| *given && !applies);
-        unused.map(|(flag, ..)| format!("{flag} does not apply to the workload {}", self.name)).collect()
+        unused
+            .map(|(flag, ..)| format!("{flag} does not apply to the workload {}", self.name))
+            .collect()
     }
 
     pub(crate) fn create(&self, rng: Rng) -> Box<dyn Workload> {
-        let keys =
-            |default| KeyPool::new(self.key_count.unwrap_or(default), self.max_writes_per_key.unwrap_or(16));
+        let keys = |default| {
+            KeyPool::new(self.key_count.unwrap_or(default), self.max_writes_per_key.unwrap_or(16))
+        };
         let length = self.max_txn_length.unwrap_or(4);
         match self.name {
             Name::Echo => Box::new(simple::Echo(rng)),
             Name::UniqueIds => Box::new(simple::UniqueIds),
-            Name::Broadcast => Box::new(set::Set::new(Some(self.topology.unwrap_or_default()), rng)),
+            Name::Broadcast => {
+                Box::new(set::Set::new(Some(self.topology.unwrap_or_default()), rng))
+            }
             Name::GSet => Box::new(set::Set::new(None, rng)),
             Name::GCounter => Box::new(simple::Counter::new(&[1, 2, 3, 4, 5], rng)),
-            Name::PnCounter => Box::new(simple::Counter::new(&[-5, -4, -3, -2, -1, 1, 2, 3, 4, 5], rng)),
+            Name::PnCounter => {
+                Box::new(simple::Counter::new(&[-5, -4, -3, -2, -1, 1, 2, 3, 4, 5], rng))
+            }
             Name::Kafka => Box::new(kafka::Kafka::new(keys(4), rng)),
             Name::LinKv => Box::new(register::Register::new(keys(2), rng)),
-            Name::TxnListAppend => Box::new(transactions::Transactions::new("append", keys(10), length, rng)),
-            Name::TxnRwRegister => Box::new(transactions::Transactions::new("w", keys(10), length, rng)),
+            Name::TxnListAppend => {
+                Box::new(transactions::Transactions::new("append", keys(10), length, rng))
+            }
+            Name::TxnRwRegister => {
+                Box::new(transactions::Transactions::new("w", keys(10), length, rng))
+            }
             Name::Bank => Box::new(bank::Bank(rng)),
         }
     }
@@ -208,19 +224,25 @@ impl Options {
             // A stopped node cannot answer, so only the replies that came are judged.
             Name::Echo if conditions.nodes_were_stopped => {
                 level(Level::Linearizable).map(|verdict| match verdict.validity {
-                    Validity::Valid => Verdict::new(Validity::Valid, "every reply echoes its request"),
+                    Validity::Valid => {
+                        Verdict::new(Validity::Valid, "every reply echoes its request")
+                    }
                     _ => verdict,
                 })
             }
             Name::Echo => guarantee(Guarantee::Echo),
             Name::UniqueIds => guarantee(Guarantee::UniqueIds),
-            Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => level(Level::Eventual),
+            Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => {
+                level(Level::Eventual)
+            }
             Name::Kafka => {
                 let invariants = guarantee(Guarantee::Kafka)?;
                 if invariants.is_invalid() || !conditions.final_reads_are_complete {
                     return Ok(invariants);
                 }
-                Ok(Some(guarantee(Guarantee::Delivered)?).filter(Verdict::is_invalid).unwrap_or(invariants))
+                Ok(Some(guarantee(Guarantee::Delivered)?)
+                    .filter(Verdict::is_invalid)
+                    .unwrap_or(invariants))
             }
             _ if self.models.is_empty() => level(Level::Linearizable),
             _ => models::check_all(&self.models, &recording, directory),

@@ -20,7 +20,10 @@ impl FromStr for ConsistencyModel {
 
     fn from_str(name: &str) -> Result<ConsistencyModel, String> {
         let is_model = |it: &Bracket| {
-            matches!(it.stronger, Requirement::Level(_) | Requirement::Guarantee(Guarantee::ReadUncommitted))
+            matches!(
+                it.stronger,
+                Requirement::Level(_) | Requirement::Guarantee(Guarantee::ReadUncommitted)
+            )
         };
         match Bracket::by_name(name).filter(is_model) {
             Some(bracket) => Ok(ConsistencyModel(bracket)),
@@ -63,11 +66,13 @@ impl ConsistencyModel {
         }
         let stronger = judge(recording, self.0.stronger, directory)?;
         Ok(match stronger.validity {
-            Validity::Valid => {
-                Verdict::new(Validity::Valid, format!("{}, which implies {self}", stronger.sentence))
-            }
+            Validity::Valid => Verdict::new(
+                Validity::Valid,
+                format!("{}, which implies {self}", stronger.sentence),
+            ),
             _ => {
-                let sentence = format!("the checker cannot decide {self}, which lies between these levels");
+                let sentence =
+                    format!("the checker cannot decide {self}, which lies between these levels");
                 let evidence = format!("{}\n{}", sentences.join("\n"), stronger.sentence);
                 Verdict { evidence, ..Verdict::new(Validity::Unknown, sentence) }
             }
@@ -104,7 +109,8 @@ mod tests {
             let model: ConsistencyModel = name.parse().unwrap();
             assert!(model.applies_to_transactions(), "{name}");
             for weaker in model.0.weaker {
-                if let (Requirement::Level(stronger), Requirement::Level(weaker)) = (model.0.stronger, weaker)
+                if let (Requirement::Level(stronger), Requirement::Level(weaker)) =
+                    (model.0.stronger, weaker)
                 {
                     assert!(stronger == weaker || stronger.implies(weaker), "{name}");
                 }

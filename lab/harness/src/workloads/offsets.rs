@@ -1,6 +1,8 @@
-//! Judges what a Kafka history does not record: the offsets that polls ask for, and the committed offsets.
+//! Judges what a Kafka history does not record: the offsets that polls ask for, and the committed
+//! offsets.
 //!
-//! Each rule uses only what was acknowledged before the request was sent, and allows replies to be stale.
+//! Each rule uses only what was acknowledged before the request was sent, and allows replies to be
+//! stale.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -34,7 +36,13 @@ impl OffsetChecker {
         self.logs.entry(key.to_owned()).or_default()
     }
 
-    pub(super) fn sent(&mut self, key: &str, offset: i64, message: &serde_json::Value, reply: &Reply<'_>) {
+    pub(super) fn sent(
+        &mut self,
+        key: &str,
+        offset: i64,
+        message: &serde_json::Value,
+        reply: &Reply<'_>,
+    ) {
         let mut send = cite(reply, &format!("sent {message} at offset {offset} of key {key:?}"));
         send.written.push(vec![key.to_owned(), message.to_string()]);
         self.log(key).sends.insert(offset, send);
@@ -42,8 +50,12 @@ impl OffsetChecker {
 
     /// A poll from the offset `from` has returned `first` as its first one.
     pub(super) fn polled(&mut self, key: &str, from: i64, first: i64, reply: &Reply<'_>) {
-        let poll =
-            || cite(reply, &format!("polled key {key:?} from offset {from} and got offset {first} first"));
+        let poll = || {
+            cite(
+                reply,
+                &format!("polled key {key:?} from offset {from} and got offset {first} first"),
+            )
+        };
         if first < from {
             return self.accuse(poll(), None, "but a poll must start at the requested offset");
         }
@@ -62,8 +74,15 @@ impl OffsetChecker {
         self.log(key).committed.insert(client, offset);
     }
 
-    /// A client has got the committed offset of a key. Programs report a missing one as absent, 0 or -1.
-    pub(super) fn listed(&mut self, client: usize, key: &str, listed: Option<i64>, reply: &Reply<'_>) {
+    /// A client has got the committed offset of a key. Programs report a missing one as absent, 0
+    /// or -1.
+    pub(super) fn listed(
+        &mut self,
+        client: usize,
+        key: &str,
+        listed: Option<i64>,
+        reply: &Reply<'_>,
+    ) {
         let log = self.log(key);
         let offset = listed.unwrap_or(0).max(0);
         // Kafka itself stores the next offset to read. Any commit may overwrite a higher one.
@@ -73,12 +92,14 @@ impl OffsetChecker {
         let reason = match log.committed.get(&client) {
             Some(own) if offset < *own => format!("although it had committed {own}: lost commit"),
             _ if log.sends.range(..offset).next().is_some() => {
-                "which no client has committed: a consumer that starts there skips messages".to_owned()
+                "which no client has committed: a consumer that starts there skips messages"
+                    .to_owned()
             }
             _ => return,
         };
-        let what = listed
-            .map_or("no committed offset".to_owned(), |offset| format!("the committed offset {offset}"));
+        let what = listed.map_or("no committed offset".to_owned(), |offset| {
+            format!("the committed offset {offset}")
+        });
         self.accuse(cite(reply, &format!("got {what} for key {key:?}")), None, &reason);
     }
 

@@ -13,7 +13,8 @@ const FINAL_KEYS_MAX: u64 = 100;
 
 pub(super) struct Register {
     keys: KeyPool,
-    /// The value that each key had when it was last seen, so that most compare-and-sets can succeed.
+    /// The value that each key had when it was last seen, so that most compare-and-sets can
+    /// succeed.
     last_seen: HashMap<u64, i64>,
     /// How many final reads each client has made.
     final_reads: HashMap<usize, u64>,
@@ -42,12 +43,21 @@ impl Workload for Register {
             Request::update("write", json!({"key": key, "value": value}), json!(value))
         } else {
             let from = self.last_seen.get(&key).copied().filter(|_| !is_guess).unwrap_or(guess);
-            Request::update("cas", json!({"key": key, "from": from, "to": value}), json!([from, value]))
+            Request::update(
+                "cas",
+                json!({"key": key, "from": from, "to": value}),
+                json!([from, value]),
+            )
         };
         Request { key: Some(key), ..request }
     }
 
-    fn result(&mut self, _client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        _client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         let (seen, result) = match request.kind {
             "read" => {
                 let value: Option<i64> = reply.body.get("value").ok_or("an integer \"value\"")?;

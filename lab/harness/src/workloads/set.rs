@@ -1,7 +1,9 @@
-//! The broadcast and g-set workloads: clients add integers, and in the end every node must have all of them.
+//! The broadcast and g-set workloads: clients add integers, and in the end every node must have all
+//! of them.
 //!
-//! An element's stable latency is the time from when it is first known (its add or a read of it completes) to the start
-//! of the last read that lacks it. That is the latency that the Gossip Glomers challenges set limits for.
+//! An element's stable latency is the time from when it is first known (its add or a read of it
+//! completes) to the start of the last read that lacks it. That is the latency that the Gossip
+//! Glomers challenges set limits for.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,7 +48,8 @@ impl Set {
 
 impl Workload for Set {
     fn setup(&self, nodes: &[String]) -> Option<Request> {
-        self.topology.map(|topology| Request::new("topology", json!({"topology": topology.of(nodes)})))
+        self.topology
+            .map(|topology| Request::new("topology", json!({"topology": topology.of(nodes)})))
     }
 
     fn next(&mut self, _client: usize) -> Request {
@@ -61,7 +64,12 @@ impl Workload for Set {
         }
     }
 
-    fn result(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         if let Some(added) = request.value.as_u64() {
             self.elements[added as usize].known.get_or_insert(reply.received);
             return Ok(request.value.clone());
@@ -71,7 +79,8 @@ impl Workload for Set {
             None => ("value", "a list of integers in \"value\""),
         };
         // Go prints an empty list as null.
-        let mut members = reply.body.get::<Option<Vec<i64>>>(field).ok_or(missing)?.unwrap_or_default();
+        let mut members =
+            reply.body.get::<Option<Vec<i64>>>(field).ok_or(missing)?.unwrap_or_default();
         members.sort_unstable();
         members.dedup();
         let mut present = members.iter().skip_while(|member| **member < 0).peekable();
@@ -106,7 +115,8 @@ impl Workload for Set {
         // The nodes, by how many of the missing elements they have.
         let mut holders: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
         for (node, members) in &self.final_members {
-            let count = missing.iter().filter(|element| members.binary_search(element).is_ok()).count();
+            let count =
+                missing.iter().filter(|element| members.binary_search(element).is_ok()).count();
             if count > 0 {
                 holders.entry(count).or_default().push(&nodes[*node]);
             }
@@ -120,8 +130,9 @@ impl Workload for Set {
             let share = if *count == missing.len() { "all".to_owned() } else { count.to_string() };
             parts.push(format!("{} {verb} {share}", names.join(" and ")));
         }
-        let is_anywhere =
-            |element| self.final_members.values().any(|members| members.binary_search(element).is_ok());
+        let is_anywhere = |element| {
+            self.final_members.values().any(|members| members.binary_search(element).is_ok())
+        };
         let nowhere = missing.iter().filter(|element| !is_anywhere(element)).count();
         if nowhere > 0 {
             parts.push(format!("no node has {nowhere}"));

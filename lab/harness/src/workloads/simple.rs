@@ -7,7 +7,8 @@ use synod_core::Rng;
 
 use super::workload::{Missing, Reply, Request, Workload};
 
-/// A reply's field as a value for the history: a string or an integer as it is, anything else as its JSON text.
+/// A reply's field as a value for the history: a string or an integer as it is, anything else as
+/// its JSON text.
 fn scalar(reply: &Reply<'_>, field: &str) -> Option<Value> {
     fn is_exact(value: &Value) -> bool {
         match value {
@@ -33,7 +34,12 @@ impl Workload for Echo {
         Request::update("echo", json!({"echo": text}), text)
     }
 
-    fn result(&mut self, _client: usize, _request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        _client: usize,
+        _request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         scalar(reply, "echo").ok_or("\"echo\"")
     }
 }
@@ -45,7 +51,12 @@ impl Workload for UniqueIds {
         Request::update("generate", json!({}), Value::Null)
     }
 
-    fn result(&mut self, _client: usize, _request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        _client: usize,
+        _request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         scalar(reply, "id").ok_or("\"id\"")
     }
 }
@@ -56,7 +67,9 @@ pub(super) struct FinalReads(HashSet<usize>);
 
 impl FinalReads {
     pub(super) fn next(&mut self, client: usize) -> Option<Request> {
-        self.0.insert(client).then(|| Request { is_final: true, ..Request::query("read", json!({})) })
+        self.0
+            .insert(client)
+            .then(|| Request { is_final: true, ..Request::query("read", json!({})) })
     }
 }
 
@@ -81,7 +94,12 @@ impl Workload for Counter {
         Request::update("add", json!({"delta": delta}), json!(delta))
     }
 
-    fn result(&mut self, _client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        _client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         match request.kind {
             "read" => reply.body.get::<i64>("value").map(Value::from).ok_or("an integer \"value\""),
             _ => Ok(request.value.clone()),

@@ -27,8 +27,8 @@ impl Topology {
             Topology::Tree4 => (high - 1) / 4 == low,
         };
         let neighbors = |node: usize| -> Value {
-            let others =
-                (0..nodes.len()).filter(|&other| other != node && linked(node.min(other), node.max(other)));
+            let others = (0..nodes.len())
+                .filter(|&other| other != node && linked(node.min(other), node.max(other)));
             others.map(|other| nodes[other].as_str()).collect()
         };
         nodes.iter().enumerate().map(|(node, name)| (name.as_str(), neighbors(node))).collect()
@@ -45,8 +45,7 @@ mod tests {
     #[test]
     fn neighbors_are_as_named() {
         let nodes = ["a", "b", "c", "d", "e"].map(str::to_owned);
-        let grid =
-            json!({"a": ["b", "d"], "b": ["a", "c", "e"], "c": ["b"], "d": ["a", "e"], "e": ["b", "d"]});
+        let grid = json!({"a": ["b", "d"], "b": ["a", "c", "e"], "c": ["b"], "d": ["a", "e"], "e": ["b", "d"]});
         assert_eq!(Topology::Grid.of(&nodes), grid);
         assert_eq!(Topology::Line.of(&nodes)["c"], json!(["b", "d"]));
         assert_eq!(Topology::Tree2.of(&nodes)["b"], json!(["a", "d", "e"]));

@@ -1,4 +1,5 @@
-//! The txn-list-append and txn-rw-register workloads: short transactions of reads, and of appends or writes.
+//! The txn-list-append and txn-rw-register workloads: short transactions of reads, and of appends
+//! or writes.
 
 use serde_json::{Value, json};
 use synod_core::Rng;
@@ -16,7 +17,12 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    pub(super) fn new(write: &'static str, keys: KeyPool, length_max: usize, rng: Rng) -> Transactions {
+    pub(super) fn new(
+        write: &'static str,
+        keys: KeyPool,
+        length_max: usize,
+        rng: Rng,
+    ) -> Transactions {
         Transactions { write, keys, length_max: length_max as u64, has_read_zero: false, rng }
     }
 
@@ -25,7 +31,8 @@ impl Transactions {
             ("append", Value::Null) => Ok(json!([])),
             ("append", Value::Array(list)) if list.iter().all(Value::is_i64) => Ok(value),
             ("append", _) => Err("a list of integers or null for each read"),
-            // No write has this value. Maelstrom accepts it for a missing key, and many programs rely on that.
+            // No write has this value. Maelstrom accepts it for a missing key, and many programs
+            // rely on that.
             _ if value == 0 => {
                 self.has_read_zero = true;
                 Ok(Value::Null)
@@ -49,14 +56,26 @@ impl Workload for Transactions {
             }
         }
         let is_query = steps.iter().any(|step| step[0] == "r");
-        Request { is_update, is_query, ..Request::update("txn", json!({"txn": steps}), steps.into()) }
+        Request {
+            is_update,
+            is_query,
+            ..Request::update("txn", json!({"txn": steps}), steps.into())
+        }
     }
 
-    fn result(&mut self, _client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+    fn result(
+        &mut self,
+        _client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
         const STEPS: Missing = "the steps of the request, in their order, in \"txn\"";
         let mut steps = request.value.as_array().cloned().unwrap_or_default();
-        let answered =
-            reply.body.get::<Vec<[Value; 3]>>("txn").filter(|it| it.len() == steps.len()).ok_or(STEPS)?;
+        let answered = reply
+            .body
+            .get::<Vec<[Value; 3]>>("txn")
+            .filter(|it| it.len() == steps.len())
+            .ok_or(STEPS)?;
         for (step, [function, key, value]) in steps.iter_mut().zip(answered) {
             let writes_other_value = function != "r" && value.is_number() && value != step[2];
             if step[0] != function || step[1] != key || writes_other_value {
@@ -70,7 +89,8 @@ impl Workload for Transactions {
     }
 
     fn warning(&self) -> Option<String> {
-        self.has_read_zero
-            .then(|| "reads returned 0, which was taken as null; return null for a missing key".to_owned())
+        self.has_read_zero.then(|| {
+            "reads returned 0, which was taken as null; return null for a missing key".to_owned()
+        })
     }
 }

@@ -64,7 +64,8 @@ pub(crate) struct Reply<'a> {
 /// What a malformed reply lacks, such as `an integer "offset"`.
 pub(super) type Missing = &'static str;
 
-/// The clients' side of a workload. Clients are numbered; the first ones, one for each node, make the final reads.
+/// The clients' side of a workload. Clients are numbered; the first ones, one for each node, make
+/// the final reads.
 pub(crate) trait Workload {
     /// The request that each node gets after `init`.
     fn setup(&self, _nodes: &[String]) -> Option<Request> {
@@ -75,7 +76,12 @@ pub(crate) trait Workload {
     fn next(&mut self, client: usize) -> Request;
 
     /// The value with which the operation completes in the history.
-    fn result(&mut self, client: usize, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing>;
+    fn result(
+        &mut self,
+        client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing>;
 
     /// A request that a client sends right after its last one.
     fn follow_up(&mut self, _client: usize) -> Option<Request> {

@@ -31,13 +31,15 @@ pub(super) struct Options {
     /// Number of times to run all experiments
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Measurements per server, experiment and round; many short turns reveal small differences between builds. Experiments that fill the memory run once per round
+    /// Measurements per server, experiment and round; many short turns reveal small differences
+    /// between builds. Experiments that fill the memory run once per round
     #[arg(long, default_value_t = 1)]
     turns: usize,
     /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Seconds between compactions during write loads, for all servers; 0 for none [default: a quarter of --seconds]
+    /// Seconds between compactions during write loads, for all servers; 0 for none [default: a
+    /// quarter of --seconds]
     #[arg(long, value_name = "SECONDS")]
     compact_every: Option<f64>,
     /// Directory for the clusters' data; use a real disk, or syncs cost nothing
@@ -46,7 +48,8 @@ pub(super) struct Options {
     /// Additional flags for Synod's members, such as --protocol=multipaxos
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     synod_flag: Vec<String>,
-    /// Write to 3 GiB of free memory before each experiment, for virtual machines where its first use is slow.
+    /// Write to 3 GiB of free memory before each experiment, for virtual machines where its first
+    /// use is slow.
     #[arg(long)]
     warm_memory: bool,
     /// Write every value of every turn as JSON
@@ -67,10 +70,9 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
             "nothing to compare with; name an etcd executable with --etcd PROGRAM, or another build of Synod with --synod PROGRAM"
         );
     }
-    let unknown = options
-        .only
-        .iter()
-        .find(|word| word.is_empty() || !names().iter().any(|name| name.starts_with(word.as_str())));
+    let unknown = options.only.iter().find(|word| {
+        word.is_empty() || !names().iter().any(|name| name.starts_with(word.as_str()))
+    });
     if let Some(word) = unknown {
         bail!("--only: no experiment begins with '{word}'; --list shows them");
     }
@@ -104,7 +106,8 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         only: options.only.clone(),
         warms_memory: options.warm_memory,
     };
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut interrupt, mut terminate) =
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     // Dropping the comparison kills its members; those that are paused would not act on a signal.
     let results = tokio::select! {
         results = compare(&plan, |said| eprintln!("{said}")) => results?,
@@ -135,8 +138,10 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
 pub(super) fn machine() -> String {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
     let cpu = read("/proc/cpuinfo");
-    let model =
-        cpu.lines().find_map(|line| line.strip_prefix("model name")?.split(':').nth(1)).unwrap_or("?");
+    let model = cpu
+        .lines()
+        .find_map(|line| line.strip_prefix("model name")?.split(':').nth(1))
+        .unwrap_or("?");
     let cores = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
     let memory = read("/proc/meminfo");
     let kilobytes: u64 = memory

@@ -1,6 +1,7 @@
 //! `synod bench family`: guarantees and cost of all protocols in one table.
 //!
-//! Times come from real members on loopback. Message counts come from the simulator, which counts exactly and separates heartbeats from commits.
+//! Times come from real members on loopback. Message counts come from the simulator, which counts
+//! exactly and separates heartbeats from commits.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -64,7 +65,9 @@ pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<Exit
     };
     let mut lines = Vec::new();
     for members in sizes {
-        for served in setting.protocols.iter().filter(wanted).filter(|served| is_size(served, *members)) {
+        for served in
+            setting.protocols.iter().filter(wanted).filter(|served| is_size(served, *members))
+        {
             for contender in contenders(served)? {
                 eprintln!("{} with {members} members", contender.name);
                 let measure = Duration::from_secs_f64(options.seconds);
@@ -85,7 +88,8 @@ pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether to measure this size: 3, 5, 7 and 9, or the first three possible sizes of a protocol that needs 3f + 1.
+/// Whether to measure this size: 3, 5, 7 and 9, or the first three possible sizes of a protocol
+/// that needs 3f + 1.
 fn is_size(served: &Protocol, members: usize) -> bool {
     let possible = served.is_possible;
     if possible(3) {
@@ -105,17 +109,18 @@ fn contenders(served: &Protocol) -> Result<Vec<Program>> {
         contender.flags.extend(flags.iter().map(|(flag, value)| format!("--{flag}={value}")));
         contender.needs_keys = served.flags.contains(&"pbft-key");
         if served.flags.contains(&"after-loss") {
-            // After a failover, asynchronous replication otherwise waits for an operator, and recovery could not be
-            // measured.
+            // After a failover, asynchronous replication otherwise waits for an operator, and
+            // recovery could not be measured.
             contender.flags.push("--after-loss=serve".to_owned());
         }
         contender
     };
     Ok(match served.variants.as_slice() {
         [] => vec![with(served.name.to_owned(), &[])],
-        variants => {
-            variants.iter().map(|(name, flags)| with(format!("{} {name}", served.name), flags)).collect()
-        }
+        variants => variants
+            .iter()
+            .map(|(name, flags)| with(format!("{} {name}", served.name), flags))
+            .collect(),
     })
 }
 

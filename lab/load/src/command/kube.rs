@@ -1,4 +1,5 @@
-//! `synod bench kube`: the load of a Kubernetes control plane, on members of its own or on `--endpoints`.
+//! `synod bench kube`: the load of a Kubernetes control plane, on members of its own or on
+//! `--endpoints`.
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
@@ -42,11 +43,12 @@ pub(super) struct Options {
     /// Seconds between lists of all pods, and between compactions
     #[arg(long, default_value_t = 20.0, value_name = "SECONDS")]
     period: f64,
-    /// If a list is in progress at the end, continue the updates until it is complete, for at most this long
+    /// If a list is in progress at the end, continue the updates until it is complete, for at most
+    /// this long
     #[arg(long, default_value_t = 0.0, value_name = "SECONDS")]
     finish_list: f64,
-    /// Compact the cluster at --endpoints, which permanently discards the history of all its keys. Members of its own
-    /// are always compacted
+    /// Compact the cluster at --endpoints, which permanently discards the history of all its keys.
+    /// Members of its own are always compacted
     #[arg(long)]
     compact: bool,
     /// Incompressible values, as with encryption at rest
@@ -58,7 +60,8 @@ pub(super) struct Options {
     /// Print JSON instead of text
     #[arg(long)]
     json: bool,
-    /// Start this many members instead of using --endpoints, and measure their CPU time, memory, disk and restart
+    /// Start this many members instead of using --endpoints, and measure their CPU time, memory,
+    /// disk and restart
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=9), help_heading = OWN)]
     members: Option<u8>,
     /// Run this etcd executable instead of Synod
@@ -115,7 +118,8 @@ pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<Exit
             let contender = options.contender()?;
             let tls = if options.no_tls { Tls::None } else { Tls::Mutual };
             let running = async {
-                let cluster = Cluster::start(&contender, members.into(), &options.data_dir, tls).await?;
+                let cluster =
+                    Cluster::start(&contender, members.into(), &options.data_dir, tls).await?;
                 plan.endpoints = cluster.endpoints();
                 plan.endpoints.rotate_left(cluster.leader().await.unwrap_or(0));
                 kube::run(&plan, Some(&cluster), say).await
@@ -138,7 +142,8 @@ pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<Exit
 
 /// Drops the work at SIGINT or SIGTERM, which kills its members and deletes their data.
 async fn until_signal<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut interrupt, mut terminate) =
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {
         outcome = work => outcome,
         _ = interrupt.recv() => Err(anyhow!("interrupted")),

@@ -40,7 +40,8 @@ pub(super) struct Options {
     /// Maximum number of requests in flight per connection
     #[arg(long, default_value_t = 50)]
     streams: usize,
-    /// Requests per second in an open loop, with latency from the intended start; a closed loop if not given
+    /// Requests per second in an open loop, with latency from the intended start; a closed loop if
+    /// not given
     #[arg(long)]
     rate: Option<f64>,
     /// Stop after this many requests, or at the time limit
@@ -58,8 +59,8 @@ pub(super) struct Options {
     /// Length of a value, in bytes; a range such as 16..4096 for uniformly distributed lengths
     #[arg(long, default_value = "256", value_name = "LENGTH", value_parser = lengths)]
     value_bytes: (Option<usize>, usize),
-    /// Distribution of keys: uniform, sequential, zipf:EXPONENT, or hot:KEYS (nine in ten requests use one of this
-    /// many)
+    /// Distribution of keys: uniform, sequential, zipf:EXPONENT, or hot:KEYS (nine in ten requests
+    /// use one of this many)
     #[arg(long, default_value = "uniform")]
     choice: String,
     /// Percentage of reads, for mixed
@@ -71,8 +72,8 @@ pub(super) struct Options {
     /// The deadline that each request carries, as those of real clients do; 0 for none
     #[arg(long, default_value_t = 60.0, value_name = "SECONDS")]
     deadline: f64,
-    /// Compact this often, as production clusters do. Permanently discards the history of all keys in the cluster, so it
-    /// is off by default
+    /// Compact this often, as production clusters do. Permanently discards the history of all keys
+    /// in the cluster, so it is off by default
     #[arg(long, default_value_t = 0.0, value_name = "SECONDS")]
     compact_every: f64,
     /// Write all keys first
@@ -91,20 +92,23 @@ fn choice(word: &str) -> Result<Choice> {
         None if word == "uniform" => Choice::Uniform,
         None if word == "sequential" => Choice::Sequential,
         None if word == "zipf" => Choice::Zipf(1.0),
-        Some(("zipf", exponent)) => {
-            Choice::Zipf(exponent.parse().with_context(|| format!("--choice={word}: invalid exponent"))?)
+        Some(("zipf", exponent)) => Choice::Zipf(
+            exponent.parse().with_context(|| format!("--choice={word}: invalid exponent"))?,
+        ),
+        Some(("hot", keys)) => Choice::Hot(
+            keys.parse().with_context(|| format!("--choice={word}: invalid number of keys"))?,
+        ),
+        _ => {
+            bail!("--choice={word}: expected uniform, sequential, zipf, zipf:EXPONENT or hot:KEYS")
         }
-        Some(("hot", keys)) => {
-            Choice::Hot(keys.parse().with_context(|| format!("--choice={word}: invalid number of keys"))?)
-        }
-        _ => bail!("--choice={word}: expected uniform, sequential, zipf, zipf:EXPONENT or hot:KEYS"),
     })
 }
 
 /// Parses a length, or a range of lengths.
 fn lengths(word: &str) -> Result<(Option<usize>, usize), String> {
     let number = |word: &str| {
-        word.parse().map_err(|_| "expected a number of bytes, or a range such as 16..4096".to_owned())
+        word.parse()
+            .map_err(|_| "expected a number of bytes, or a range such as 16..4096".to_owned())
     };
     match word.split_once("..") {
         None => Ok((None, number(word)?)),
@@ -147,15 +151,23 @@ pub(super) async fn run(setting: &Setting<'_>, load: &Options) -> Result<ExitCod
     let is_recorded = load.history.is_some();
     if load.fill
         || !is_recorded
-            && matches!(kind, Kind::Get | Kind::SerializableGet | Kind::Mixed { .. } | Kind::Range { .. })
+            && matches!(
+                kind,
+                Kind::Get | Kind::SerializableGet | Kind::Mixed { .. } | Kind::Range { .. }
+            )
     {
-        prepare(&plan, load.fill, Duration::from_secs_f64(setting.timeout_seconds.clamp(0.001, 86_400.0)))
-            .await?;
+        prepare(
+            &plan,
+            load.fill,
+            Duration::from_secs_f64(setting.timeout_seconds.clamp(0.001, 86_400.0)),
+        )
+        .await?;
     }
     let mut monitor = Monitor::new(&common.pids, plan.warmup + plan.end.after)?;
     let outcome = drive::run(&plan, |shared| {
         let done = shared.done.load(Relaxed);
-        let message = if shared.has_begun() { format!("{done} done") } else { "warming up".to_owned() };
+        let message =
+            if shared.has_begun() { format!("{done} done") } else { "warming up".to_owned() };
         // The first Ctrl-C ends the run, and the results until then are printed.
         if !monitor.look(shared.has_begun(), done as f64 / plan.end.requests as f64, message) {
             shared.stop();
@@ -174,7 +186,8 @@ pub(super) async fn run(setting: &Setting<'_>, load: &Options) -> Result<ExitCod
 async fn prepare(plan: &Plan, fill: bool, patience: Duration) -> Result<()> {
     let mut client = Client::connect(&plan.endpoints, with_deadline()).await?;
     if fill {
-        return drive::fill_with(client.address(), plan.keys, plan.key_bytes, plan.value_lengths()).await;
+        return drive::fill_with(client.address(), plan.keys, plan.key_bytes, plan.value_lengths())
+            .await;
     }
     let count = pb::RangeRequest {
         key: key_name(0, plan.key_bytes),

@@ -1,4 +1,5 @@
-//! The terminal side of a run: a progress bar, Ctrl-C, and the servers' resource usage since the end of the warm-up.
+//! The terminal side of a run: a progress bar, Ctrl-C, and the servers' resource usage since the
+//! end of the warm-up.
 
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
@@ -41,7 +42,8 @@ impl Monitor {
         })
     }
 
-    /// Shows the progress: `done` from 0 to 1, or the elapsed time if that is further. Returns whether to continue.
+    /// Shows the progress: `done` from 0 to 1, or the elapsed time if that is further. Returns
+    /// whether to continue.
     pub(super) fn look(&mut self, has_begun: bool, done: f64, message: String) -> bool {
         if has_begun && self.before.is_none() && !self.pids.is_empty() {
             self.before = usage(&self.pids).ok();
@@ -52,7 +54,8 @@ impl Monitor {
             self.interrupt = signal(SignalKind::interrupt()).ok();
         }
         let mut context = Context::from_waker(Waker::noop());
-        let heard = self.interrupt.as_mut().is_some_and(|signal| signal.poll_recv(&mut context).is_ready());
+        let heard =
+            self.interrupt.as_mut().is_some_and(|signal| signal.poll_recv(&mut context).is_ready());
         self.is_interrupted |= heard;
         !self.is_interrupted
     }

@@ -1,5 +1,5 @@
-//! What `synod bench` needs from the rest of the program, which passes it in, so that this crate compiles without the
-//! store and the simulator.
+//! What `synod bench` needs from the rest of the program, which passes it in, so that this crate
+//! compiles without the store and the simulator.
 
 use anyhow::Result;
 use synod_client::ServerAddress;
@@ -12,7 +12,8 @@ pub struct Setting<'a> {
     pub timeout_seconds: f64,
     /// The protocols that `synod serve` offers.
     pub protocols: Vec<Protocol>,
-    /// Counts the cost of a single commit under a protocol, with this number of members; `None` if time must pass.
+    /// Counts the cost of a single commit under a protocol, with this number of members; `None` if
+    /// time must pass.
     pub commit_cost: fn(&str, u64) -> Option<CommitCost>,
 }
 

@@ -1,4 +1,5 @@
-//! `synod bench stores`: Synod compared with the other stores that people choose, each with three members.
+//! `synod bench stores`: Synod compared with the other stores that people choose, each with three
+//! members.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -66,7 +67,8 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         for ((store, name), loads) in stores.iter().zip(&names).zip(&mut measured) {
             eprintln!("{name}, round {round} of {}", options.rounds);
             let lasts = Duration::from_secs_f64(options.seconds);
-            let load = store.measure(options.clients, options.value_bytes, lasts, &options.data_dir).await;
+            let load =
+                store.measure(options.clients, options.value_bytes, lasts, &options.data_dir).await;
             loads.push(load.with_context(|| name.clone())?);
         }
     }
@@ -79,7 +81,12 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn table(stores: &[Store], names: &[String], measured: &[Vec<[Load; 2]>], options: &Options) -> String {
+fn table(
+    stores: &[Store],
+    names: &[String],
+    measured: &[Vec<[Load; 2]>],
+    options: &Options,
+) -> String {
     let mut out = format!(
         "{} clients with one request each, values of {} bytes, {} s per measurement, {} rounds in turn; medians, rates with \
          their range.\n\n",
@@ -99,7 +106,8 @@ fn table(stores: &[Store], names: &[String], measured: &[Vec<[Load; 2]>], option
                 all
             };
             let median = |figure: &dyn Fn(&Load) -> f64| sorted(figure)[loads.len() / 2];
-            let latency = |percent: f64| median(&|load| load.meter.percentile(percent).as_secs_f64() * 1e3);
+            let latency =
+                |percent: f64| median(&|load| load.meter.percentile(percent).as_secs_f64() * 1e3);
             let rates = sorted(&Load::rate);
             let _ = writeln!(
                 out,

@@ -19,7 +19,8 @@ pub(super) struct Options {
     /// Number of watchers, each with its own stream
     #[arg(long, default_value_t = 1000)]
     watchers: usize,
-    /// Puts per second in an open loop, with latency from the intended start; one at a time if not given
+    /// Puts per second in an open loop, with latency from the intended start; one at a time if not
+    /// given
     #[arg(long)]
     rate: Option<f64>,
     /// Length of a value, in bytes; at least 20, because it contains the time of the put

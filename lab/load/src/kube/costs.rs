@@ -1,4 +1,5 @@
-//! What the load costs the members that the benchmark has started: CPU time, memory, disk, and the time of a restart.
+//! What the load costs the members that the benchmark has started: CPU time, memory, disk, and the
+//! time of a restart.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -26,7 +27,8 @@ pub(super) struct Costs {
     pub(super) anonymous_creating: Vec<u64>,
     /// Allocated bytes of the data directories at the end.
     pub(super) disk: Vec<u64>,
-    /// From the start after `kill -9` to the first linearizable read, and the member's anonymous memory then.
+    /// From the start after `kill -9` to the first linearizable read, and the member's anonymous
+    /// memory then.
     pub(super) restart: Option<(Duration, u64)>,
 }
 
@@ -41,7 +43,10 @@ pub(super) fn sample(pids: &[u32], peaks: &mut Vec<u64>) {
 /// The members' CPU time so far, and the mean of their writes.
 pub(super) fn counters(cluster: &Cluster) -> Result<(Duration, u64)> {
     let pids = cluster.pids();
-    Ok((cluster.usage()?.cpu, pids.iter().map(|pid| written_bytes(*pid)).sum::<u64>() / pids.len() as u64))
+    Ok((
+        cluster.usage()?.cpu,
+        pids.iter().map(|pid| written_bytes(*pid)).sum::<u64>() / pids.len() as u64,
+    ))
 }
 
 /// The allocated bytes below a directory. Files may be deleted meanwhile.

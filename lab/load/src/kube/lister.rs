@@ -30,7 +30,8 @@ pub(super) struct Lister {
 }
 
 impl Lister {
-    /// Runs until it is dropped. A list that outlasts its period delays the next compaction, which would abort it.
+    /// Runs until it is dropped. A list that outlasts its period delays the next compaction, which
+    /// would abort it.
     pub(super) async fn run(&mut self, plan: &Plan, clock: &Clock) -> Infallible {
         let end = clock.begin + plan.duration;
         let mut due = clock.begin + plan.period;
@@ -64,7 +65,8 @@ impl Lister {
 
     async fn list(&self, plan: &Plan, clock: &Clock) -> Result<()> {
         let turn = self.times.len() + self.errors.len();
-        let mut connection = Connection::connect(plan.endpoints[turn % plan.endpoints.len()]).await?;
+        let mut connection =
+            Connection::connect(plan.endpoints[turn % plan.endpoints.len()]).await?;
         let prefix = plan.pods_prefix();
         let mut request = pb::RangeRequest {
             range_end: prefix_end(&prefix),
@@ -88,7 +90,10 @@ impl Lister {
     }
 }
 
-async fn page(connection: &mut Connection, request: &pb::RangeRequest) -> Result<pb::RangeResponse> {
+async fn page(
+    connection: &mut Connection,
+    request: &pb::RangeRequest,
+) -> Result<pb::RangeResponse> {
     connection.wire.begin(&framed(Method::Range, request), 0, Wants::Answer);
     let mut answer = None;
     let message = poll_fn(|context| {

@@ -1,7 +1,8 @@
-//! The load of a Kubernetes control plane: guarded updates of pods and node leases at fixed rates, watchers of
-//! everything, and a compaction and a list of all pods every period.
+//! The load of a Kubernetes control plane: guarded updates of pods and node leases at fixed rates,
+//! watchers of everything, and a compaction and a list of all pods every period.
 //!
-//! All clients share one task, in which each reads a bounded amount at a turn, so that none delays the others for long.
+//! All clients share one task, in which each reads a bounded amount at a turn, so that none delays
+//! the others for long.
 
 mod costs;
 mod lister;
@@ -41,10 +42,12 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(100);
 /// The interval of progress messages.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
-/// Creates the objects and runs the load. With a `cluster`, its costs are measured too. `say` gets progress messages.
+/// Creates the objects and runs the load. With a `cluster`, its costs are measured too. `say` gets
+/// progress messages.
 ///
 /// # Errors
-/// If the plan is invalid, or the objects or watches cannot be created. Later failures are part of the report.
+/// If the plan is invalid, or the objects or watches cannot be created. Later failures are part of
+/// the report.
 pub async fn run(plan: &Plan, cluster: Option<&Cluster>, say: impl Fn(&str)) -> Result<Report> {
     plan.check()?;
     ensure!(!plan.endpoints.is_empty(), "no endpoint is given");
@@ -73,8 +76,10 @@ pub async fn run(plan: &Plan, cluster: Option<&Cluster>, say: impl Fn(&str)) -> 
         return Ok(Report { plan: plan.clone(), creating, load, generator_cpu, costs: None });
     };
     let after = costs::counters(cluster)?;
-    (costs.cpu, costs.written) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
-    costs.disk = (0..pids.len()).map(|at| costs::disk_bytes(&cluster.rig.member(at).data)).collect();
+    (costs.cpu, costs.written) =
+        (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
+    costs.disk =
+        (0..pids.len()).map(|at| costs::disk_bytes(&cluster.rig.member(at).data)).collect();
     if let Some(at) = (0..pids.len()).find(|at| cluster.rig.member(*at).take_exit().is_some()) {
         let log = cluster.rig.member(at).log_tail(QUOTED_LINES);
         load.failure = Some(format!("member {at} has exited; its log ends:\n{log}"));
@@ -97,11 +102,19 @@ async fn create(
     let resource = |prefix, count, bytes, rate, is_scattered| {
         Resource::new(Objects::new(prefix, bytes, plan.is_random), count, rate, is_scattered)
     };
-    let mut pods = resource(plan.pods_prefix(), plan.pods, plan.pod_bytes, plan.pod_rate, plan.is_scattered);
-    let mut leases =
-        resource(format!("{}leases/", plan.prefix), plan.nodes, LEASE_BYTES, plan.lease_rate(), false);
+    let mut pods =
+        resource(plan.pods_prefix(), plan.pods, plan.pod_bytes, plan.pod_rate, plan.is_scattered);
+    let mut leases = resource(
+        format!("{}leases/", plan.prefix),
+        plan.nodes,
+        LEASE_BYTES,
+        plan.lease_rate(),
+        false,
+    );
     let (mut sampled, mut reported) = (Instant::now(), Instant::now());
-    for (resource, name, count) in [(&mut pods, "pods", plan.pods), (&mut leases, "leases", plan.nodes)] {
+    for (resource, name, count) in
+        [(&mut pods, "pods", plan.pods), (&mut leases, "leases", plan.nodes)]
+    {
         let progress = |done| {
             if sampled.elapsed() >= SAMPLE_EVERY {
                 sampled = Instant::now();
@@ -175,8 +188,11 @@ async fn show_progress(
         let meter = &writer.borrow().writes.all;
         let rate = (meter.succeeded() - before) / PROGRESS_EVERY.as_secs();
         before = meter.succeeded();
-        let list =
-            clock.listed.get().map(|pods| format!("; listing, {pods} pods so far")).unwrap_or_default();
+        let list = clock
+            .listed
+            .get()
+            .map(|pods| format!("; listing, {pods} pods so far"))
+            .unwrap_or_default();
         let (seconds, p99) = (clock.begin.elapsed().as_secs(), short(meter.percentile(99.0)));
         say(&format!(
             "{seconds} s: {rate} writes/s; p99 since the start {p99}, {} failed{list}",

@@ -1,7 +1,8 @@
-//! The keys and values of one kind of object, computed from its number so that millions need no memory.
+//! The keys and values of one kind of object, computed from its number so that millions need no
+//! memory.
 //!
-//! The values are a model of pods, not a recording. Fifty objects share 85 % of their bytes, 10 % belong to the object,
-//! and 5 % change with each update.
+//! The values are a model of pods, not a recording. Fifty objects share 85 % of their bytes, 10 %
+//! belong to the object, and 5 % change with each update.
 
 use bytes::Bytes;
 use synod_core::Rng;
@@ -40,7 +41,8 @@ impl Objects {
         format!("{}namespace-{:05}/object-{id:08}", self.prefix, id / NAMESPACE).into()
     }
 
-    /// The value that replaces the one of this revision. Its length varies by a few bytes, as that of real objects does.
+    /// The value that replaces the one of this revision. Its length varies by a few bytes, as that
+    /// of real objects does.
     pub(super) fn value(&mut self, id: u64, revision: i64) -> Bytes {
         let seed = id << 8 ^ self.bytes as u64;
         let mut update = Rng::new(Rng::new(!seed).next_u64() ^ revision as u64);
@@ -86,7 +88,8 @@ fn put_hex(out: &mut Vec<u8>, digits: usize, rng: &mut Rng) {
     let end = out.len() + digits;
     while out.len() < end {
         let bits = rng.next_u64();
-        let word: [u8; 16] = std::array::from_fn(|at| b"0123456789abcdef"[(bits >> (4 * at)) as usize & 15]);
+        let word: [u8; 16] =
+            std::array::from_fn(|at| b"0123456789abcdef"[(bits >> (4 * at)) as usize & 15]);
         out.extend_from_slice(&word);
     }
     out.truncate(end);
@@ -99,7 +102,8 @@ mod tests {
     /// The share of one value's 32-byte pieces that occur in the other.
     fn shared(one: &[u8], other: &[u8]) -> f64 {
         let known: std::collections::HashSet<&[u8]> = other.windows(32).collect();
-        one.chunks(32).filter(|piece| known.contains(piece)).count() as f64 / one.chunks(32).len() as f64
+        one.chunks(32).filter(|piece| known.contains(piece)).count() as f64
+            / one.chunks(32).len() as f64
     }
 
     #[test]

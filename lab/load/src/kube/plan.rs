@@ -56,14 +56,20 @@ impl Plan {
         let Plan { nodes, pods, pod_bytes, pod_rate, watchers, .. } = *self;
         ensure!(nodes <= 10_000_000, "{nodes} nodes: expected 0 to 10000000");
         ensure!((1..=100_000_000).contains(&pods), "{pods} pods: expected 1 to 100000000");
-        ensure!((100..=1_000_000).contains(&pod_bytes), "pods of {pod_bytes} bytes: expected 100 to 1000000");
+        ensure!(
+            (100..=1_000_000).contains(&pod_bytes),
+            "pods of {pod_bytes} bytes: expected 100 to 1000000"
+        );
         ensure!(
             (0.1..=1e6).contains(&pod_rate),
             "a rate of {pod_rate} per second is not between 0.1 and 1,000,000"
         );
         ensure!(watchers <= 100, "{watchers} watchers: expected 0 to 100");
         ensure!(!self.duration.is_zero(), "the duration must be greater than 0");
-        ensure!(self.period >= Duration::from_millis(100), "the period must be at least 0.1 seconds");
+        ensure!(
+            self.period >= Duration::from_millis(100),
+            "the period must be at least 0.1 seconds"
+        );
         Ok(())
     }
 

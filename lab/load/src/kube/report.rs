@@ -44,7 +44,8 @@ fn mebibytes(of_members: &[u64]) -> String {
 }
 
 impl Report {
-    /// Whether the run was complete and every list and event correct. Slow servers do not make it fail.
+    /// Whether the run was complete and every list and event correct. Slow servers do not make it
+    /// fail.
     #[must_use]
     pub fn is_good(&self) -> bool {
         let Load { writes, events, lister, failure, .. } = &self.load;
@@ -96,7 +97,8 @@ impl Report {
     /// Text for a terminal.
     #[must_use]
     pub fn text(&self) -> String {
-        let (plan, Load { writes, events, lister, unfinished_list, failure }) = (&self.plan, &self.load);
+        let (plan, Load { writes, events, lister, unfinished_list, failure }) =
+            (&self.plan, &self.load);
         let mut out = format!(
             "kube: {} nodes, {} pods of {} {}bytes updated at {}, {} watchers\n  {} writes in {:.2} s: {}\n",
             plan.nodes,
@@ -118,30 +120,53 @@ impl Report {
         }
         latencies(&mut out, "latency", &writes.all);
         latencies(&mut out, "during lists", &writes.during_list);
-        let median = self.list_time().map(|time| format!(", median {}", short(time))).unwrap_or_default();
-        let unfinished =
-            unfinished_list.map(|pods| format!(", one unfinished after {pods} pods")).unwrap_or_default();
-        let compactions = if plan.compacts { lister.compactions.count.to_string() } else { "off".to_owned() };
-        let _ =
-            writeln!(out, "  lists: {}{median}{unfinished}; compactions: {compactions}", lister.times.len());
+        let median =
+            self.list_time().map(|time| format!(", median {}", short(time))).unwrap_or_default();
+        let unfinished = unfinished_list
+            .map(|pods| format!(", one unfinished after {pods} pods"))
+            .unwrap_or_default();
+        let compactions =
+            if plan.compacts { lister.compactions.count.to_string() } else { "off".to_owned() };
+        let _ = writeln!(
+            out,
+            "  lists: {}{median}{unfinished}; compactions: {compactions}",
+            lister.times.len()
+        );
         let _ = writeln!(
             out,
             "  events: {} received, {} lost, {} not delivered by the end, {} out of order or without the previous value",
             events.received, events.lost, events.undelivered, events.wrong
         );
         if let Some(costs) = &self.costs {
-            let _ = writeln!(out, "  CPU time per write, all members: {}", short(self.per_write(costs.cpu)));
-            let (peak, creating) = (mebibytes(&costs.anonymous), mebibytes(&costs.anonymous_creating));
-            let _ = writeln!(out, "  peak anonymous memory: {peak}; while creating the objects: {creating}");
+            let _ = writeln!(
+                out,
+                "  CPU time per write, all members: {}",
+                short(self.per_write(costs.cpu))
+            );
+            let (peak, creating) =
+                (mebibytes(&costs.anonymous), mebibytes(&costs.anonymous_creating));
+            let _ = writeln!(
+                out,
+                "  peak anonymous memory: {peak}; while creating the objects: {creating}"
+            );
             let (disk, amplification) = (mebibytes(&costs.disk), self.amplification(costs));
-            let _ = writeln!(out, "  on disk: {disk}; {amplification:.1} bytes written per byte put");
+            let _ =
+                writeln!(out, "  on disk: {disk}; {amplification:.1} bytes written per byte put");
             if let Some((time, memory)) = costs.restart {
-                let _ =
-                    writeln!(out, "  restart after kill -9: {}, then {}", short(time), mebibytes(&[memory]));
+                let _ = writeln!(
+                    out,
+                    "  restart after kill -9: {}, then {}",
+                    short(time),
+                    mebibytes(&[memory])
+                );
             }
         }
         if let Some(cpu) = self.generator_cpu {
-            let _ = writeln!(out, "  CPU time per write, this generator: {}", short(self.per_write(cpu)));
+            let _ = writeln!(
+                out,
+                "  CPU time per write, this generator: {}",
+                short(self.per_write(cpu))
+            );
         }
         for (what, count) in self.errors() {
             let _ = writeln!(out, "  failed: {count} x {what}");
@@ -152,10 +177,12 @@ impl Report {
         out
     }
 
-    /// JSON: rates per second, times in microseconds, sizes in bytes. What was not measured is null.
+    /// JSON: rates per second, times in microseconds, sizes in bytes. What was not measured is
+    /// null.
     #[must_use]
     pub fn json(&self) -> Value {
-        let (plan, Load { writes, events, lister, unfinished_list, failure }) = (&self.plan, &self.load);
+        let (plan, Load { writes, events, lister, unfinished_list, failure }) =
+            (&self.plan, &self.load);
         let costs = self.costs.as_ref();
         let restart = costs.and_then(|costs| costs.restart);
         let latency = |meter: &Meter| (meter.succeeded() > 0).then(|| percentiles(meter));

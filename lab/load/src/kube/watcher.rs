@@ -1,6 +1,8 @@
-//! A watcher of all objects with their previous values, which records the revisions that it has received.
+//! A watcher of all objects with their previous values, which records the revisions that it has
+//! received.
 //!
-//! They are compared with the revisions of acknowledged updates, so other clients' writes do not look like gaps.
+//! They are compared with the revisions of acknowledged updates, so other clients' writes do not
+//! look like gaps.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -112,7 +114,9 @@ impl Log {
         let response = Response::decode(message)?;
         match response {
             Response { compact_revision: 1.., .. } => bail!("the watcher fell behind a compaction"),
-            Response { canceled: true, .. } => bail!("the watch was cancelled: {}", response.cancel_reason),
+            Response { canceled: true, .. } => {
+                bail!("the watch was cancelled: {}", response.cancel_reason)
+            }
             _ => self.is_created |= response.created,
         }
         for event in response.events {
@@ -133,7 +137,11 @@ pub(super) struct Watcher {
 
 impl Watcher {
     /// Watches a prefix from the revision after this one.
-    pub(super) async fn open(endpoint: ServerAddress, prefix: &str, revision: i64) -> Result<Watcher> {
+    pub(super) async fn open(
+        endpoint: ServerAddress,
+        prefix: &str,
+        revision: i64,
+    ) -> Result<Watcher> {
         let create = pb::WatchCreateRequest {
             key: prefix.to_owned().into(),
             range_end: prefix_end(prefix),
@@ -158,7 +166,9 @@ impl Watcher {
                 Poll::Pending
             }
         });
-        tokio::time::timeout(DEADLINE, creating).await.context("cannot watch: no response for a minute")?;
+        tokio::time::timeout(DEADLINE, creating)
+            .await
+            .context("cannot watch: no response for a minute")?;
         match &watcher.log.failure {
             Some(why) => bail!("cannot watch: {why}"),
             None => Ok(watcher),
@@ -173,7 +183,9 @@ impl Watcher {
         }
         let turn = self.connection.poll_turn(context, &mut |received| {
             let failure = match received {
-                Received::Message { message } => log.take(message).err().map(|error| error.to_string()),
+                Received::Message { message } => {
+                    log.take(message).err().map(|error| error.to_string())
+                }
                 Received::Ended { failure, .. } => {
                     failure.or(Some("the server closed the stream".to_owned()))
                 }
@@ -208,19 +220,31 @@ mod tests {
     #[test]
     fn events_are_checked() {
         let mut acknowledged = Revisions::after(100);
-        [101, 102, 104, 170, 171, 300].into_iter().for_each(|revision| acknowledged.insert(revision));
-        let pair = |mod_revision| mvccpb::KeyValue { mod_revision, value: "v".into(), ..Default::default() };
-        let events = [(101, true), (104, false), (170, true), (170, true)].map(|(revision, has_previous)| {
-            mvccpb::Event {
+        [101, 102, 104, 170, 171, 300]
+            .into_iter()
+            .for_each(|revision| acknowledged.insert(revision));
+        let pair = |mod_revision| mvccpb::KeyValue {
+            mod_revision,
+            value: "v".into(),
+            ..Default::default()
+        };
+        let events = [(101, true), (104, false), (170, true), (170, true)].map(
+            |(revision, has_previous)| mvccpb::Event {
                 kv: Some(pair(revision)),
                 prev_kv: has_previous.then(|| pair(1)),
                 ..Default::default()
-            }
-        });
+            },
+        );
         let mut log = Log { seen: Revisions::after(100), ..Log::default() };
-        log.take(&pb::WatchResponse { events: events.into(), ..Default::default() }.encode_to_vec()).unwrap();
+        log.take(
+            &pb::WatchResponse { events: events.into(), ..Default::default() }.encode_to_vec(),
+        )
+        .unwrap();
         assert_eq!((log.received, log.wrong, acknowledged.missing_from(&log.seen)), (4, 2, (1, 2)));
-        let compacted = pb::WatchResponse { canceled: true, compact_revision: 9, ..Default::default() };
-        assert!(log.take(&compacted.encode_to_vec()).unwrap_err().to_string().contains("compaction"));
+        let compacted =
+            pb::WatchResponse { canceled: true, compact_revision: 9, ..Default::default() };
+        assert!(
+            log.take(&compacted.encode_to_vec()).unwrap_err().to_string().contains("compaction")
+        );
     }
 }

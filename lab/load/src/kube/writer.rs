@@ -25,7 +25,8 @@ use crate::workload::{Ask, framed};
 
 /// Updates of one resource in flight. Further ones wait, and that counts as latency.
 const IN_FLIGHT_MAX: usize = 512;
-/// Updates that are due within this time leave together: a system call for each would take CPU from the members.
+/// Updates that are due within this time leave together: a system call for each would take CPU from
+/// the members.
 const TICK: Duration = Duration::from_micros(250);
 /// How long after the end updates may still start that were due before it.
 const LATE_MAX: Duration = Duration::from_secs(1);
@@ -55,7 +56,14 @@ fn op(request: Request) -> pb::RequestOp {
 impl Resource {
     pub(super) fn new(objects: Objects, count: u64, rate: f64, is_scattered: bool) -> Resource {
         let stride = if is_scattered { STRIDE } else { 1 };
-        Resource { objects, revisions: vec![0; count as usize], rate, stride, started: 0, in_flight: 0 }
+        Resource {
+            objects,
+            revisions: vec![0; count as usize],
+            rate,
+            stride,
+            started: 0,
+            in_flight: 0,
+        }
     }
 
     /// Creates all objects as fast as the server allows; `created` gets their number so far.
@@ -88,7 +96,8 @@ impl Resource {
                 match answer {
                     Ok(answer) => {
                         done += 1;
-                        self.revisions[id as usize] = answer.header.map_or(0, |header| header.revision);
+                        self.revisions[id as usize] =
+                            answer.header.map_or(0, |header| header.revision);
                     }
                     Err(why) if retries < RETRIES_MAX && why.contains("timed out") => {
                         retries += 1;
@@ -123,7 +132,8 @@ impl Resource {
     /// When the next update is due, unless it must wait for a response.
     fn next_due(&self, begin: Instant) -> Option<Instant> {
         let due = self.due(begin, self.started)?;
-        (self.in_flight < IN_FLIGHT_MAX && self.revisions[self.id(self.started)] >= 0).then_some(due)
+        (self.in_flight < IN_FLIGHT_MAX && self.revisions[self.id(self.started)] >= 0)
+            .then_some(due)
     }
 
     /// The next update, and the length of its value.
@@ -170,7 +180,8 @@ type Answer = Result<pb::TxnResponse, String>;
 
 fn collect(received: Received<'_>, answers: &mut Vec<(u64, Answer)>) {
     if let Received::Ended { token, failure, message, .. } = received {
-        let decode = || pb::TxnResponse::decode(Bytes::from(message)).map_err(|error| error.to_string());
+        let decode =
+            || pb::TxnResponse::decode(Bytes::from(message)).map_err(|error| error.to_string());
         answers.push((token, failure.map_or_else(decode, Err)));
     }
 }
@@ -189,7 +200,8 @@ pub(super) struct Writes {
     pub(super) elapsed: Duration,
 }
 
-/// The open loop over both resources. A token is the number of an update, with its resource in the lowest bit.
+/// The open loop over both resources. A token is the number of an update, with its resource in the
+/// lowest bit.
 pub(super) struct Writer {
     resources: [Resource; 2],
     connections: Vec<Connection>,
@@ -218,7 +230,8 @@ impl Writer {
     /// Takes responses and starts the updates that are due. Returns whether the load is over.
     pub(super) fn poll(&mut self, clock: &Clock, context: &mut Context<'_>) -> Result<bool> {
         for connection in &mut self.connections {
-            let turn = connection.poll_turn(context, &mut |received| collect(received, &mut self.answers));
+            let turn =
+                connection.poll_turn(context, &mut |received| collect(received, &mut self.answers));
             turn.map_err(|error| anyhow!("{}: {error:#}", connection.endpoint))?;
         }
         let (now, end) = (Instant::now(), clock.end.get());
@@ -226,14 +239,18 @@ impl Writer {
         let may_start = now < end + LATE_MAX;
         if may_start && now >= self.next_tick && self.start_due(clock.begin, now, end) {
             self.next_tick = now + TICK;
-            self.connections.iter_mut().try_for_each(|connection| connection.poll_write(context))?;
+            self.connections
+                .iter_mut()
+                .try_for_each(|connection| connection.poll_write(context))?;
         }
-        let next = self.resources.iter().filter_map(|resource| resource.next_due(clock.begin)).min();
+        let next =
+            self.resources.iter().filter_map(|resource| resource.next_due(clock.begin)).min();
         let next = next.filter(|due| may_start && *due < end);
         if let Some(due) = next {
             self.alarm.wake_at(due.max(self.next_tick), context)?;
         }
-        let is_idle = next.is_none() && self.resources.iter().all(|resource| resource.in_flight == 0);
+        let is_idle =
+            next.is_none() && self.resources.iter().all(|resource| resource.in_flight == 0);
         Ok(now >= end + GRACE || now >= end && is_idle)
     }
 
@@ -244,7 +261,9 @@ impl Writer {
             while resource.next_due(begin).is_some_and(|due| due <= now && due < end) {
                 let (number, count) = (resource.started, self.connections.len());
                 let mut in_turn = (0..count).map(|step| (number as usize + step) % count);
-                let Some(at) = in_turn.find(|at| self.connections[*at].wire.has_room()) else { return true };
+                let Some(at) = in_turn.find(|at| self.connections[*at].wire.has_room()) else {
+                    return true;
+                };
                 let (ask, length) = resource.start();
                 self.connections[at].wire.begin(&ask, number << 1 | kind as u64, Wants::Answer);
                 self.writes.bytes += length as u64;
@@ -257,7 +276,8 @@ impl Writer {
     fn account(&mut self, clock: &Clock, now: Instant) {
         for (token, answer) in self.answers.drain(..) {
             let (resource, number) = (&mut self.resources[token as usize & 1], token >> 1);
-            let (due, writes) = (resource.due(clock.begin, number).unwrap_or(now), &mut self.writes);
+            let (due, writes) =
+                (resource.due(clock.begin, number).unwrap_or(now), &mut self.writes);
             writes.elapsed = now - clock.begin;
             match resource.finish(number, answer) {
                 Ok(revision) => {
@@ -272,10 +292,12 @@ impl Writer {
         }
     }
 
-    /// Counts the updates without a response as failed, and those that were due before `end` and not sent as dropped.
+    /// Counts the updates without a response as failed, and those that were due before `end` and
+    /// not sent as dropped.
     pub(super) fn finish(mut self, begin: Instant, end: Instant) -> Writes {
         for resource in &self.resources {
-            (0..resource.in_flight).for_each(|_| self.writes.all.badly("no response by the end of the run"));
+            (0..resource.in_flight)
+                .for_each(|_| self.writes.all.badly("no response by the end of the run"));
             let due = ((end - begin).as_secs_f64() * resource.rate) as u64;
             self.writes.all.dropped += due.saturating_sub(resource.started);
         }

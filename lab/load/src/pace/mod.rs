@@ -1,4 +1,5 @@
-//! The timer of open loops. On Linux it is the kernel's, because the runtime's has a resolution of a millisecond.
+//! The timer of open loops. On Linux it is the kernel's, because the runtime's has a resolution of
+//! a millisecond.
 
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;

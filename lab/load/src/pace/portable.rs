@@ -1,4 +1,5 @@
-//! The timer on other systems: the runtime's. Requests may start a millisecond late, which counts as latency.
+//! The timer on other systems: the runtime's. Requests may start a millisecond late, which counts
+//! as latency.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -15,7 +16,11 @@ impl Alarm {
     }
 
     /// Wakes the task at `due`, or soon after.
-    pub(crate) fn wake_at(&mut self, due: Instant, context: &mut Context<'_>) -> std::io::Result<()> {
+    pub(crate) fn wake_at(
+        &mut self,
+        due: Instant,
+        context: &mut Context<'_>,
+    ) -> std::io::Result<()> {
         self.0.as_mut().reset(due.into());
         if self.0.as_mut().poll(context).is_ready() {
             context.waker().wake_by_ref();

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use rustix::fd::OwnedFd;
 use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
+    timerfd_settime,
 };
 use tokio::io::unix::AsyncFd;
 
@@ -17,18 +18,26 @@ pub(crate) struct Alarm {
 
 impl Alarm {
     pub(crate) fn new() -> std::io::Result<Alarm> {
-        let timer =
-            timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-        // SAFETY: the registration owns the descriptor, so it stays open, and the same, until it is deregistered.
+        let timer = timerfd_create(
+            TimerfdClockId::Monotonic,
+            TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
+        )?;
+        // SAFETY: the registration owns the descriptor, so it stays open, and the same, until it is
+        // deregistered.
         let timer = unsafe { AsyncFd::register(timer) }?;
         Ok(Alarm { timer, set: None })
     }
 
     /// Wakes the task at `due`, or soon after.
-    pub(crate) fn wake_at(&mut self, due: Instant, context: &mut Context<'_>) -> std::io::Result<()> {
+    pub(crate) fn wake_at(
+        &mut self,
+        due: Instant,
+        context: &mut Context<'_>,
+    ) -> std::io::Result<()> {
         if self.set != Some(due) {
             let wait = due.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1));
-            let value = Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: i64::from(wait.subsec_nanos()) };
+            let value =
+                Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: i64::from(wait.subsec_nanos()) };
             let never = Timespec { tv_sec: 0, tv_nsec: 0 };
             timerfd_settime(
                 &self.timer,

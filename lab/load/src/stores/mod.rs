@@ -1,7 +1,8 @@
-//! Synod compared with other stores: the same clients, each with a connection and one request at a time.
+//! Synod compared with other stores: the same clients, each with a connection and one request at a
+//! time.
 //!
-//! Each store runs with three members and the durability that is nearest to Synod's; [`Store::promise`] names what
-//! still differs.
+//! Each store runs with three members and the durability that is nearest to Synod's;
+//! [`Store::promise`] names what still differs.
 
 mod nats;
 mod redis;
@@ -184,7 +185,11 @@ async fn run(sessions: &mut [Session], ask: Ask, value: &[u8], lasts: Duration) 
                 Ask::Put => session.put(&key, value).await?,
                 Ask::Get => {
                     let length = session.get(&key).await?;
-                    ensure!(length == value.len(), "{key} holds {length} bytes instead of {}", value.len());
+                    ensure!(
+                        length == value.len(),
+                        "{key} holds {length} bytes instead of {}",
+                        value.len()
+                    );
                 }
             }
             let now = began.elapsed();

@@ -11,8 +11,7 @@ use tokio::net::TcpStream;
 
 use super::servers::{Servers, connect, loopback, printed_version};
 
-pub(super) const PROMISE: &str =
-    "put: on the disks of a majority; get: the state of the bucket's leader, which may have been replaced";
+pub(super) const PROMISE: &str = "put: on the disks of a majority; get: the state of the bucket's leader, which may have been replaced";
 
 /// The stream behind the bucket `bench`, and the subjects of its keys.
 const STREAM: &str = "KV_bench";
@@ -21,7 +20,10 @@ const SUBJECTS: &str = "$KV.bench";
 pub(super) fn version(program: &Path) -> Result<String> {
     let text = printed_version(program)?;
     let version = text.strip_prefix("nats-server: v");
-    Ok(format!("NATS {}", version.with_context(|| format!("{} is not nats-server", program.display()))?))
+    Ok(format!(
+        "NATS {}",
+        version.with_context(|| format!("{} is not nats-server", program.display()))?
+    ))
 }
 
 pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
@@ -44,12 +46,17 @@ pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
     }
     servers.endpoints = clients.iter().map(|port| loopback(*port)).collect();
     let endpoints = servers.endpoints.clone();
-    servers.until_served(async || Session::connect(endpoints[0]).await?.make_bucket().await).await?;
-    servers.until_served(async || Session::connect(endpoints[2]).await?.put("served", b"v").await).await?;
+    servers
+        .until_served(async || Session::connect(endpoints[0]).await?.make_bucket().await)
+        .await?;
+    servers
+        .until_served(async || Session::connect(endpoints[2]).await?.put("served", b"v").await)
+        .await?;
     Ok(servers)
 }
 
-/// The subject for a connection's answers. Connections to different members may have the same local port.
+/// The subject for a connection's answers. Connections to different members may have the same local
+/// port.
 fn inbox(local: SocketAddr, member: SocketAddr) -> String {
     format!("_INBOX.{}.{}", local.port(), member.port())
 }
@@ -93,7 +100,8 @@ impl Session {
         let wanted = json!({ "last_by_subj": format!("{SUBJECTS}.{key}") });
         let subject = format!("$JS.API.STREAM.MSG.GET.{STREAM}");
         let found = self.request(&subject, wanted.to_string().as_bytes()).await?;
-        let data = found["message"]["data"].as_str().with_context(|| format!("{key} is missing"))?;
+        let data =
+            found["message"]["data"].as_str().with_context(|| format!("{key} is missing"))?;
         // Base64: four letters for three bytes.
         Ok(data.len() / 4 * 3 - data.bytes().rev().take_while(|letter| *letter == b'=').count())
     }
@@ -106,7 +114,10 @@ impl Session {
         self.socket.get_mut().write_all(&request).await?;
         loop {
             let mut line = String::new();
-            ensure!(self.socket.read_line(&mut line).await? > 0, "the server closed the connection");
+            ensure!(
+                self.socket.read_line(&mut line).await? > 0,
+                "the server closed the connection"
+            );
             let words: Vec<&str> = line.split_whitespace().collect();
             match words.first().copied() {
                 Some("MSG") => {
@@ -115,7 +126,9 @@ impl Session {
                     self.socket.read_exact(&mut answer).await?;
                     let answer: Value = serde_json::from_slice(&answer)?;
                     return match answer.get("error") {
-                        Some(error) => bail!("{}", error["description"].as_str().unwrap_or("an error")),
+                        Some(error) => {
+                            bail!("{}", error["description"].as_str().unwrap_or("an error"))
+                        }
                         None => Ok(answer),
                     };
                 }

@@ -23,7 +23,14 @@ pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
     let ports = servers.reserve_ports::<3>()?;
     for (member, port) in ports.into_iter().enumerate() {
         let mut command = Command::new(program);
-        command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir", &servers.own(member)?]);
+        command.args([
+            "--port",
+            &port.to_string(),
+            "--bind",
+            "127.0.0.1",
+            "--dir",
+            &servers.own(member)?,
+        ]);
         command.args([
             "--appendonly",
             "yes",
@@ -42,7 +49,9 @@ pub(super) async fn start(program: &Path, directory: &Path) -> Result<Servers> {
     let primary = loopback(ports[0]);
     servers.endpoints = vec![primary];
     // Served once a replica follows.
-    servers.until_served(async || Session::connect(primary).await?.put("served", b"").await).await?;
+    servers
+        .until_served(async || Session::connect(primary).await?.put("served", b"").await)
+        .await?;
     Ok(servers)
 }
 
@@ -117,6 +126,9 @@ mod tests {
     /// Words may hold anything, line ends included.
     #[test]
     fn commands_are_framed_by_length() {
-        assert_eq!(command(&[b"SET", b"a\r\n", b""]), b"*3\r\n$3\r\nSET\r\n$3\r\na\r\n\r\n$0\r\n\r\n");
+        assert_eq!(
+            command(&[b"SET", b"a\r\n", b""]),
+            b"*3\r\n$3\r\nSET\r\n$3\r\na\r\n\r\n$0\r\n\r\n"
+        );
     }
 }

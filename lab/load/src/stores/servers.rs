@@ -33,7 +33,9 @@ impl Servers {
     pub(super) fn new(directory: &Path) -> Result<Servers> {
         let directory = create_directory(directory)?;
         let directory_path = directory.path().canonicalize()?;
-        (0..3).try_for_each(|member| std::fs::create_dir(directory_path.join(format!("m{member}"))))?;
+        (0..3).try_for_each(|member| {
+            std::fs::create_dir(directory_path.join(format!("m{member}")))
+        })?;
         Ok(Servers { endpoints: Vec::new(), children: Vec::new(), ports: Vec::new(), directory })
     }
 
@@ -67,7 +69,10 @@ impl Servers {
     }
 
     /// Repeats `attempt` until it succeeds.
-    pub(super) async fn until_served(&mut self, mut attempt: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+    pub(super) async fn until_served(
+        &mut self,
+        mut attempt: impl AsyncFnMut() -> Result<()>,
+    ) -> Result<()> {
         let deadline = Instant::now() + START_MAX;
         let mut once = async || match timeout(ANSWER_MAX, attempt()).await {
             Ok(answered) => answered,

@@ -23,14 +23,16 @@ const NODE_EXISTS: i32 = -110;
 
 /// The version in the name of its jar.
 pub(super) fn version(jars: &Path) -> Result<String> {
-    let directory = std::fs::read_dir(jars).with_context(|| format!("cannot read {}", jars.display()))?;
+    let directory =
+        std::fs::read_dir(jars).with_context(|| format!("cannot read {}", jars.display()))?;
     let names = directory.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let version = names.filter_map(|name| {
         let version = name.strip_prefix("zookeeper-")?.strip_suffix(".jar")?;
         version.starts_with(|first: char| first.is_ascii_digit()).then(|| version.to_owned())
     });
-    let version =
-        version.min().with_context(|| format!("there is no zookeeper-VERSION.jar in {}", jars.display()))?;
+    let version = version
+        .min()
+        .with_context(|| format!("there is no zookeeper-VERSION.jar in {}", jars.display()))?;
     Ok(format!("ZooKeeper {version}"))
 }
 
@@ -61,12 +63,15 @@ pub(super) async fn start(jars: &Path, directory: &Path) -> Result<Servers> {
     }
     servers.endpoints = ports[..3].iter().map(|port| loopback(*port)).collect();
     for endpoint in servers.endpoints.clone() {
-        servers.until_served(async || Session::connect(endpoint).await?.create("served", b"").await).await?;
+        servers
+            .until_served(async || Session::connect(endpoint).await?.create("served", b"").await)
+            .await?;
     }
     Ok(servers)
 }
 
-/// A session, in ZooKeeper's protocol: numbers are big-endian, texts and data begin with their length.
+/// A session, in ZooKeeper's protocol: numbers are big-endian, texts and data begin with their
+/// length.
 pub(super) struct Session {
     socket: BufReader<TcpStream>,
     number: i32,
@@ -76,7 +81,8 @@ impl Session {
     pub(super) async fn connect(endpoint: SocketAddr) -> Result<Session> {
         let socket = connect(endpoint).await?;
         let mut session = Session { socket, number: 0 };
-        // Version, last transaction seen, timeout in milliseconds, session, password, whether reads alone will do.
+        // Version, last transaction seen, timeout in milliseconds, session, password, whether reads
+        // alone will do.
         let mut hello = Vec::new();
         hello.extend(0i32.to_be_bytes());
         hello.extend(0i64.to_be_bytes());
@@ -89,7 +95,10 @@ impl Session {
         session.socket.get_mut().write_all(&frame).await?;
         let answer = session.frame().await?;
         // Version, then the granted timeout: none where the session is refused.
-        ensure!(answer.get(4..8).is_some_and(|granted| granted != [0; 4]), "the session was refused");
+        ensure!(
+            answer.get(4..8).is_some_and(|granted| granted != [0; 4]),
+            "the session was refused"
+        );
         Ok(session)
     }
 
@@ -151,8 +160,10 @@ impl Session {
     /// The error of an answer, and its body. The header is a number, a transaction and the error.
     async fn answer(&mut self) -> Result<(i32, Vec<u8>)> {
         let mut frame = self.frame().await?;
-        let error =
-            frame.get(12..16).and_then(|error| error.first_chunk()).context("the response has no header")?;
+        let error = frame
+            .get(12..16)
+            .and_then(|error| error.first_chunk())
+            .context("the response has no header")?;
         let error = i32::from_be_bytes(*error);
         Ok((error, frame.split_off(16)))
     }

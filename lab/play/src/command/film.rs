@@ -1,7 +1,8 @@
-//! The end of a simulated run as frames: the last steps before a violation, or before the end of a run that passed.
+//! The end of a simulated run as frames: the last steps before a violation, or before the end of a
+//! run that passed.
 //!
-//! A random run is no script, so it can be watched, not changed. It runs twice: the first time tells where it ends,
-//! and the second time, which is the same, draws the events there.
+//! A random run is no script, so it can be watched, not changed. It runs twice: the first time
+//! tells where it ends, and the second time, which is the same, draws the events there.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -26,7 +27,8 @@ use crate::whys::Whys;
 /// The steps of a run that the playground shows: the latest ones.
 pub(crate) const STEPS_MAX: usize = 300;
 
-/// The events in which these steps are looked for; in the others nothing happens that could be seen.
+/// The events in which these steps are looked for; in the others nothing happens that could be
+/// seen.
 const EVENTS_DRAWN_MAX: u64 = 600;
 
 /// The characters of a step's title.
@@ -102,7 +104,8 @@ pub(crate) fn film<S: Shown + Observable>(
     if let Some(violation) = violation.filter(|_| !reel.ends_with_violation)
         && let Some(Step { frame, .. }) = reel.steps.back().cloned()
     {
-        // It was found after the last event, in the whole history for instance, or it ended the simulator.
+        // It was found after the last event, in the whole history for instance, or it ended the
+        // simulator.
         let told = outcome.happenings.iter().filter_map(effect).take(EFFECTS_MAX);
         let step = Explanation { effects: told.collect(), whys: Vec::new() };
         let network = Network { lost: Vec::new(), ..frame.network };

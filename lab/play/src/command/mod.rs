@@ -1,5 +1,5 @@
-//! The command: it serves the page, or writes it as a static file. `film` shows the end of a simulated run in the
-//! page's pictures.
+//! The command: it serves the page, or writes it as a static file. `film` shows the end of a
+//! simulated run in the page's pictures.
 
 mod film;
 mod page;
@@ -26,7 +26,8 @@ pub struct Options {
     #[arg(long, default_value_t = 2400)]
     port: u16,
 
-    /// Print a page that needs no server, with this WebAssembly build of the playground in it (`just site` does that)
+    /// Print a page that needs no server, with this WebAssembly build of the playground in it
+    /// (`just site` does that)
     #[arg(long, value_name = "FILE", conflicts_with_all = ["port", "RunArgs"])]
     embed: Option<PathBuf>,
 
@@ -51,8 +52,13 @@ pub fn run(options: &Options) -> ExitCode {
 
 fn serve(options: &Options) -> anyhow::Result<()> {
     if let Some(path) = &options.embed {
-        let module = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        anyhow::ensure!(module.starts_with(b"\0asm"), "{} is not a WebAssembly module", path.display());
+        let module =
+            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        anyhow::ensure!(
+            module.starts_with(b"\0asm"),
+            "{} is not a WebAssembly module",
+            path.display()
+        );
         print!("{}", page::offline(&module));
         return Ok(());
     }

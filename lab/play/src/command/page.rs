@@ -26,7 +26,8 @@ pub(super) fn served() -> String {
     [DOCUMENT, GAME].concat()
 }
 
-/// The page that asks a WebAssembly module. It contains the module, because a page at `file:` may not fetch one.
+/// The page that asks a WebAssembly module. It contains the module, because a page at `file:` may
+/// not fetch one.
 pub(super) fn offline(module: &[u8]) -> String {
     format!(
         "{DOCUMENT}<script id=\"module\" type=\"application/wasm\">{}</script>\n<script>\n{}</script>\n{GAME}",

@@ -15,10 +15,15 @@ const STEPS_BYTES_MAX: usize = 16 << 20;
 /// Runs a seed, and returns its last steps as JSON.
 pub(super) fn film(args: &RunArgs) -> anyhow::Result<Bytes> {
     let wishes = args.wishes()?;
-    let (name, camera) = CAMERAS.iter().find(|(name, _)| *name == args.protocol).ok_or_else(|| {
-        let names: Vec<&str> = CAMERAS.iter().map(|(name, _)| *name).collect();
-        anyhow::anyhow!("there is no protocol `{}`; there are: {}", args.protocol, names.join(", "))
-    })?;
+    let (name, camera) =
+        CAMERAS.iter().find(|(name, _)| *name == args.protocol).ok_or_else(|| {
+            let names: Vec<&str> = CAMERAS.iter().map(|(name, _)| *name).collect();
+            anyhow::anyhow!(
+                "there is no protocol `{}`; there are: {}",
+                args.protocol,
+                names.join(", ")
+            )
+        })?;
     println!("Running seed {} of {name} ...", args.seed);
     // An assertion that fails is a finding, and the page tells it.
     std::panic::set_hook(Box::new(|_| {}));
@@ -67,22 +72,24 @@ mod tests {
     fn violating<F: Observable>(words: &str, property: &str) -> (String, u64) {
         let options = args(words).wishes().expect("options of a run");
         let found = (1..2000).find_map(|seed| {
-            let outcome =
-                F::run_observed(seed, &options, Recorder::default(), Box::new(|_| {})).expect("it runs");
+            let outcome = F::run_observed(seed, &options, Recorder::default(), Box::new(|_| {}))
+                .expect("it runs");
             outcome.violation.filter(|it| it.property == property)?;
             Some((format!("{words} --seed {seed}"), outcome.hash))
         });
         found.unwrap_or_else(|| panic!("no seed violates {property} with {words}"))
     }
 
-    /// A run that fails ends with the violation, one that passes does not; either way the steps are the latest ones,
-    /// in their order, and the replicas have logs.
+    /// A run that fails ends with the violation, one that passes does not; either way the steps are
+    /// the latest ones, in their order, and the replicas have logs.
     #[test]
     fn a_film_shows_how_a_run_ends() {
         let (failed, _) = violating::<PbftFamily>(TWO_LIARS, "agreement");
         // Found when the time is over, not at an event.
-        let (never, _) =
-            violating::<RaftFamily>("--nodes 3 --faults wipe,members --seconds 3 --liars 2", "termination");
+        let (never, _) = violating::<RaftFamily>(
+            "--nodes 3 --faults wipe,members --seconds 3 --liars 2",
+            "termination",
+        );
         let passed = "--seed 1 --nodes 3 --seconds 1";
         for (words, property) in
             [(&*failed, Some("agreement")), (&never, Some("termination")), (passed, None)]
@@ -93,12 +100,19 @@ mod tests {
             // A run may fail before it has that many steps.
             let fewest = if property.is_some() { 1 } else { STEPS_MAX };
             assert!((fewest..=STEPS_MAX).contains(&steps.len()), "{words}: {}", steps.len());
-            let violated = |step: &Value| step["title"].as_str().expect("a title").starts_with("violated: ");
+            let violated =
+                |step: &Value| step["title"].as_str().expect("a title").starts_with("violated: ");
             assert_eq!(steps.iter().position(violated), property.map(|_| steps.len() - 1));
-            let times: Vec<u64> = steps.iter().filter_map(|step| step["frame"]["time"].as_u64()).collect();
+            let times: Vec<u64> =
+                steps.iter().filter_map(|step| step["frame"]["time"].as_u64()).collect();
             assert!(times.len() == steps.len() && times.is_sorted());
-            let nodes = steps.last().expect("a step")["frame"]["nodes"].as_array().expect("replicas").clone();
-            assert!(nodes.iter().any(|node| node["log"].as_array().is_some_and(|log| !log.is_empty())));
+            let nodes = steps.last().expect("a step")["frame"]["nodes"]
+                .as_array()
+                .expect("replicas")
+                .clone();
+            assert!(
+                nodes.iter().any(|node| node["log"].as_array().is_some_and(|log| !log.is_empty()))
+            );
         }
     }
 

@@ -1,4 +1,5 @@
-//! The playground's server: one page, and the answers to its scripts. It listens on loopback and keeps nothing.
+//! The playground's server: one page, and the answers to its scripts. It listens on loopback and
+//! keeps nothing.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -26,16 +27,20 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// Scripts that are played at once.
 const GAMES_MAX: usize = 2;
 
-/// Serves the playground until the process ends. It prints its address with `fragment` at the end; `run` is the end of a
-/// simulated run as JSON.
+/// Serves the playground until the process ends. It prints its address with `fragment` at the end;
+/// `run` is the end of a simulated run as JSON.
 pub(super) fn serve(port: u16, fragment: &str, run: Option<Bytes>) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     runtime.block_on(async {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let listener = TcpListener::bind(address).await;
-        let listener =
-            listener.with_context(|| format!("cannot listen on {address}; choose another --port"))?;
-        println!("The playground is open at http://{}/{fragment} (Ctrl-C closes it)", listener.local_addr()?);
+        let listener = listener
+            .with_context(|| format!("cannot listen on {address}; choose another --port"))?;
+        println!(
+            "The playground is open at http://{}/{fragment} (Ctrl-C closes it)",
+            listener.local_addr()?
+        );
         let games = Arc::new(Semaphore::new(GAMES_MAX));
         loop {
             let Ok((stream, _)) = listener.accept().await else {
@@ -51,7 +56,10 @@ pub(super) fn serve(port: u16, fragment: &str, run: Option<Bytes>) -> anyhow::Re
                 });
                 // The browser may leave at any time.
                 let mut server = hyper::server::conn::http1::Builder::new();
-                let _ = server.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), answer).await;
+                let _ = server
+                    .timer(TokioTimer::new())
+                    .serve_connection(TokioIo::new(stream), answer)
+                    .await;
             });
         }
     })
@@ -78,7 +86,10 @@ async fn answer(request: Request<Incoming>, games: &Arc<Semaphore>, run: Option<
         }
         "/run" => match run {
             Some(run) => Ok((run, "application/json")),
-            None => Err((StatusCode::NOT_FOUND, "start `synod play` with the --seed of a run".to_owned())),
+            None => Err((
+                StatusCode::NOT_FOUND,
+                "start `synod play` with the --seed of a run".to_owned(),
+            )),
         },
         _ => match path.strip_prefix("/story/").and_then(lessons::script) {
             Some(script) => Ok((script.into(), "text/plain; charset=utf-8")),
@@ -87,9 +98,11 @@ async fn answer(request: Request<Incoming>, games: &Arc<Semaphore>, run: Option<
     }
 }
 
-/// Refuses requests from other sites' pages: by their origin, or by a host name that was bent to this address.
+/// Refuses requests from other sites' pages: by their origin, or by a host name that was bent to
+/// this address.
 fn check_source<T>(request: &Request<T>) -> Result<(), (StatusCode, String)> {
-    let text = |name| request.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok());
+    let text =
+        |name| request.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let host = text(header::HOST).unwrap_or_default();
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
     if !["localhost", "127.0.0.1"].contains(&name.to_ascii_lowercase().as_str()) {
@@ -109,7 +122,10 @@ async fn play(request: Request<Incoming>, games: Arc<Semaphore>) -> Answer {
     let wrong = |problem: String| (StatusCode::BAD_REQUEST, problem);
     let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await;
     let body = body.map_err(|_| {
-        (StatusCode::PAYLOAD_TOO_LARGE, format!("a game's script has at most {BODY_BYTES_MAX} bytes"))
+        (
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("a game's script has at most {BODY_BYTES_MAX} bytes"),
+        )
     })?;
     // The game goes on when its page has left, so the permit goes with it.
     let permit = games.acquire_owned().await;

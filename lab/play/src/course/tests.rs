@@ -86,7 +86,12 @@ fn every_step_does_what_its_lesson_says() {
     let files = FILES.iter().flat_map(|(_, files)| *files);
     for (lesson, (name, text)) in lessons().zip(files) {
         let played = play(lesson);
-        assert_eq!(played.frames.len(), count_commands(&lesson.script), "{name}: {:?}", played.error);
+        assert_eq!(
+            played.frames.len(),
+            count_commands(&lesson.script),
+            "{name}: {:?}",
+            played.error
+        );
         let mut commands = 0;
         let mut expects_violation = false;
         for block in text.split("\n\n").map(Block::parse) {

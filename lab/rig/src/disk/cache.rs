@@ -1,11 +1,14 @@
-//! The unsynced changes of a directory tree: what a sync covers, and what a power loss does to the rest.
+//! The unsynced changes of a directory tree: what a sync covers, and what a power loss does to the
+//! rest.
 //!
-//! The real files always have the newest contents. Each change is announced before it happens, and this keeps what is
-//! needed to undo it until a sync covers it. So a change that is missed, or dropped at a limit, survives, which a real
-//! disk may do as well. Only a missed sync could accuse a correct program.
+//! The real files always have the newest contents. Each change is announced before it happens, and
+//! this keeps what is needed to undo it until a sync covers it. So a change that is missed, or
+//! dropped at a limit, survives, which a real disk may do as well. Only a missed sync could accuse
+//! a correct program.
 //!
-//! The model is that of ext4 and XFS. Data reaches the disk in [`pages`](super::pages), in any order. Changes of
-//! [`names`](super::names) and of sizes go through one journal, so they reach the disk in the order of their calls.
+//! The model is that of ext4 and XFS. Data reaches the disk in [`pages`](super::pages), in any
+//! order. Changes of [`names`](super::names) and of sizes go through one journal, so they reach the
+//! disk in the order of their calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -20,7 +23,8 @@ use super::fault::Loss;
 use super::names::Names;
 use super::pages::{ALL_PAGES, DirtyFile, FileLoss, PAGE_BYTES, Time, UNDO_BYTES_MAX};
 
-/// How many files, and how many changes of names, a power loss of `synod test` can roll back; older ones survive.
+/// How many files, and how many changes of names, a power loss of `synod test` can roll back; older
+/// ones survive.
 const UNSYNCED_FILES_MAX: usize = 1024;
 
 /// How many different warnings of one kind `synod test` keeps for the disk of a node.
@@ -55,7 +59,8 @@ pub(super) struct Cache {
     pub(super) stores: u64,
     /// Why some changes count as synced although they are not.
     pub(super) untracked: BTreeSet<String>,
-    /// Limits that have made changes durable too early. That is harmless if all is synced before the next power loss.
+    /// Limits that have made changes durable too early. That is harmless if all is synced before
+    /// the next power loss.
     pub(super) exceeded_limits: BTreeSet<String>,
 }
 
@@ -72,7 +77,8 @@ impl Cache {
         })
     }
 
-    /// The time of a new call. The time just before it stays free for the stores that the call finds.
+    /// The time of a new call. The time just before it stays free for the stores that the call
+    /// finds.
     pub(super) fn tick(&mut self) -> Time {
         self.now += 2;
         self.now
@@ -142,7 +148,8 @@ impl Cache {
 
     /// Makes the oldest changes durable if too many are unsynced.
     pub(super) fn enforce_limits(&mut self) {
-        let undo_bytes = |cache: &Cache| cache.files.values().map(|(_, file)| file.undo_bytes).sum::<usize>();
+        let undo_bytes =
+            |cache: &Cache| cache.files.values().map(|(_, file)| file.undo_bytes).sum::<usize>();
         let mut allowed_bytes = UNDO_BYTES_MAX;
         if self.files.len() > UNSYNCED_FILES_MAX || undo_bytes(self) > UNDO_BYTES_MAX {
             self.files.retain(|_, (_, file)| !file.is_nameless());
@@ -151,13 +158,15 @@ impl Cache {
             allowed_bytes -= UNDO_BYTES_MAX / 16;
         }
         while self.files.len() > UNSYNCED_FILES_MAX || undo_bytes(self) > allowed_bytes {
-            let oldest = self.files.iter().min_by_key(|(_, (since, _))| *since).map(|(inode, _)| *inode);
+            let oldest =
+                self.files.iter().min_by_key(|(_, (since, _))| *since).map(|(inode, _)| *inode);
             let oldest = oldest.and_then(|inode| self.files.remove(&inode));
             let (_, file) = oldest.expect("only files take memory");
             self.commit(self.now);
             let mebibytes = UNDO_BYTES_MAX >> 20;
-            let reason =
-                format!("more than {mebibytes} MiB or {UNSYNCED_FILES_MAX} files were unsynced or mapped");
+            let reason = format!(
+                "more than {mebibytes} MiB or {UNSYNCED_FILES_MAX} files were unsynced or mapped"
+            );
             // The later stores to a mapped file will be missed too.
             if file.is_mapped() {
                 self.warn(reason);
@@ -168,8 +177,9 @@ impl Cache {
         // Temporary files reach this limit quickly, and deserve no warning.
         if self.names.times().len() > UNSYNCED_FILES_MAX {
             if self.names.oldest_still_matters() {
-                self.exceeded_limits
-                    .insert(format!("more than {UNSYNCED_FILES_MAX} changes of names were unsynced"));
+                self.exceeded_limits.insert(format!(
+                    "more than {UNSYNCED_FILES_MAX} changes of names were unsynced"
+                ));
             }
             let oldest = self.names.times().next().expect("there are many");
             self.commit(oldest);
@@ -204,7 +214,8 @@ impl Cache {
             self.find_stores(*inode, pages);
             sync.journal_until = sync.journal_until.max(self.names.journal_needed(path, *inode));
             let Some((_, file)) = self.files.get(inode) else { continue };
-            sync.journal_until = sync.journal_until.max(file.journal_needed(pages, *with_times, sync.began));
+            sync.journal_until =
+                sync.journal_until.max(file.journal_needed(pages, *with_times, sync.began));
             let size = file.file.metadata().map_or(0, |metadata| metadata.len());
             sync.files.push((*inode, pages.clone(), size));
         }
@@ -212,7 +223,8 @@ impl Cache {
     }
 
     pub(super) fn begin_sync_of_all(&mut self) -> Sync {
-        let target = |&inode| SyncTarget { path: PathBuf::new(), inode, pages: ALL_PAGES, with_times: true };
+        let target =
+            |&inode| SyncTarget { path: PathBuf::new(), inode, pages: ALL_PAGES, with_times: true };
         let targets: Vec<SyncTarget> = self.files.keys().map(target).collect();
         let sync = self.begin_sync(&targets);
         Sync { journal_until: sync.began, ..sync }
@@ -253,12 +265,15 @@ impl Cache {
         let mut ends: Vec<Time> = self.names.times().chain([Time::MAX]).collect();
         ends.extend(self.files.values().flat_map(|(_, file)| file.resize_times()));
         ends.sort_unstable();
-        let journal_end = if loses_all { ends[0] } else { ends[rng.below(ends.len() as u64) as usize] };
+        let journal_end =
+            if loses_all { ends[0] } else { ends[rng.below(ends.len() as u64) as usize] };
         self.commit(journal_end - 1);
 
         let mut loss = Loss::default();
-        // The numbers of inodes differ from run to run, so they must not decide which file gets which random numbers.
-        let mut files: Vec<(Time, DirtyFile)> = std::mem::take(&mut self.files).into_values().collect();
+        // The numbers of inodes differ from run to run, so they must not decide which file gets
+        // which random numbers.
+        let mut files: Vec<(Time, DirtyFile)> =
+            std::mem::take(&mut self.files).into_values().collect();
         files.sort_by_key(|(since, _)| *since);
         for (_, file) in files {
             let name = file.name.clone();
@@ -278,11 +293,16 @@ impl Cache {
 
 /// "log: lost 3 unsynced writes, in 2 pages from byte 4096 on, 1 of them torn".
 fn describe(name: &Path, loss: &FileLoss) -> String {
-    let counted = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-    let mut line = format!("{}: lost {}", name.display(), counted(loss.lost_writes.len(), "unsynced write"));
+    let counted =
+        |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let mut line =
+        format!("{}: lost {}", name.display(), counted(loss.lost_writes.len(), "unsynced write"));
     if let Some(first) = loss.lost_pages.first() {
-        line +=
-            &format!(", in {} from byte {} on", counted(loss.lost_pages.len(), "page"), first * PAGE_BYTES);
+        line += &format!(
+            ", in {} from byte {} on",
+            counted(loss.lost_pages.len(), "page"),
+            first * PAGE_BYTES
+        );
     }
     if loss.torn_pages > 0 {
         line += &format!(", {} of them torn", loss.torn_pages);

@@ -1,4 +1,5 @@
-//! Random calls and a power loss, checked against a reference that keeps every version of every file.
+//! Random calls and a power loss, checked against a reference that keeps every version of every
+//! file.
 
 use std::os::unix::fs::FileExt;
 
@@ -45,8 +46,8 @@ impl Reference {
     fn check(&self, seed: u64) -> Vec<usize> {
         let found = fs::read(&self.path).unwrap();
         let sizes: Vec<usize> = self.versions[self.oldest_size..].iter().map(Vec::len).collect();
-        let is_between =
-            sizes.iter().any(|size| *size < found.len()) && sizes.iter().any(|size| *size > found.len());
+        let is_between = sizes.iter().any(|size| *size < found.len())
+            && sizes.iter().any(|size| *size > found.len());
         let ends_with_page = found.len().is_multiple_of(PAGE_BYTES as usize) && is_between;
         assert!(
             sizes.contains(&found.len()) || ends_with_page,
@@ -62,8 +63,8 @@ impl Reference {
                 bytes.take(sector.len()).eq(sector)
             };
             let version = (self.oldest[page]..self.versions.len()).rfind(matches);
-            let version =
-                version.unwrap_or_else(|| panic!("seed {seed}: no version has the sector at {start}"));
+            let version = version
+                .unwrap_or_else(|| panic!("seed {seed}: no version has the sector at {start}"));
             newest[page] = newest[page].min(version);
         }
         newest
@@ -80,7 +81,12 @@ struct Outcome {
 }
 
 fn target(path: &Path, pages: Range<u64>) -> [SyncTarget; 1] {
-    [SyncTarget { path: path.to_owned(), inode: fs::metadata(path).unwrap().ino(), pages, with_times: false }]
+    [SyncTarget {
+        path: path.to_owned(),
+        inode: fs::metadata(path).unwrap().ino(),
+        pages,
+        with_times: false,
+    }]
 }
 
 /// Makes one random change of a file, announced to the cache unless it is a store to mapped memory.
@@ -169,8 +175,13 @@ fn run(seed: u64) -> Outcome {
     assert_eq!(cache.untracked, BTreeSet::new(), "seed {seed}");
 
     let exists = |name: &usize| root.join(name.to_string()).exists();
-    let mut outcome = Outcome { names: (0..created).take_while(exists).count(), ..Outcome::default() };
-    assert_eq!((0..created).filter(exists).count(), outcome.names, "seed {seed}: names survive in order");
+    let mut outcome =
+        Outcome { names: (0..created).take_while(exists).count(), ..Outcome::default() };
+    assert_eq!(
+        (0..created).filter(exists).count(),
+        outcome.names,
+        "seed {seed}: names survive in order"
+    );
     assert!(outcome.names >= synced_names, "seed {seed}: a synced name is lost");
     for file in &files {
         let newest = file.check(seed);
@@ -178,7 +189,8 @@ fn run(seed: u64) -> Outcome {
             newest.iter().enumerate().filter(|(page, version)| **version < file.last_change[*page])
         {
             let is_later_and_kept = |other: usize| {
-                file.last_change[other] > file.last_change[page] && newest[other] >= file.last_change[other]
+                file.last_change[other] > file.last_change[page]
+                    && newest[other] >= file.last_change[other]
             };
             outcome.has_reordered_pages |= (0..newest.len()).any(is_later_and_kept);
             outcome.has_lost_dropped_page |= file.is_dropped[page] && version < file.oldest_size;

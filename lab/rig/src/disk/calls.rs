@@ -1,4 +1,5 @@
-//! Decodes the system calls that change or sync files, from the caller's registers, memory and `/proc` directory.
+//! Decodes the system calls that change or sync files, from the caller's registers, memory and
+//! `/proc` directory.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -20,7 +21,8 @@ pub(super) struct Scope {
     pub(super) root: PathBuf,
     /// Directories outside the root whose files are not data.
     pub(super) ignored: Vec<PathBuf>,
-    /// Only then can `mprotect` make a file writable. Runtimes call it so often that it is not inspected otherwise.
+    /// Only then can `mprotect` make a file writable. Runtimes call it so often that it is not
+    /// inspected otherwise.
     pub(super) has_read_only_mapping: bool,
 }
 
@@ -31,7 +33,8 @@ pub(super) enum Call {
     /// A write to the regular file with this name, which no fault can reach.
     WriteOutside(PathBuf),
     Truncate(PathBuf, u64),
-    /// `fallocate`, which may turn the bytes into zeros, grow the file to their end, and reserve space for them.
+    /// `fallocate`, which may turn the bytes into zeros, grow the file to their end, and reserve
+    /// space for them.
     Allocate {
         file: PathBuf,
         bytes: Range<u64>,
@@ -67,7 +70,9 @@ const POSITION: u64 = u64::MAX;
 const PIPE_BYTES: u64 = 1 << 20;
 
 const CALLS: &[(c_long, Rule, Decoder)] = &[
-    (libc::SYS_write, Rule::Stop, |caller, [fd, _, length, ..]| caller.write(fd, POSITION, 0, || Ok(length))),
+    (libc::SYS_write, Rule::Stop, |caller, [fd, _, length, ..]| {
+        caller.write(fd, POSITION, 0, || Ok(length))
+    }),
     (libc::SYS_pwrite64, Rule::Stop, |caller, [fd, _, length, at, ..]| {
         caller.write(fd, at, 0, || Ok(length))
     }),
@@ -83,7 +88,9 @@ const CALLS: &[(c_long, Rule, Decoder)] = &[
     (libc::SYS_copy_file_range, Rule::Stop, |caller, [from, _, fd, at, length, _]| {
         caller.copy(from, fd, at, length)
     }),
-    (libc::SYS_splice, Rule::Stop, |caller, [from, _, fd, at, length, _]| caller.copy(from, fd, at, length)),
+    (libc::SYS_splice, Rule::Stop, |caller, [from, _, fd, at, length, _]| {
+        caller.copy(from, fd, at, length)
+    }),
     (libc::SYS_ftruncate, Rule::Stop, |caller, [fd, size, ..]| {
         Ok(caller.writable_file(fd)?.map(|file| Call::Truncate(file, size)))
     }),
@@ -93,9 +100,11 @@ const CALLS: &[(c_long, Rule, Decoder)] = &[
     (libc::SYS_fallocate, Rule::Stop, |caller, [fd, mode, at, length, ..]| {
         caller.allocate(fd, mode, at, length)
     }),
-    (libc::SYS_mmap, Rule::StopIf(3, libc::MAP_SHARED), |caller, [_, _, protection, flags, fd, _]| {
-        caller.map(fd, protection as i32, flags as i32)
-    }),
+    (
+        libc::SYS_mmap,
+        Rule::StopIf(3, libc::MAP_SHARED),
+        |caller, [_, _, protection, flags, fd, _]| caller.map(fd, protection as i32, flags as i32),
+    ),
     (libc::SYS_mprotect, Rule::StopIf(2, libc::PROT_WRITE), |caller, [at, length, ..]| {
         caller.unprotect(at, length)
     }),
@@ -115,14 +124,18 @@ const CALLS: &[(c_long, Rule, Decoder)] = &[
     (libc::SYS_openat2, Rule::Stop, |caller, [at, path, how, ..]| {
         caller.open(at, path, caller.words(how, 1)?[0])
     }),
-    (libc::SYS_mkdirat, Rule::Stop, |caller, [at, path, ..]| Ok(caller.path(at, path)?.map(Call::Create))),
+    (libc::SYS_mkdirat, Rule::Stop, |caller, [at, path, ..]| {
+        Ok(caller.path(at, path)?.map(Call::Create))
+    }),
     (libc::SYS_linkat, Rule::Stop, |caller, [_, _, at, path, ..]| {
         Ok(caller.path(at, path)?.map(Call::Create))
     }),
     (libc::SYS_symlinkat, Rule::Stop, |caller, [_, at, path, ..]| {
         Ok(caller.path(at, path)?.map(Call::Create))
     }),
-    (libc::SYS_unlinkat, Rule::Stop, |caller, [at, path, ..]| Ok(caller.path(at, path)?.map(Call::Remove))),
+    (libc::SYS_unlinkat, Rule::Stop, |caller, [at, path, ..]| {
+        Ok(caller.path(at, path)?.map(Call::Remove))
+    }),
     (RENAMEAT, Rule::Stop, |caller, [a, from, b, to, ..]| caller.rename((a, from), (b, to), 0)),
     (libc::SYS_renameat2, Rule::Stop, |caller, [a, from, b, to, flags, _]| {
         caller.rename((a, from), (b, to), flags)
@@ -148,13 +161,27 @@ const LEGACY_CALLS: &[(c_long, Rule, Decoder)] = &[
     (libc::SYS_open, Rule::StopIf(1, O_CREAT | O_TRUNC), |caller, [path, flags, ..]| {
         caller.open(CWD, path, flags)
     }),
-    (libc::SYS_creat, Rule::Stop, |caller, [path, ..]| caller.open(CWD, path, (O_CREAT | O_TRUNC) as u64)),
-    (libc::SYS_mkdir, Rule::Stop, |caller, [path, ..]| Ok(caller.path(CWD, path)?.map(Call::Create))),
-    (libc::SYS_link, Rule::Stop, |caller, [_, path, ..]| Ok(caller.path(CWD, path)?.map(Call::Create))),
-    (libc::SYS_symlink, Rule::Stop, |caller, [_, path, ..]| Ok(caller.path(CWD, path)?.map(Call::Create))),
-    (libc::SYS_unlink, Rule::Stop, |caller, [path, ..]| Ok(caller.path(CWD, path)?.map(Call::Remove))),
-    (libc::SYS_rmdir, Rule::Stop, |caller, [path, ..]| Ok(caller.path(CWD, path)?.map(Call::Remove))),
-    (libc::SYS_rename, Rule::Stop, |caller, [from, to, ..]| caller.rename((CWD, from), (CWD, to), 0)),
+    (libc::SYS_creat, Rule::Stop, |caller, [path, ..]| {
+        caller.open(CWD, path, (O_CREAT | O_TRUNC) as u64)
+    }),
+    (libc::SYS_mkdir, Rule::Stop, |caller, [path, ..]| {
+        Ok(caller.path(CWD, path)?.map(Call::Create))
+    }),
+    (libc::SYS_link, Rule::Stop, |caller, [_, path, ..]| {
+        Ok(caller.path(CWD, path)?.map(Call::Create))
+    }),
+    (libc::SYS_symlink, Rule::Stop, |caller, [_, path, ..]| {
+        Ok(caller.path(CWD, path)?.map(Call::Create))
+    }),
+    (libc::SYS_unlink, Rule::Stop, |caller, [path, ..]| {
+        Ok(caller.path(CWD, path)?.map(Call::Remove))
+    }),
+    (libc::SYS_rmdir, Rule::Stop, |caller, [path, ..]| {
+        Ok(caller.path(CWD, path)?.map(Call::Remove))
+    }),
+    (libc::SYS_rename, Rule::Stop, |caller, [from, to, ..]| {
+        caller.rename((CWD, from), (CWD, to), 0)
+    }),
 ];
 
 #[cfg(not(target_arch = "x86_64"))]
@@ -166,11 +193,14 @@ pub(super) fn rules() -> Vec<(c_long, Rule)> {
 
 /// What a stopped call will do to the files of a disk.
 pub(super) fn decode(call: &Notification, scope: &Scope) -> Decoded {
-    let known = CALLS.iter().chain(LEGACY_CALLS).find(|(number, ..)| *number == c_long::from(call.data.nr));
+    let known =
+        CALLS.iter().chain(LEGACY_CALLS).find(|(number, ..)| *number == c_long::from(call.data.nr));
     let (_, _, decoder) = known.expect("the filter stops only these calls");
     match decoder(&Caller { thread: call.pid, scope }, call.data.args) {
         // The descriptor or the directory does not exist, so the call will fail.
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(None)
+        }
         decoded => decoded,
     }
 }
@@ -256,29 +286,39 @@ impl Caller<'_> {
     fn path(&self, directory: u64, address: u64) -> io::Result<Option<PathBuf>> {
         let path = self.path_in_proc(directory, address)?;
         let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(None) };
-        let parent = parent.canonicalize().ok().filter(|parent| parent.starts_with(&self.scope.root));
+        let parent =
+            parent.canonicalize().ok().filter(|parent| parent.starts_with(&self.scope.root));
         Ok(parent.map(|parent| parent.join(name)))
     }
 
-    /// A write to an open file outside the directory, unless the file is temporary or no regular one.
+    /// A write to an open file outside the directory, unless the file is temporary or no regular
+    /// one.
     fn write_outside(&self, fd: u64) -> Decoded {
         let link = self.descriptor(fd);
         let opened = fs::metadata(&link)?;
         let name = fs::read_link(&link)?;
-        // The name of a removed file, or of one in a private temporary directory, does not lead this process to it.
-        let is_lasting =
-            fs::metadata(&name).is_ok_and(|seen| (seen.dev(), seen.ino()) == (opened.dev(), opened.ino()));
+        // The name of a removed file, or of one in a private temporary directory, does not lead
+        // this process to it.
+        let is_lasting = fs::metadata(&name)
+            .is_ok_and(|seen| (seen.dev(), seen.ino()) == (opened.dev(), opened.ino()));
         let is_of_system = ["/proc", "/sys"].iter().any(|directory| name.starts_with(directory));
         let is_of_jvm = name.iter().any(|part| part.as_bytes().starts_with(b"hsperfdata_"));
         let is_ignored = self.scope.ignored.iter().any(|directory| name.starts_with(directory));
         // Python compiles the modules of a server at its first start.
         let is_of_python = name.iter().any(|part| part == "__pycache__");
-        let is_data =
-            opened.is_file() && is_lasting && !(is_of_system || is_of_jvm || is_of_python || is_ignored);
+        let is_data = opened.is_file()
+            && is_lasting
+            && !(is_of_system || is_of_jvm || is_of_python || is_ignored);
         Ok(is_data.then_some(Call::WriteOutside(name)))
     }
 
-    fn write(&self, fd: u64, offset: u64, flags: i32, length: impl Fn() -> io::Result<u64>) -> Decoded {
+    fn write(
+        &self,
+        fd: u64,
+        offset: u64,
+        flags: i32,
+        length: impl Fn() -> io::Result<u64>,
+    ) -> Decoded {
         let metadata = fs::metadata(self.descriptor(fd))?;
         if !metadata.is_file() {
             return Ok(None);
@@ -292,7 +332,10 @@ impl Caller<'_> {
         };
         // No call writes more than 2 GiB.
         let bytes = start..start.saturating_add(length()?.min(i32::MAX as u64));
-        if bytes.is_empty() || bytes.end > i64::MAX as u64 || mode & libc::O_ACCMODE == libc::O_RDONLY {
+        if bytes.is_empty()
+            || bytes.end > i64::MAX as u64
+            || mode & libc::O_ACCMODE == libc::O_RDONLY
+        {
             return Ok(None);
         }
         if mode & libc::O_DSYNC == 0 && flags & (libc::RWF_DSYNC | libc::RWF_SYNC) == 0 {
@@ -304,7 +347,8 @@ impl Caller<'_> {
             pages.end = ALL_PAGES.end;
         }
         let with_times = mode & libc::O_SYNC == libc::O_SYNC || flags & libc::RWF_SYNC != 0;
-        let target = SyncTarget { path: fs::read_link(&file)?, inode: metadata.ino(), pages, with_times };
+        let target =
+            SyncTarget { path: fs::read_link(&file)?, inode: metadata.ino(), pages, with_times };
         Ok(Some(Call::SynchronousWrite(file, bytes, target)))
     }
 
@@ -317,7 +361,8 @@ impl Caller<'_> {
         })
     }
 
-    /// A reflink. `cp` tries one on every file system, and copies if that fails, as it does on ext4.
+    /// A reflink. `cp` tries one on every file system, and copies if that fails, as it does on
+    /// ext4.
     fn clone_into(&self, fd: u64) -> Decoded {
         Ok(self.file(fd)?.map(|_| Call::Unsupported))
     }
@@ -328,11 +373,21 @@ impl Caller<'_> {
             0 => (false, true),
             libc::FALLOC_FL_PUNCH_HOLE => (true, false),
             libc::FALLOC_FL_ZERO_RANGE => (true, true),
-            _ => return Ok(Some(Call::Irreversible(format!("a node called fallocate with mode {mode:#x}")))),
+            _ => {
+                return Ok(Some(Call::Irreversible(format!(
+                    "a node called fallocate with mode {mode:#x}"
+                ))));
+            }
         };
         let bytes = start..start.saturating_add(length);
         let grows = mode as i32 & libc::FALLOC_FL_KEEP_SIZE == 0;
-        Ok((bytes.end <= i64::MAX as u64).then_some(Call::Allocate { file, bytes, erases, grows, reserves }))
+        Ok((bytes.end <= i64::MAX as u64).then_some(Call::Allocate {
+            file,
+            bytes,
+            erases,
+            grows,
+            reserves,
+        }))
     }
 
     /// A symbolic link may lead out of the directory, where nothing must be rolled back.
@@ -359,8 +414,12 @@ impl Caller<'_> {
             (Some(from), Some(to)) => Some(Call::Rename(from, to)),
             // The call will fail. Programs then copy the file, which can be followed.
             _ if self.mount(from)? != self.mount(to)? => None,
-            (Some(_), None) => Some(Call::Irreversible("a node renamed a file out of its directory".into())),
-            (None, Some(_)) => Some(Call::Irreversible("a node renamed a file into its directory".into())),
+            (Some(_), None) => {
+                Some(Call::Irreversible("a node renamed a file out of its directory".into()))
+            }
+            (None, Some(_)) => {
+                Some(Call::Irreversible("a node renamed a file into its directory".into()))
+            }
         })
     }
 
@@ -374,7 +433,8 @@ impl Caller<'_> {
     fn sync(&self, fd: u64, with_times: bool) -> Decoded {
         let Some(file) = self.file(fd)? else { return Ok(None) };
         let inode = fs::metadata(&file)?.ino();
-        let target = SyncTarget { path: fs::read_link(&file)?, inode, pages: ALL_PAGES, with_times };
+        let target =
+            SyncTarget { path: fs::read_link(&file)?, inode, pages: ALL_PAGES, with_times };
         Ok(Some(Call::Sync(vec![target])))
     }
 
@@ -398,7 +458,9 @@ impl Caller<'_> {
         let mappings = self.mappings(address, length)?;
         let files: Vec<PathBuf> = mappings.into_iter().map(|mapping| mapping.path).collect();
         if files.iter().any(|file| !file.exists()) {
-            return Ok(Some(Call::Irreversible("a node called mprotect for a removed file".into())));
+            return Ok(Some(Call::Irreversible(
+                "a node called mprotect for a removed file".into(),
+            )));
         }
         Ok((!files.is_empty()).then_some(Call::Map(files)))
     }
@@ -419,15 +481,22 @@ impl Caller<'_> {
             let (first, last) = memory.split_once('-')?;
             let overlap = address.max(hex(first)?)..end.min(hex(last)?);
             let path = PathBuf::from(path.trim_start());
-            if overlap.is_empty() || !permissions.ends_with('s') || !path.starts_with(&self.scope.root) {
+            if overlap.is_empty()
+                || !permissions.ends_with('s')
+                || !path.starts_with(&self.scope.root)
+            {
                 return None;
             }
             let start = hex(offset)? + (overlap.start - hex(first)?);
             let pages = pages_of(&(start..start + (overlap.end - overlap.start)));
             // On an overlay file system the table has the inode of the underlying file.
-            let inode = fs::metadata(&path).map(|metadata| metadata.ino()).ok().or(inode.parse().ok())?;
+            let inode =
+                fs::metadata(&path).map(|metadata| metadata.ino()).ok().or(inode.parse().ok())?;
             Some(SyncTarget { path, inode, pages, with_times: false })
         };
-        Ok(String::from_utf8_lossy(&fs::read(self.proc("maps"))?).lines().filter_map(mapping).collect())
+        Ok(String::from_utf8_lossy(&fs::read(self.proc("maps"))?)
+            .lines()
+            .filter_map(mapping)
+            .collect())
     }
 }

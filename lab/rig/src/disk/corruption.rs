@@ -10,9 +10,13 @@ use synod_core::Rng;
 
 use super::pages::{ALL_PAGES, PAGE_BYTES, SECTOR_BYTES, data_pages, read_page, reopen};
 
-/// Flips a bit or overwrites a sector in one file below `root`, where the file is not zeros. Files with an inode in
-/// `preferred` come first. Returns a description, or `None` if no file has data.
-pub(super) fn corrupt(root: &Path, preferred: &BTreeSet<u64>, rng: &mut Rng) -> io::Result<Option<String>> {
+/// Flips a bit or overwrites a sector in one file below `root`, where the file is not zeros. Files
+/// with an inode in `preferred` come first. Returns a description, or `None` if no file has data.
+pub(super) fn corrupt(
+    root: &Path,
+    preferred: &BTreeSet<u64>,
+    rng: &mut Rng,
+) -> io::Result<Option<String>> {
     let mut files = Vec::new();
     list_files(root, &mut files)?;
     files.sort();
@@ -21,14 +25,18 @@ pub(super) fn corrupt(root: &Path, preferred: &BTreeSet<u64>, rng: &mut Rng) -> 
     for mut files in [first, others] {
         while let Some((path, _)) = take_random(&mut files, rng) {
             if let Some(damage) = corrupt_file(&File::open(&path)?, rng)? {
-                return Ok(Some(format!("{}: {damage}", path.strip_prefix(root).unwrap_or(&path).display())));
+                return Ok(Some(format!(
+                    "{}: {damage}",
+                    path.strip_prefix(root).unwrap_or(&path).display()
+                )));
             }
         }
     }
     Ok(None)
 }
 
-/// Adds the regular files with their inodes. It follows no link, so nothing outside the directory is damaged.
+/// Adds the regular files with their inodes. It follows no link, so nothing outside the directory
+/// is damaged.
 fn list_files(directory: &Path, files: &mut Vec<(PathBuf, u64)>) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -53,7 +61,8 @@ fn corrupt_file(file: &File, rng: &mut Rng) -> io::Result<Option<String>> {
     let mut pages = data_pages(file, &ALL_PAGES);
     while let Some(page) = take_random(&mut pages, rng) {
         let image = read_page(file, page)?;
-        let mut used: Vec<usize> = (0..image.len()).filter(|&position| image[position] != 0).collect();
+        let mut used: Vec<usize> =
+            (0..image.len()).filter(|&position| image[position] != 0).collect();
         let Some(position) = take_random(&mut used, rng) else { continue };
         let offset = page * PAGE_BYTES + position as u64;
         if rng.chance(0.5) {

@@ -1,4 +1,5 @@
-//! Starts processes under the filter, and answers their calls as a disk in its present condition would.
+//! Starts processes under the filter, and answers their calls as a disk in its present condition
+//! would.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File};
@@ -21,13 +22,15 @@ use super::pages::{PAGE_BYTES, data_pages, pages_of};
 use super::seccomp::{Answer, Listener, Notification};
 use crate::process::Process;
 
-/// How long a healthy sync takes. The real disk is not synced, so the machine's other work does not matter.
+/// How long a healthy sync takes. The real disk is not synced, so the machine's other work does not
+/// matter.
 const SYNC_TIME: Duration = Duration::from_millis(2);
 
 const IDLE_TIME: Duration = Duration::from_secs(1);
 
-/// How long a sync takes without a fault. An `msync` gets no added time: CPython holds its interpreter lock during that call,
-/// so the wait would stall all threads of a Python server, and then force a thread switch right after the call.
+/// How long a sync takes without a fault. An `msync` gets no added time: CPython holds its
+/// interpreter lock during that call, so the wait would stall all threads of a Python server, and
+/// then force a thread switch right after the call.
 fn healthy_duration(call: &Notification) -> Duration {
     if libc::c_long::from(call.data.nr) == libc::SYS_msync { Duration::ZERO } else { SYNC_TIME }
 }
@@ -44,7 +47,8 @@ enum Work {
     Sync(Sync),
     /// `sync` reports no errors.
     SyncAll(Sync),
-    /// A write with `O_SYNC`. It is decoded again when it happens, because the end of its file may move meanwhile.
+    /// A write with `O_SYNC`. It is decoded again when it happens, because the end of its file may
+    /// move meanwhile.
     Write,
 }
 
@@ -54,7 +58,8 @@ struct State {
     condition: Condition,
     activity: Activity,
     waiting: VecDeque<Waiting>,
-    /// Writes with `O_SYNC` that the kernel executes. Their pages become durable when the call has returned.
+    /// Writes with `O_SYNC` that the kernel executes. Their pages become durable when the call has
+    /// returned.
     executing: Vec<(Notification, SyncTarget)>,
     /// What is left of [`Condition::free_bytes`].
     free_bytes: u64,
@@ -65,7 +70,8 @@ struct State {
     data_inodes: BTreeSet<u64>,
 }
 
-/// A directory that can lose power, sync slowly, and fail. Unsynced changes outlive a process, as in the page cache.
+/// A directory that can lose power, sync slowly, and fail. Unsynced changes outlive a process, as
+/// in the page cache.
 #[derive(Clone)]
 pub struct Disk(Arc<Mutex<State>>);
 
@@ -78,7 +84,8 @@ impl Disk {
         on_new_thread(|| Listener::install(&[]).map(drop))
     }
 
-    /// A disk for a directory, whose present contents count as synced. Removed files are kept in its parent.
+    /// A disk for a directory, whose present contents count as synced. Removed files are kept in
+    /// its parent.
     ///
     /// # Errors
     /// If the directory does not exist, or its parent cannot be written.
@@ -139,7 +146,8 @@ impl Disk {
         state.condition = condition;
     }
 
-    /// Lets syncs hang until the next power loss, once the disk has seen this many writes and syncs in all.
+    /// Lets syncs hang until the next power loss, once the disk has seen this many writes and syncs
+    /// in all.
     pub fn stall_after(&self, calls: u64) {
         self.0.lock().stall_at = Some(calls);
     }
@@ -149,7 +157,11 @@ impl Disk {
     pub fn activity(&self) -> Activity {
         let state = self.0.lock();
         Activity {
-            syncing: state.waiting.iter().filter(|call| call.listener.is_waiting(&call.stopped)).count(),
+            syncing: state
+                .waiting
+                .iter()
+                .filter(|call| call.listener.is_waiting(&call.stopped))
+                .count(),
             is_stalled: state.stalls() && !state.waiting.is_empty(),
             untracked: state.cache.untracked.clone(),
             ..state.activity.clone()
@@ -183,7 +195,8 @@ impl Disk {
         Ok(loss)
     }
 
-    /// Damages one file, and says how; `None` if no file has data. The disk's processes must have exited.
+    /// Damages one file, and says how; `None` if no file has data. The disk's processes must have
+    /// exited.
     ///
     /// # Errors
     /// If the files cannot be read or changed.
@@ -206,7 +219,9 @@ fn on_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 impl State {
     /// Answers a new call, or lets it wait if it is a sync.
     fn receive(&mut self, listener: &Arc<Listener>, stopped: Notification) {
-        self.finish_synchronous_writes(|write| write.pid == stopped.pid || calls::has_returned(write));
+        self.finish_synchronous_writes(|write| {
+            write.pid == stopped.pid || calls::has_returned(write)
+        });
         let work = match calls::decode(&stopped, &self.scope) {
             Ok(Some(Call::Sync(targets))) => {
                 self.note_data(&targets);
@@ -239,12 +254,13 @@ impl State {
     fn finish_waiting_calls(&mut self) {
         let delay = self.condition.sync_delay;
         while !self.stalls()
-            && let Some(call) = self
-                .waiting
-                .pop_front_if(|call| call.since.elapsed() >= healthy_duration(&call.stopped) + delay)
+            && let Some(call) = self.waiting.pop_front_if(|call| {
+                call.since.elapsed() >= healthy_duration(&call.stopped) + delay
+            })
         {
             let Waiting { listener, stopped, work, .. } = call;
-            // The error of a process that was killed would reach nobody, and Linux would report it to the next one.
+            // The error of a process that was killed would reach nobody, and Linux would report it
+            // to the next one.
             let is_alive = listener.is_waiting(&stopped);
             let fails = is_alive && !matches!(work, Work::SyncAll(_)) && self.next_sync_fails();
             match work {
@@ -286,8 +302,14 @@ impl State {
         Answer::Fail(errno)
     }
 
-    fn answer(&mut self, listener: &Listener, stopped: &Notification, call: io::Result<Option<Call>>) {
-        let answer = call.and_then(|call| call.map_or(Ok(Answer::Execute), |call| self.apply(call, stopped)));
+    fn answer(
+        &mut self,
+        listener: &Listener,
+        stopped: &Notification,
+        call: io::Result<Option<Call>>,
+    ) {
+        let answer = call
+            .and_then(|call| call.map_or(Ok(Answer::Execute), |call| self.apply(call, stopped)));
         if let Err(error) = &answer
             && listener.is_waiting(stopped)
         {
@@ -302,7 +324,10 @@ impl State {
     fn apply(&mut self, call: Call, stopped: &Notification) -> io::Result<Answer> {
         let is_write = matches!(
             call,
-            Call::Write(..) | Call::SynchronousWrite(..) | Call::Truncate(..) | Call::Allocate { .. }
+            Call::Write(..)
+                | Call::SynchronousWrite(..)
+                | Call::Truncate(..)
+                | Call::Allocate { .. }
         );
         if is_write && self.condition.failing == Failing::SyncsAndWrites {
             return Ok(self.fail(libc::EIO));
@@ -358,9 +383,11 @@ impl State {
         Ok(Answer::Execute)
     }
 
-    /// Accounts for the space that a call needs or frees on a full disk. Returns whether there is enough.
+    /// Accounts for the space that a call needs or frees on a full disk. Returns whether there is
+    /// enough.
     fn take_space(&mut self, call: &Call) -> io::Result<bool> {
-        let allocated = |path: &Path| fs::metadata(path).map_or(0, |metadata| metadata.blocks() * 512);
+        let allocated =
+            |path: &Path| fs::metadata(path).map_or(0, |metadata| metadata.blocks() * 512);
         let needed = match call {
             Call::Write(file, bytes)
             | Call::SynchronousWrite(file, bytes, _)
@@ -372,7 +399,8 @@ impl State {
                 0
             }
             Call::Truncate(file, size) => {
-                self.free_bytes += allocated(file).saturating_sub(size.next_multiple_of(PAGE_BYTES));
+                self.free_bytes +=
+                    allocated(file).saturating_sub(size.next_multiple_of(PAGE_BYTES));
                 0
             }
             _ => 0,
@@ -392,7 +420,8 @@ fn space_needed(path: &Path, bytes: &Range<u64>) -> io::Result<u64> {
     let is_preallocated = allocated > size.next_multiple_of(PAGE_BYTES);
     let end = if is_preallocated { allocated } else { size };
     let growth = bytes.end.saturating_sub(end.max(bytes.start));
-    // A preallocated range looks like a hole too, so holes count only in a file with fewer blocks than its size needs.
+    // A preallocated range looks like a hole too, so holes count only in a file with fewer blocks
+    // than its size needs.
     if allocated >= size {
         return Ok(growth);
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The calls that fail with `EIO`. A failed sync drops its pages: no later sync covers them, unless they are written again.
+/// The calls that fail with `EIO`. A failed sync drops its pages: no later sync covers them, unless
+/// they are written again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Failing {
     /// None.
@@ -25,7 +26,8 @@ pub struct Condition {
     pub sync_delay: Duration,
     /// The calls that fail.
     pub failing: Failing,
-    /// How many more bytes fit on the disk, from when this is first set. Calls that need more fail with `ENOSPC`.
+    /// How many more bytes fit on the disk, from when this is first set. Calls that need more fail
+    /// with `ENOSPC`.
     pub free_bytes: Option<u64>,
     /// Whether the program serves requests, so that its calls count in [`Activity::under_load`].
     pub is_under_load: bool,
@@ -48,7 +50,8 @@ pub struct Activity {
     pub under_load: Usage,
     /// The first few regular files outside the directory that were written, without temporary ones.
     pub outside: BTreeSet<PathBuf>,
-    /// The first few reasons why unsynced changes could not be tracked, and so would survive a power loss.
+    /// The first few reasons why unsynced changes could not be tracked, and so would survive a
+    /// power loss.
     pub untracked: BTreeSet<String>,
 }
 

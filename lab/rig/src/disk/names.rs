@@ -1,4 +1,5 @@
-//! The unsynced changes of names in a directory tree, in the order in which the journal makes them durable.
+//! The unsynced changes of names in a directory tree, in the order in which the journal makes them
+//! durable.
 
 use std::collections::VecDeque;
 use std::fs::{self, Metadata};
@@ -86,13 +87,14 @@ impl Names {
         self.changes.iter().map(|(time, _)| *time)
     }
 
-    /// Up to which time a sync of this file or directory commits the journal: it covers its own name, the names of its
-    /// ancestors, and those of its entries.
+    /// Up to which time a sync of this file or directory commits the journal: it covers its own
+    /// name, the names of its ancestors, and those of its entries.
     pub(super) fn journal_needed(&self, path: &Path, inode: u64) -> Time {
-        let has_one_name = path
-            .symlink_metadata()
-            .is_ok_and(|metadata| metadata.ino() == inode && (metadata.is_dir() || metadata.nlink() == 1));
-        let concerns = |name: &Path| !has_one_name || path.starts_with(name) || name.parent() == Some(path);
+        let has_one_name = path.symlink_metadata().is_ok_and(|metadata| {
+            metadata.ino() == inode && (metadata.is_dir() || metadata.nlink() == 1)
+        });
+        let concerns =
+            |name: &Path| !has_one_name || path.starts_with(name) || name.parent() == Some(path);
         let last = self.changes.iter().rfind(|(_, change)| match change {
             NameChange::Create(name) | NameChange::Remove(name, _) => concerns(name),
             NameChange::Rename(from, to, _) | NameChange::Exchange(from, to, _) => {
@@ -102,7 +104,8 @@ impl Names {
         last.map_or(0, |(time, _)| *time)
     }
 
-    /// Whether the oldest change gave a file a name that still exists, unlike that of a temporary file.
+    /// Whether the oldest change gave a file a name that still exists, unlike that of a temporary
+    /// file.
     pub(super) fn oldest_still_matters(&self) -> bool {
         match self.changes.front() {
             Some((_, NameChange::Create(path))) => exists(path),
@@ -137,7 +140,11 @@ impl Names {
                 }
                 NameChange::Exchange(first, second, moved) if inode(&second) == Some(moved) => {
                     renameat_with(CWD, &first, CWD, &second, RenameFlags::EXCHANGE)?;
-                    format!("{}: lost the unsynced exchange with {}", relative(&first), relative(&second))
+                    format!(
+                        "{}: lost the unsynced exchange with {}",
+                        relative(&first),
+                        relative(&second)
+                    )
                 }
                 _ => continue,
             });
@@ -151,7 +158,8 @@ impl Removed {
         match self {
             Removed::Directory(metadata) => {
                 fs::create_dir(path)?;
-                // The server may run as another user. In a namespace without that user, the call fails and is not needed.
+                // The server may run as another user. In a namespace without that user, the call
+                // fails and is not needed.
                 _ = std::os::unix::fs::chown(path, Some(metadata.uid()), Some(metadata.gid()));
                 fs::set_permissions(path, metadata.permissions())
             }

@@ -1,7 +1,8 @@
 //! The unsynced pages of one file.
 //!
-//! The kernel writes a dirty page to the disk whenever it likes. So after a power loss each page has one of the versions
-//! that it has had since its last sync, whatever happened to the other pages.
+//! The kernel writes a dirty page to the disk whenever it likes. So after a power loss each page
+//! has one of the versions that it has had since its last sync, whatever happened to the other
+//! pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Permissions};
@@ -36,18 +37,21 @@ struct Change {
     before: Image,
     /// The file is at least this long if the change reaches the disk.
     end: u64,
-    /// Whether the change needs a new block or a larger file, which the file system records in its journal.
+    /// Whether the change needs a new block or a larger file, which the file system records in its
+    /// journal.
     is_journaled: bool,
 }
 
 #[derive(Default)]
 struct Page {
     changes: Vec<Change>,
-    /// Linux marks a page as clean when its sync fails. No later sync writes it, unless it is changed again.
+    /// Linux marks a page as clean when its sync fails. No later sync writes it, unless it is
+    /// changed again.
     is_dropped: bool,
 }
 
-/// A truncation, an extension or a punched hole. It reaches the disk as a whole, through the journal.
+/// A truncation, an extension or a punched hole. It reaches the disk as a whole, through the
+/// journal.
 struct Resize {
     time: Time,
     pages: Range<u64>,
@@ -167,12 +171,22 @@ impl DirtyFile {
     }
 
     /// Records that a range of bytes is about to become zeros, and perhaps that the size changes.
-    pub(super) fn resize(&mut self, erased: &Range<u64>, new_size: Option<u64>, now: Time) -> io::Result<()> {
+    pub(super) fn resize(
+        &mut self,
+        erased: &Range<u64>,
+        new_size: Option<u64>,
+        now: Time,
+    ) -> io::Result<()> {
         let old_size = self.file.metadata()?.len();
         let pages = pages_of(erased);
         self.find_stores(&pages, now - 1)?;
         let erased_pages = data_pages(&self.file, &pages);
-        self.record(erased_pages, |_, before| Change { time: now, before, end: 0, is_journaled: true })?;
+        self.record(erased_pages, |_, before| Change {
+            time: now,
+            before,
+            end: 0,
+            is_journaled: true,
+        })?;
         self.resizes.push(Resize { time: now, pages, old_size, new_size });
         Ok(())
     }
@@ -195,7 +209,10 @@ impl DirtyFile {
     fn push(&mut self, page: u64, change: Change) {
         self.undo_bytes += size_of::<Change>() + change.before.len();
         let page = self.pages.entry(page).or_default();
-        assert!(page.changes.last().is_none_or(|last| last.time <= change.time), "changes are in order");
+        assert!(
+            page.changes.last().is_none_or(|last| last.time <= change.time),
+            "changes are in order"
+        );
         page.changes.push(change);
         page.is_dropped = false;
     }
@@ -219,7 +236,8 @@ impl DirtyFile {
         pages.into_iter().map(|page| Ok((page, read_page(&self.file, page)?))).collect()
     }
 
-    /// Records the stores to these pages since the last search, and returns how many pages they have changed.
+    /// Records the stores to these pages since the last search, and returns how many pages they
+    /// have changed.
     pub(super) fn find_stores(&mut self, pages: &Range<u64>, now: Time) -> io::Result<u64> {
         let Some(mut copy) = self.mapped_copy.take() else { return Ok(0) };
         let mut present = self.read_mapped(pages)?;
@@ -237,7 +255,10 @@ impl DirtyFile {
             // The difference may be the effect of a call that is recorded already.
             let last = self.pages.get(&page).and_then(|page| page.changes.last());
             if last.is_none_or(|last| last.before != before) {
-                self.push(page, Change { time: now, is_journaled: before.is_empty(), before, end: 0 });
+                self.push(
+                    page,
+                    Change { time: now, is_journaled: before.is_empty(), before, end: 0 },
+                );
                 changed += 1;
             }
         }
@@ -292,7 +313,8 @@ impl DirtyFile {
             page.changes.retain(|change| change.time > began);
         }
         if began > self.size_time {
-            self.durable_size = self.durable_size.max(size.min(pages.end.saturating_mul(PAGE_BYTES)));
+            self.durable_size =
+                self.durable_size.max(size.min(pages.end.saturating_mul(PAGE_BYTES)));
         }
         self.tidy();
     }
@@ -329,9 +351,13 @@ impl DirtyFile {
         self.undo_bytes += copies.map(Vec::len).sum::<usize>();
     }
 
-    /// Rolls the file back. The journal is lost from the time `journal_end` on, and is committed before it.
-    /// Without `rng`, no unsynced page survives.
-    pub(super) fn lose_power(self, journal_end: Time, mut rng: Option<&mut Rng>) -> io::Result<FileLoss> {
+    /// Rolls the file back. The journal is lost from the time `journal_end` on, and is committed
+    /// before it. Without `rng`, no unsynced page survives.
+    pub(super) fn lose_power(
+        self,
+        journal_end: Time,
+        mut rng: Option<&mut Rng>,
+    ) -> io::Result<FileLoss> {
         let mut loss = FileLoss::default();
         if self.pages.is_empty() && self.resizes.is_empty() {
             return Ok(loss);
@@ -342,17 +368,20 @@ impl DirtyFile {
             follows_resize || (change.is_journaled && change.time >= journal_end)
         };
         // A write may have been shorter than its call announced.
-        let largest_size = lost_resize.map_or(self.file.metadata()?.len(), |resize| resize.old_size);
+        let largest_size =
+            lost_resize.map_or(self.file.metadata()?.len(), |resize| resize.old_size);
         let mut size = self.durable_size;
         let writable = reopen(&self.file)?;
         for (&number, Page { changes, .. }) in &self.pages {
             let present = whole_page(&read_page(&self.file, number)?);
-            let version =
-                |kept: usize| changes.get(kept).map_or(present.clone(), |lost| whole_page(&lost.before));
+            let version = |kept: usize| {
+                changes.get(kept).map_or(present.clone(), |lost| whole_page(&lost.before))
+            };
             loss.unsynced_bytes +=
                 version(0).iter().zip(&present).filter(|(old, new)| old != new).count() as u64;
             let possible = changes.iter().position(is_impossible).unwrap_or(changes.len());
-            let (kept, tear) = rng.as_deref_mut().map_or((0, None), |rng| draw_survivors(possible, rng));
+            let (kept, tear) =
+                rng.as_deref_mut().map_or((0, None), |rng| draw_survivors(possible, rng));
             for change in &changes[..kept] {
                 size = size.max(change.end.min(largest_size));
             }
@@ -362,7 +391,8 @@ impl DirtyFile {
             let mut contents = version(kept);
             if let Some(tear) = tear {
                 contents[..tear].copy_from_slice(&version(kept + 1)[..tear]);
-                loss.torn_pages += u64::from(contents != version(kept) && contents != version(kept + 1));
+                loss.torn_pages +=
+                    u64::from(contents != version(kept) && contents != version(kept + 1));
             }
             writable.write_all_at(&contents, number * PAGE_BYTES)?;
             loss.lost_pages.push(number);
@@ -374,7 +404,8 @@ impl DirtyFile {
     }
 }
 
-/// How many of the first `possible` changes of a page survive, and perhaps how many bytes of the next version do.
+/// How many of the first `possible` changes of a page survive, and perhaps how many bytes of the
+/// next version do.
 fn draw_survivors(possible: usize, rng: &mut Rng) -> (usize, Option<usize>) {
     let kept = match rng.below(3) {
         0 => 0,

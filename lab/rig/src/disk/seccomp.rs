@@ -43,12 +43,18 @@ fn compile(rules: &[(c_long, Rule)]) -> Vec<sock_filter> {
     let finish = |action| instruction(BPF_RET, action, 0, 0);
     let allow = finish(libc::SECCOMP_RET_ALLOW);
     let stop = finish(libc::SECCOMP_RET_USER_NOTIF);
-    let mut program = vec![load(4), instruction(BPF_JMP | BPF_JEQ, ARCHITECTURE, 1, 0), allow, load(0)];
+    let mut program =
+        vec![load(4), instruction(BPF_JMP | BPF_JEQ, ARCHITECTURE, 1, 0), allow, load(0)];
     for &(number, rule) in rules {
         let body = match rule {
             Rule::Stop => vec![stop],
             Rule::StopIf(argument, bits) => {
-                vec![load(16 + 8 * argument), instruction(BPF_JMP | BPF_JSET, bits as u32, 0, 1), stop, allow]
+                vec![
+                    load(16 + 8 * argument),
+                    instruction(BPF_JMP | BPF_JSET, bits as u32, 0, 1),
+                    stop,
+                    allow,
+                ]
             }
             Rule::StopIfOneOf(argument, &[first, second]) => {
                 let jump = BPF_JMP | BPF_JEQ;
@@ -84,7 +90,8 @@ impl Listener {
             })
         };
         // Signals do not interrupt a real sync. Linux has this flag since 5.19.
-        let descriptor = install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0))?;
+        let descriptor =
+            install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0))?;
         // SAFETY: the descriptor is new, and nothing else owns it.
         Ok(Listener(unsafe { OwnedFd::from_raw_fd(descriptor as i32) }))
     }
@@ -105,14 +112,17 @@ impl Listener {
         // SAFETY: the structure has only integers, and is the one that this request fills.
         unsafe {
             let mut call: Notification = std::mem::zeroed();
-            Ok((libc::ioctl(poll.fd, libc::SECCOMP_IOCTL_NOTIF_RECV, &mut call) == 0).then_some(call))
+            Ok((libc::ioctl(poll.fd, libc::SECCOMP_IOCTL_NOTIF_RECV, &mut call) == 0)
+                .then_some(call))
         }
     }
 
     /// Whether the caller still waits.
     pub(super) fn is_waiting(&self, call: &Notification) -> bool {
         // SAFETY: this request reads one 64-bit ID.
-        unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_ID_VALID, &call.id) == 0 }
+        unsafe {
+            libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_ID_VALID, &call.id) == 0
+        }
     }
 
     /// Lets the caller continue, unless it has been killed.

@@ -2,10 +2,12 @@
 
 use std::net::Ipv4Addr;
 
-/// The largest frame between hosts of `synod test`: the kernel passes up to 64 KiB of TCP data in one.
+/// The largest frame between hosts of `synod test`: the kernel passes up to 64 KiB of TCP data in
+/// one.
 pub const FRAME_BYTES_MAX: usize = 66 << 10;
 
-/// A `virtio_net_hdr` precedes each frame. It lets the receiver accept large segments without checksums.
+/// A `virtio_net_hdr` precedes each frame. It lets the receiver accept large segments without
+/// checksums.
 const OFFLOAD_HEADER_BYTES: usize = 10;
 
 /// A frame that a host has sent.
@@ -37,7 +39,8 @@ impl Frame<'_> {
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
         let (ethernet, body) = bytes.get(OFFLOAD_HEADER_BYTES..)?.split_at_checked(14)?;
-        let number = |bytes: &[u8], at: usize| Some(u16::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
+        let number =
+            |bytes: &[u8], at: usize| Some(u16::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
         let address = |at: usize| Some(Ipv4Addr::from(*body.get(at..)?.first_chunk::<4>()?));
         match number(ethernet, 12)? {
             0x0806 => return address(24).map(Frame::Arp),

@@ -1,7 +1,9 @@
-//! Hosts for any server, without root: each has its own address, ports and processes, and no route off the machine.
+//! Hosts for any server, without root: each has its own address, ports and processes, and no route
+//! off the machine.
 //!
-//! A [`Host`] is a user and a network namespace. Its `eth0` is one end of a virtual cable, and this process holds the
-//! other end. A [`Frame`] reaches another host only if the caller passes it on, so any packet can be dropped or delayed.
+//! A [`Host`] is a user and a network namespace. Its `eth0` is one end of a virtual cable, and this
+//! process holds the other end. A [`Frame`] reaches another host only if the caller passes it on,
+//! so any packet can be dropped or delayed.
 
 mod frame;
 #[cfg(target_os = "linux")]
@@ -27,6 +29,7 @@ pub const NOBODY: u32 = 65534;
 pub enum User {
     /// The user of this process.
     Unchanged,
-    /// [`NOBODY`], without capabilities, for a server that refuses root. It owns the files of this process's user.
+    /// [`NOBODY`], without capabilities, for a server that refuses root. It owns the files of this
+    /// process's user.
     Nobody,
 }

@@ -1,7 +1,8 @@
 //! Creates the namespaces of a host, and starts processes in them.
 //!
-//! A process with threads cannot enter a user namespace, so children do that between `fork` and `exec`. The namespaces
-//! have no names in the file system: the kernel removes them with their last descriptor and process.
+//! A process with threads cannot enter a user namespace, so children do that between `fork` and
+//! `exec`. The namespaces have no names in the file system: the kernel removes them with their last
+//! descriptor and process.
 
 use std::ffi::{CStr, CString};
 use std::fs::{self, File};
@@ -17,7 +18,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use rustix::fs::{Mode, OFlags};
-use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, getegid, geteuid, pidfd_getfd, pidfd_open};
+use rustix::process::{
+    Pid, PidfdFlags, PidfdGetfdFlags, getegid, geteuid, pidfd_getfd, pidfd_open,
+};
 
 use super::{NOBODY, Temporary, User, netlink};
 use crate::errno::checked;
@@ -26,7 +29,8 @@ use crate::process::Process;
 /// The room for frames that this process has not read yet. The system may grant less.
 const QUEUE_BYTES: i32 = 4 << 20;
 
-/// A machine of its own, as far as a server can tell. It shares the users, and all but the temporary files.
+/// A machine of its own, as far as a server can tell. It shares the users, and all but the
+/// temporary files.
 pub struct Host {
     name: String,
     /// The user namespace, and the network namespace.
@@ -44,7 +48,8 @@ impl Host {
         command.args(["-c", "read -r line"]).stdin(Stdio::piped());
         // SAFETY: the function makes only system calls.
         unsafe { command.pre_exec(unshare) };
-        let creator = Process::spawn(&mut command).context("cannot create a user and a network namespace")?;
+        let creator =
+            Process::spawn(&mut command).context("cannot create a user and a network namespace")?;
         let proc = |name: &str| format!("/proc/{}/{name}", creator.id());
         map_users(creator.id()).context("cannot map the user into a namespace")?;
         let handle = pidfd_open(Pid::from_child(&creator.child), PidfdFlags::empty())?;
@@ -65,20 +70,26 @@ impl Host {
         &self.cable
     }
 
-    /// `/bin/sh` on this host, with the file `hosts` as `/etc/hosts`. When it exits or is killed, the kernel kills all its
-    /// descendants. Death by a signal becomes the exit status 128 plus the signal's number.
+    /// `/bin/sh` on this host, with the file `hosts` as `/etc/hosts`. When it exits or is killed,
+    /// the kernel kills all its descendants. Death by a signal becomes the exit status 128 plus the
+    /// signal's number.
     ///
     /// # Errors
     /// If a path has a zero byte.
-    pub fn shell(&self, hosts: &Path, temporary: Option<&Temporary>, user: User) -> io::Result<Command> {
+    pub fn shell(
+        &self,
+        hosts: &Path,
+        temporary: Option<&Temporary>,
+        user: User,
+    ) -> io::Result<Command> {
         let hosts = CString::new(hosts.as_os_str().as_bytes())?;
         let mounts = temporary.map_or(Ok(Vec::new()), Temporary::mounts)?;
         let name = self.name.clone();
         Ok(self.shell_after(user, move || start_container(&name, &hosts, &mounts)))
     }
 
-    /// `/bin/sh` among the processes and mounts of the running [`Host::shell`] with this process ID, as `docker exec`
-    /// would start it. It is killed when that shell exits.
+    /// `/bin/sh` among the processes and mounts of the running [`Host::shell`] with this process
+    /// ID, as `docker exec` would start it. It is killed when that shell exits.
     ///
     /// # Errors
     /// If that shell has exited.
@@ -101,10 +112,13 @@ impl Host {
         let enter = move || {
             let mut directory = [0; libc::PATH_MAX as usize];
             // SAFETY: the buffer is passed with its size.
-            checked(unsafe { libc::syscall(libc::SYS_getcwd, directory.as_mut_ptr(), directory.len()) })?;
+            checked(unsafe {
+                libc::syscall(libc::SYS_getcwd, directory.as_mut_ptr(), directory.len())
+            })?;
             join(&*namespaces)?;
             prepare()?;
-            // The working directory must be on the new mounts, because a rename cannot cross mounts.
+            // The working directory must be on the new mounts, because a rename cannot cross
+            // mounts.
             // SAFETY: `getcwd` has ended the path with a zero byte.
             checked(unsafe { libc::chdir(directory.as_ptr()) })?;
             match user {
@@ -121,8 +135,8 @@ impl Host {
     }
 }
 
-/// Gives users the same IDs in the namespace of a process as outside it. Root may map all of them, so that a server can
-/// change to another user. Any other user may map only itself.
+/// Gives users the same IDs in the namespace of a process as outside it. Root may map all of them,
+/// so that a server can change to another user. Any other user may map only itself.
 fn map_users(pid: u32) -> io::Result<()> {
     for (map, own_id) in [("uid_map", geteuid().as_raw()), ("gid_map", getegid().as_raw())] {
         let mut all_ids = String::new();
@@ -144,8 +158,11 @@ fn map_users(pid: u32) -> io::Result<()> {
 fn change_ids([users, groups]: &[String; 2]) -> io::Result<()> {
     // SAFETY: the call takes no pointers.
     checked(unsafe { libc::unshare(libc::CLONE_NEWUSER) })?;
-    let files =
-        [(c"/proc/self/setgroups", "deny"), (c"/proc/self/uid_map", users), (c"/proc/self/gid_map", groups)];
+    let files = [
+        (c"/proc/self/setgroups", "deny"),
+        (c"/proc/self/uid_map", users),
+        (c"/proc/self/gid_map", groups),
+    ];
     for (path, text) in files {
         let file = rustix::fs::open(path, OFlags::WRONLY, Mode::empty())?;
         rustix::io::write(file, text.as_bytes())?;
@@ -153,13 +170,16 @@ fn change_ids([users, groups]: &[String; 2]) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates the namespaces, with a netlink socket in them as descriptor 1 and a packet socket as descriptor 2.
+/// Creates the namespaces, with a netlink socket in them as descriptor 1 and a packet socket as
+/// descriptor 2.
 fn unshare() -> io::Result<()> {
-    // SAFETY: these calls take no pointers, and nothing in this child uses the descriptors that are replaced.
+    // SAFETY: these calls take no pointers, and nothing in this child uses the descriptors that are
+    // replaced.
     unsafe {
         checked(libc::unshare(libc::CLONE_NEWUSER | libc::CLONE_NEWNET))?;
         let routes = checked(libc::socket(libc::AF_NETLINK, libc::SOCK_RAW, libc::NETLINK_ROUTE))?;
-        let frames = checked(libc::socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK, 0))?;
+        let frames =
+            checked(libc::socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK, 0))?;
         checked(libc::dup2(routes, 1)).and(checked(libc::dup2(frames, 2))).map(drop)
     }
 }
@@ -195,9 +215,11 @@ fn join(namespaces: &[File]) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns in a child that is process 1 of a new PID namespace, and has its own mounts and host name.
+/// Returns in a child that is process 1 of a new PID namespace, and has its own mounts and host
+/// name.
 fn start_container(name: &str, hosts: &CStr, mounts: &[(CString, CString)]) -> io::Result<()> {
-    let namespaces = libc::CLONE_NEWPID | libc::CLONE_NEWNS | libc::CLONE_NEWUTS | libc::CLONE_NEWIPC;
+    let namespaces =
+        libc::CLONE_NEWPID | libc::CLONE_NEWNS | libc::CLONE_NEWUTS | libc::CLONE_NEWIPC;
     // SAFETY: all pointers outlive their calls.
     unsafe {
         checked(libc::unshare(namespaces))?;
@@ -210,8 +232,13 @@ fn start_container(name: &str, hosts: &CStr, mounts: &[(CString, CString)]) -> i
         }
         for (source, target) in mounts {
             // After a failure, the later mounts would hide what this one should have kept visible.
-            if libc::mount(source.as_ptr(), target.as_ptr(), null(), libc::MS_BIND | libc::MS_REC, null())
-                != 0
+            if libc::mount(
+                source.as_ptr(),
+                target.as_ptr(),
+                null(),
+                libc::MS_BIND | libc::MS_REC,
+                null(),
+            ) != 0
             {
                 break;
             }
@@ -220,10 +247,11 @@ fn start_container(name: &str, hosts: &CStr, mounts: &[(CString, CString)]) -> i
     Ok(())
 }
 
-/// Returns in a child, because only children enter a PID namespace. The parent passes on the child's exit status.
+/// Returns in a child, because only children enter a PID namespace. The parent passes on the
+/// child's exit status.
 fn continue_in_child() -> io::Result<()> {
-    // SAFETY: this process has one thread, so it may fork. The parent never returns, so nothing uses the descriptors
-    // that it closes.
+    // SAFETY: this process has one thread, so it may fork. The parent never returns, so nothing
+    // uses the descriptors that it closes.
     unsafe {
         // A kernel without this call is refused here, because the parent below could not report it.
         checked(libc::syscall(libc::SYS_close_range, u32::MAX, u32::MAX, 0))?;

@@ -1,7 +1,9 @@
-//! Private temporary directories: what a process on a host sees as `/tmp`, `/var/tmp` and `/dev/shm`.
+//! Private temporary directories: what a process on a host sees as `/tmp`, `/var/tmp` and
+//! `/dev/shm`.
 //!
-//! They are ordinary directories that are mounted over the machine's own. That would also hide a program or a test
-//! that is stored in the machine's `/tmp`, so such entries are mounted into the private directories first.
+//! They are ordinary directories that are mounted over the machine's own. That would also hide a
+//! program or a test that is stored in the machine's `/tmp`, so such entries are mounted into the
+//! private directories first.
 
 use std::ffi::CString;
 use std::fs::{self, File, Permissions};
@@ -21,8 +23,8 @@ pub struct Temporary {
 }
 
 impl Temporary {
-    /// The entries of the machine's temporary directories that a text names, such as `/tmp/build` for
-    /// `exec /tmp/build/server`.
+    /// The entries of the machine's temporary directories that a text names, such as `/tmp/build`
+    /// for `exec /tmp/build/server`.
     #[must_use]
     pub fn entries_named_in(text: &str) -> Vec<PathBuf> {
         let continues_name = |letter: char| letter.is_alphanumeric() || "._-".contains(letter);
@@ -34,9 +36,11 @@ impl Temporary {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 let mut endings = mentions.iter().filter_map(|mention| mention.strip_prefix(&name));
                 let is_named = endings.any(|ending| !ending.starts_with(continues_name));
-                // A socket belongs to a server of the machine, and a JVM's statistics are named by its process ID.
+                // A socket belongs to a server of the machine, and a JVM's statistics are named by
+                // its process ID.
                 let path = entry.path();
-                if is_named && (path.is_dir() || path.is_file()) && !name.starts_with("hsperfdata_") {
+                if is_named && (path.is_dir() || path.is_file()) && !name.starts_with("hsperfdata_")
+                {
                     named.push(path);
                 }
             }
@@ -44,7 +48,8 @@ impl Temporary {
         named
     }
 
-    /// Creates the directories below `root`, which must stay visible through `shared` if it is temporary itself.
+    /// Creates the directories below `root`, which must stay visible through `shared` if it is
+    /// temporary itself.
     ///
     /// # Errors
     /// If they cannot be created.
@@ -75,7 +80,8 @@ impl Temporary {
     /// # Errors
     /// If an entry cannot be removed.
     pub fn clear(&self) -> io::Result<()> {
-        let mount_points: Vec<PathBuf> = self.shared.iter().map(|entry| self.private(entry)).collect();
+        let mount_points: Vec<PathBuf> =
+            self.shared.iter().map(|entry| self.private(entry)).collect();
         for directory in DIRECTORIES {
             empty_directory(&self.private(directory), &mount_points)?;
         }
@@ -90,7 +96,9 @@ impl Temporary {
         for entry in self.shared.iter().filter(|entry| entry.exists()) {
             mounts.push((c_string(entry)?, c_string(&self.private(entry))?));
         }
-        for directory in DIRECTORIES.map(Path::new).into_iter().filter(|directory| directory.exists()) {
+        for directory in
+            DIRECTORIES.map(Path::new).into_iter().filter(|directory| directory.exists())
+        {
             mounts.push((c_string(&self.private(directory))?, c_string(directory)?));
         }
         Ok(mounts)

@@ -1,4 +1,5 @@
-//! A power loss keeps all that was synced, and can lose all the rest. It needs `python3` to make the system calls.
+//! A power loss keeps all that was synced, and can lose all the rest. It needs `python3` to make
+//! the system calls.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +12,8 @@ use synod_core::Rng;
 use synod_rig::disk::{Condition, Disk, Failing};
 use synod_rig::{Process, wait_for};
 
-/// Calls in a directory whose file `a` contains `old` and is open as `a`, and every state that a power loss may leave.
+/// Calls in a directory whose file `a` contains `old` and is open as `a`, and every state that a
+/// power loss may leave.
 const CASES: &[(&str, &[&str])] = &[
     ("write(a, b'new')", &["a=old", "a=new"]),
     ("write(a, b'new'); fdatasync(a); write(a, b'!')", &["a=new", "a=new!"]),
@@ -71,7 +73,11 @@ fn abbreviate(bytes: &[u8]) -> String {
     let mut text = String::new();
     for run in bytes.chunk_by(u8::eq) {
         let letter = if run[0] == 0 { "_".to_owned() } else { char::from(run[0]).to_string() };
-        text += &if run.len() > 3 { format!("{letter}*{}", run.len()) } else { letter.repeat(run.len()) };
+        text += &if run.len() > 3 {
+            format!("{letter}*{}", run.len())
+        } else {
+            letter.repeat(run.len())
+        };
     }
     text
 }
@@ -90,7 +96,8 @@ fn contents(directory: &Path) -> String {
 
 /// The interpreter itself, because a version manager's wrapper is slow and writes files of its own.
 static PYTHON: LazyLock<String> = LazyLock::new(|| {
-    let output = Command::new("python3").args(["-c", "import sys; print(sys.executable, end='')"]).output();
+    let output =
+        Command::new("python3").args(["-c", "import sys; print(sys.executable, end='')"]).output();
     String::from_utf8(output.expect("python3 is installed").stdout).unwrap()
 });
 
@@ -157,7 +164,8 @@ fn a_power_loss_leaves_exactly_the_allowed_states() {
 #[test]
 fn a_sync_does_not_cover_a_write_that_comes_while_it_runs() {
     assert_states("a write during a sync", &["a=new", "a=new!"], || {
-        let node = Node::new(Condition { sync_delay: Duration::from_secs(3600), ..Condition::default() });
+        let node =
+            Node::new(Condition { sync_delay: Duration::from_secs(3600), ..Condition::default() });
         let mut syncer = node.start("write(a, b'new'); fsync(a)");
         wait_for("the sync", || (node.disk.activity().syncing == 1).then_some(())).unwrap();
         node.run("pwrite(a, b'!', 3)");
@@ -169,10 +177,12 @@ fn a_sync_does_not_cover_a_write_that_comes_while_it_runs() {
 
 #[test]
 fn a_retry_of_a_failed_sync_covers_only_what_was_written_again() {
-    let cases: [(&str, &[&str]); 2] = [("", &["a=old", "a=new"]), ("pwrite(a, b'n', 0);", &["a=new"])];
+    let cases: [(&str, &[&str]); 2] =
+        [("", &["a=old", "a=new"]), ("pwrite(a, b'n', 0);", &["a=new"])];
     for (rewrite, allowed) in cases {
         assert_states(rewrite, allowed, || {
-            let node = Node::new(Condition { failing: Failing::EveryOtherSync, ..Condition::default() });
+            let node =
+                Node::new(Condition { failing: Failing::EveryOtherSync, ..Condition::default() });
             node.run(&format!("write(a, b'new'); assert errno(fsync, a) == 5; {rewrite} fsync(a)"));
             node
         });
@@ -228,7 +238,9 @@ fn everything_that_cannot_be_followed_is_reported() {
     );
     let activity = node.disk.activity();
     let reasons = Vec::from_iter(activity.untracked).join("\n");
-    for reason in ["into its directory", "out of its directory", "a: more than 64 MiB of it are mapped"] {
+    for reason in
+        ["into its directory", "out of its directory", "a: more than 64 MiB of it are mapped"]
+    {
         assert!(reasons.contains(reason), "{reasons}");
     }
     assert_eq!(Vec::from_iter(activity.outside.iter().filter_map(|path| path.file_name())), ["b"]);

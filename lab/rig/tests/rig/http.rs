@@ -17,7 +17,8 @@ fn read_head(stream: &mut BufReader<TcpStream>) -> String {
     head
 }
 
-/// A client of a server that accepts one connection for each list, sends its responses, and closes it.
+/// A client of a server that accepts one connection for each list, sends its responses, and closes
+/// it.
 fn client(connections: &'static [&'static [&'static str]]) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -59,7 +60,10 @@ fn a_lost_response_differs_from_a_refusal() {
     ]);
     assert!(matches!(client.call("/v3/kv/put", &json!({})), Err(CallError::Lost(_))));
     let refusal = client.call("/v3/kv/put", &json!({}));
-    assert!(matches!(&refusal, Err(CallError::Refused(error)) if error["code"] == 3), "{refusal:?}");
+    assert!(
+        matches!(&refusal, Err(CallError::Refused(error)) if error["code"] == 3),
+        "{refusal:?}"
+    );
 }
 
 /// A line of a stream is returned before the response ends, also when chunks split it.

@@ -1,4 +1,5 @@
-//! The rig by itself. With real servers it is tested by its users, the tests of the `synod` command.
+//! The rig by itself. With real servers it is tested by its users, the tests of the `synod`
+//! command.
 
 #[cfg(target_os = "linux")]
 mod disk;

@@ -21,16 +21,19 @@ fn await_log(member: &Member) -> String {
     wait_for("a line", || Some(member.log()).filter(|log| log.ends_with('\n'))).expect("it logs")
 }
 
-/// Waits until the kernel's letter for the state of a process is one of these; `X` if there is no such process.
+/// Waits until the kernel's letter for the state of a process is one of these; `X` if there is no
+/// such process.
 fn await_state(pid: u32, expected: &str) {
     let state = || {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         stat.rsplit_once(") ")?.1.chars().next()
     };
-    wait_for(expected, || expected.contains(state().unwrap_or('X')).then_some(())).expect("a new state");
+    wait_for(expected, || expected.contains(state().unwrap_or('X')).then_some(()))
+        .expect("a new state");
 }
 
-/// A pause reaches what a wrapper script has started, and so does the drop, even while a member is still borrowed.
+/// A pause reaches what a wrapper script has started, and so does the drop, even while a member is
+/// still borrowed.
 #[test]
 fn nothing_survives_the_cluster() {
     let cluster = cluster("sleep 600 & echo $!; wait");
@@ -73,8 +76,14 @@ fn a_later_member_knows_the_others() {
     let cluster = Cluster::builder(&program, 2).prepare().expect("a cluster");
     let successor = cluster.replace_member(0, "new").expect("ports");
     let added = cluster.add_member().expect("ports");
-    let peers = format!("new={},m1={},m2={}", successor.peer_url, cluster.member(1).peer_url, added.peer_url);
-    let expected = [&format!("--initial-cluster={peers}"), "--initial-cluster-state=existing", "--last"];
+    let peers = format!(
+        "new={},m1={},m2={}",
+        successor.peer_url,
+        cluster.member(1).peer_url,
+        added.peer_url
+    );
+    let expected =
+        [&format!("--initial-cluster={peers}"), "--initial-cluster-state=existing", "--last"];
     assert!(added.flags().ends_with(&expected.map(str::to_owned)), "{:?}", added.flags());
 }
 
@@ -82,7 +91,8 @@ fn a_later_member_knows_the_others() {
 #[test]
 fn the_waits_of_descendants_are_measured() {
     let script = r#"cpu=$(taskset -cp $$ | grep -o '[0-9]*$'); for _ in 1 2 3; do taskset -c $cpu sh -c 'while :; do :; done' & done; wait"#;
-    let process = synod_rig::Process::spawn(std::process::Command::new("sh").args(["-c", script])).unwrap();
+    let process =
+        synod_rig::Process::spawn(std::process::Command::new("sh").args(["-c", script])).unwrap();
     let (start, mut wait) = (std::time::Instant::now(), synod_rig::CpuWait::default());
     let is_measured = synod_rig::wait_for("half of the time to count as waiting", || {
         wait.sample(start.elapsed(), [process.id()].into_iter());

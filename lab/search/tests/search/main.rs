@@ -1,4 +1,5 @@
-//! The bounded search on Raft and Multi-Paxos: the code that ships passes it, and its mutants do not.
+//! The bounded search on Raft and Multi-Paxos: the code that ships passes it, and its mutants do
+//! not.
 
 mod mutants;
 mod replay;

@@ -1,7 +1,8 @@
-//! The search finds mutants by a violated property. It is told which bounds to use, but never the schedule.
+//! The search finds mutants by a violated property. It is told which bounds to use, but never the
+//! schedule.
 //!
-//! Every mutant of the two protocols is listed here: with the search that finds it, or with the reason why none can.
-//! The simulator finds those of the second kind (`synod simulate mutants`).
+//! Every mutant of the two protocols is listed here: with the search that finds it, or with the
+//! reason why none can. The simulator finds those of the second kind (`synod simulate mutants`).
 
 use std::time::Instant;
 
@@ -26,13 +27,16 @@ enum Reach {
 
 use Reach::{By, Never};
 
-const LIVENESS: Reach = Never("It only delays or stops progress, and the search checks safety alone.");
+const LIVENESS: Reach =
+    Never("It only delays or stops progress, and the search checks safety alone.");
 const SNAPSHOTS: Reach = Never("It needs a snapshot, and the search takes none.");
 const FORWARDING: Reach =
     Never("It needs a write at a follower and a duplicated message; the search has neither.");
-const TWO_SPARES: Reach =
-    Never("Its known counter-example adds two voters and has two writes, which is beyond the bounds.");
-const ASSERTION: Reach = Never("An assertion stops the member before any property can be violated.");
+const TWO_SPARES: Reach = Never(
+    "Its known counter-example adds two voters and has two writes, which is beyond the bounds.",
+);
+const ASSERTION: Reach =
+    Never("An assertion stops the member before any property can be violated.");
 
 const RAFT: &[(&str, Reach)] = &[
     ("commit-old-term", By(Search::Replication)),
@@ -86,7 +90,9 @@ const MULTIPAXOS: &[(&str, Reach)] = &[
     ("delivery-skips", ASSERTION),
     (
         "fills-gap-with-command",
-        Never("All members apply the same write twice, which violates none of the four properties."),
+        Never(
+            "All members apply the same write twice, which violates none of the four properties.",
+        ),
     ),
     ("forward-twice", FORWARDING),
     ("snapshot-forgets-members", SNAPSHOTS),
@@ -96,7 +102,8 @@ const MULTIPAXOS: &[(&str, Reach)] = &[
     ("silent-to-old-ballots", LIVENESS),
 ];
 
-/// Searches for each mutant that is within reach, replays its counter-example, and prints a table row for every mutant.
+/// Searches for each mutant that is within reach, replays its counter-example, and prints a table
+/// row for every mutant.
 fn assert_found<P: Searchable>(mutants: &[(&str, Reach)])
 where
     Simulated<P>: Family<Protocol = P>,
@@ -154,18 +161,26 @@ fn every_mutant_is_listed() {
 /// Each of the four properties can fail, and the script runner confirms it.
 #[test]
 fn each_property_finds_a_mutant() {
-    assert_found::<Raft>(&select(RAFT, &["vote-before-disk", "leaves-joint-early", "hint-ends-lease"]));
+    assert_found::<Raft>(&select(
+        RAFT,
+        &["vote-before-disk", "leaves-joint-early", "hint-ends-lease"],
+    ));
     assert_found::<MultiPaxos>(&select(MULTIPAXOS, &["accepts-below-promise"]));
 }
 
-/// Runs one search on one mutant of Raft or Multi-Paxos, to try bounds. Without the variable it tries a quick example.
+/// Runs one search on one mutant of Raft or Multi-Paxos, to try bounds. Without the variable it
+/// tries a quick example.
 ///
-/// `SYNOD_SEARCH="raft commit-old-term Replication" cargo test --workspace --test search one_mutant -- --nocapture`
+/// `SYNOD_SEARCH="raft commit-old-term Replication" cargo test --workspace --test search one_mutant
+/// -- --nocapture`
 #[test]
 fn one_mutant() {
-    let choice = std::env::var("SYNOD_SEARCH").unwrap_or("raft vote-ignores-log Elections".to_owned());
+    let choice =
+        std::env::var("SYNOD_SEARCH").unwrap_or("raft vote-ignores-log Elections".to_owned());
     let words: Vec<&str> = choice.split_whitespace().collect();
-    let [protocol, mutant, name] = words[..] else { panic!("SYNOD_SEARCH must be `PROTOCOL MUTANT SEARCH`") };
+    let [protocol, mutant, name] = words[..] else {
+        panic!("SYNOD_SEARCH must be `PROTOCOL MUTANT SEARCH`")
+    };
     let Some(chosen) = Search::ALL.into_iter().find(|chosen| format!("{chosen:?}") == name) else {
         panic!("there is no search {name}; the searches are {:?}", Search::ALL);
     };

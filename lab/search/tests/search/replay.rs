@@ -1,7 +1,8 @@
 //! Saves a counter-example, and plays it with the script runner.
 //!
-//! The script runner has its own cluster and its own oracle, and drives the protocol through the same replica as a
-//! server does. So a counter-example that fails there too is not an artefact of the search.
+//! The script runner has its own cluster and its own oracle, and drives the protocol through the
+//! same replica as a server does. So a counter-example that fails there too is not an artefact of
+//! the search.
 
 use std::path::{Path, PathBuf};
 
@@ -19,9 +20,14 @@ pub(crate) fn save<P: Described>(name: &str, counter_example: &CounterExample) -
 }
 
 /// Checks that the script runner reports the same violation as the search.
-pub(crate) fn assert_fails_as_script<P: Described>(counter_example: &CounterExample, runner: Runner<P>) {
+pub(crate) fn assert_fails_as_script<P: Described>(
+    counter_example: &CounterExample,
+    runner: Runner<P>,
+) {
     let script = &counter_example.script;
-    let Err(error) = replay_with_hash(script, runner) else { panic!("this script passes:\n{script}") };
+    let Err(error) = replay_with_hash(script, runner) else {
+        panic!("this script passes:\n{script}")
+    };
     let expected = match counter_example.violation.property {
         // The script runner sees a lost value when another value takes its position.
         Property::Durability => Property::Agreement,

@@ -1,7 +1,8 @@
 //! The searches and their bounds.
 //!
-//! Each further step in a budget multiplies the number of states by 5 to 40. So no search allows every kind of step.
-//! Each allows the few kinds that one part of a protocol must cope with, and none prescribes their order.
+//! Each further step in a budget multiplies the number of states by 5 to 40. So no search allows
+//! every kind of step. Each allows the few kinds that one part of a protocol must cope with, and
+//! none prescribes their order.
 
 use synod_core::Described;
 use synod_protocols::raft::Raft;
@@ -85,14 +86,22 @@ impl Search {
     pub(crate) fn bounds<P: Described>(self) -> Bounds {
         let is_raft = P::NAME == Raft::NAME;
         let none = Budget::default();
-        let plain =
-            Bounds { voters: 3, has_spare: false, options: "", deliveries: Deliveries::Bulk, budget: none };
+        let plain = Bounds {
+            voters: 3,
+            has_spare: false,
+            options: "",
+            deliveries: Deliveries::Bulk,
+            budget: none,
+        };
         let leased = Bounds { options: "lease_reads=on", ..plain };
-        // A heartbeat gives the leader its lease. A write and a read then show whether the lease was kept.
+        // A heartbeat gives the leader its lease. A write and a read then show whether the lease
+        // was kept.
         let lease_in_use = Budget { elections: 1, heartbeats: 1, writes: 1, reads: 1, ..none };
-        // With one entry in each message, a follower can have a part of its leader's log, as in figure 8.
+        // With one entry in each message, a follower can have a part of its leader's log, as in
+        // figure 8.
         let one_entry = if is_raft { "append_bytes_max=1" } else { "accept_bytes_max=1" };
-        // Raft's pre-vote stops most hopeless candidates early, and so would hide a mistake in the real vote.
+        // Raft's pre-vote stops most hopeless candidates early, and so would hide a mistake in the
+        // real vote.
         let no_pre_vote = if is_raft { "pre_vote=off" } else { "" };
 
         match self {
@@ -102,17 +111,21 @@ impl Search {
                 budget: Budget { elections: 3, writes: 1, ..none },
                 ..plain
             },
-            Search::Elections => {
-                Bounds { options: no_pre_vote, budget: Budget { elections: 3, writes: 2, ..none }, ..plain }
-            }
+            Search::Elections => Bounds {
+                options: no_pre_vote,
+                budget: Budget { elections: 3, writes: 2, ..none },
+                ..plain
+            },
             Search::OverlappingElections => Bounds {
                 options: no_pre_vote,
                 budget: Budget { timeouts: 3, writes: 1, losses: 1, ..none },
                 ..plain
             },
-            Search::LateVotes => {
-                Bounds { options: no_pre_vote, budget: Budget { timeouts: 4, delays: 1, ..none }, ..plain }
-            }
+            Search::LateVotes => Bounds {
+                options: no_pre_vote,
+                budget: Budget { timeouts: 4, delays: 1, ..none },
+                ..plain
+            },
             Search::LateEntries => Bounds {
                 deliveries: Deliveries::Single,
                 budget: Budget { elections: 1, writes: 2, delays: 1, ..none },
@@ -126,9 +139,10 @@ impl Search {
             Search::Reordering => {
                 Bounds { budget: Budget { elections: 2, writes: 2, delays: 1, ..none }, ..plain }
             }
-            Search::Disks => {
-                Bounds { budget: Budget { elections: 2, writes: 2, stalls: 1, crashes: 1, ..none }, ..plain }
-            }
+            Search::Disks => Bounds {
+                budget: Budget { elections: 2, writes: 2, stalls: 1, crashes: 1, ..none },
+                ..plain
+            },
             Search::SlowDisk => Bounds {
                 budget: Budget { elections: 2, writes: 2, stalls: 1, heartbeats: 1, ..none },
                 ..plain
@@ -142,7 +156,9 @@ impl Search {
                 budget: Budget { elections: 2, writes: 1, follower_reads: 1, delays: 1, ..none },
                 ..plain
             },
-            Search::Leases => Bounds { budget: Budget { elections: 2, lapses: 1, ..lease_in_use }, ..leased },
+            Search::Leases => {
+                Bounds { budget: Budget { elections: 2, lapses: 1, ..lease_in_use }, ..leased }
+            }
             Search::LeasesAndCrash => {
                 Bounds { budget: Budget { elections: 2, crashes: 1, ..lease_in_use }, ..leased }
             }
@@ -160,9 +176,10 @@ impl Search {
                 budget: Budget { elections: 2, writes: 1, double_changes: 1, ..none },
                 ..plain
             },
-            Search::ReplacedChange => {
-                Bounds { budget: Budget { elections: 3, writes: 1, double_changes: 1, ..none }, ..plain }
-            }
+            Search::ReplacedChange => Bounds {
+                budget: Budget { elections: 3, writes: 1, double_changes: 1, ..none },
+                ..plain
+            },
             Search::Growth => Bounds {
                 voters: 1,
                 has_spare: true,

@@ -1,9 +1,9 @@
-//! `synod simulate attack`: double-spend races against the honest chain, compared with the published probabilities
-//! (Nakamoto, 2008, section 11; Rosenfeld, 2012).
+//! `synod simulate attack`: double-spend races against the honest chain, compared with the
+//! published probabilities (Nakamoto, 2008, section 11; Rosenfeld, 2012).
 //!
-//! A race is drawn block by block (`synod_protocols::pow::Race`). The first races of each row are repeated with real
-//! blocks and a real replica, which must deliver the payment, and revert it in exactly the races that the attacker
-//! wins.
+//! A race is drawn block by block (`synod_protocols::pow::Race`). The first races of each row are
+//! repeated with real blocks and a real replica, which must deliver the payment, and revert it in
+//! exactly the races that the attacker wins.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -21,7 +21,8 @@ use super::into;
 /// Race an attacker with a share of all hashing power against the honest chain
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The attacker's shares of all hashing power, between 0 and 0.5 [default: the paper's 0.1 and 0.3]
+    /// The attacker's shares of all hashing power, between 0 and 0.5 [default: the paper's 0.1 and
+    /// 0.3]
     #[arg(long, value_name = "Q,Q", value_delimiter = ',')]
     share: Vec<String>,
 
@@ -71,10 +72,12 @@ impl Row {
     fn race(share: f64, confirmations: u32, options: &Options) -> Row {
         let seed = options.seed ^ share.to_bits() ^ u64::from(confirmations) << 32;
         let mut rng = Rng::new(seed);
-        let mut row = Row { share, confirmations, trials: options.trials, won: 0, replays: 0, agreed: 0 };
+        let mut row =
+            Row { share, confirmations, trials: options.trials, won: 0, replays: 0, agreed: 0 };
         for trial in 0..options.trials {
             if trial % 1024 == 0 {
-                let label = format!("races with a share of {share} and {confirmations} confirmations");
+                let label =
+                    format!("races with a share of {share} and {confirmations} confirmations");
                 progress::step(trial as usize, options.trials as usize, &label);
             }
             let race = Race::run(share, confirmations, &mut rng);
@@ -99,7 +102,8 @@ impl Row {
     }
 
     fn is_right(&self) -> bool {
-        self.agreed == self.replays && self.sigmas(exact(self.share, self.confirmations)).abs() <= SIGMAS_MAX
+        self.agreed == self.replays
+            && self.sigmas(exact(self.share, self.confirmations)).abs() <= SIGMAS_MAX
     }
 }
 
@@ -136,13 +140,16 @@ fn shares(options: &Options) -> anyhow::Result<Vec<f64>> {
 
 fn confirmations(options: &Options, share: f64) -> anyhow::Result<Vec<u32>> {
     if options.confirmations.is_empty() {
-        // The paper's own rows: every number up to ten, or every fifth up to fifty for a strong attacker.
+        // The paper's own rows: every number up to ten, or every fifth up to fifty for a strong
+        // attacker.
         return Ok(if share < 0.2 { (0..=10).collect() } else { (0..=50).step_by(5).collect() });
     }
     let parse = |text: &String| {
         let number = text.parse::<u32>().ok().filter(|number| *number <= CONFIRMATIONS_MAX);
         number.ok_or_else(|| {
-            anyhow::anyhow!("--confirmations {text}: a whole number from 0 to {CONFIRMATIONS_MAX} expected")
+            anyhow::anyhow!(
+                "--confirmations {text}: a whole number from 0 to {CONFIRMATIONS_MAX} expected"
+            )
         })
     };
     options.confirmations.iter().map(parse).collect()
@@ -178,7 +185,9 @@ fn as_json(rows: &[Row]) -> String {
         .collect();
     let last: Vec<_> = LAST_TABLE
         .iter()
-        .map(|q| json!({ "share": q, "exact": fewest(exact, *q), "nakamoto": fewest(nakamoto, *q) }))
+        .map(
+            |q| json!({ "share": q, "exact": fewest(exact, *q), "nakamoto": fewest(nakamoto, *q) }),
+        )
         .collect();
     format!("{:#}\n", json!({ "rows": rows, "confirmations_for_one_in_a_thousand": last }))
 }
@@ -188,7 +197,8 @@ fn summary(rows: &[Row]) -> String {
     let mut sentences = Vec::new();
     for same_share in rows.chunk_by(|one, other| one.share == other.share) {
         // Without a confirmation the attacker always wins, which says nothing about his share.
-        let mut telling: Vec<&Row> = same_share.iter().filter(|row| row.confirmations > 0).collect();
+        let mut telling: Vec<&Row> =
+            same_share.iter().filter(|row| row.confirmations > 0).collect();
         telling.sort_by_key(|row| row.confirmations);
         let (Some(fewest), Some(most)) = (telling.first(), telling.last()) else { continue };
         let mut sentence = format!(
@@ -199,7 +209,8 @@ fn summary(rows: &[Row]) -> String {
             if fewest.confirmations == 1 { "" } else { "s" }
         );
         if most.confirmations > fewest.confirmations {
-            sentence += &format!(", and {} of those that had {}", percent(most.rate()), most.confirmations);
+            sentence +=
+                &format!(", and {} of those that had {}", percent(most.rate()), most.confirmations);
         }
         sentences.push(sentence + ".");
     }
@@ -242,13 +253,16 @@ fn as_page(rows: &[Row], options: &Options) -> String {
     ] {
         page += &hanging("- ", item, COLUMNS);
     }
-    page +=
-        "\n| q | z | races | exact | σ | the paper's | σ | replayed |\n|---|---|---|---|---|---|---|---|\n";
+    page += "\n| q | z | races | exact | σ | the paper's | σ | replayed |\n|---|---|---|---|---|---|---|---|\n";
     for row in rows {
         let (q, z) = (row.share, row.confirmations);
         let (exact, paper) = (exact(q, z), nakamoto(q, z));
         let sigmas = |chance: f64| {
-            if chance > 1.0 - 1e-12 { "0.0".to_owned() } else { format!("{:+.1}", row.sigmas(chance)) }
+            if chance > 1.0 - 1e-12 {
+                "0.0".to_owned()
+            } else {
+                format!("{:+.1}", row.sigmas(chance))
+            }
         };
         // Writing to a string cannot fail.
         let _ = writeln!(
@@ -265,9 +279,15 @@ fn as_page(rows: &[Row], options: &Options) -> String {
         "\nSo many confirmations bring the attacker's chance below one in a thousand:\n\n| q | exact | the \
          paper's |\n|---|---|---|\n",
     );
-    let shown = |fewest: Option<u32>| fewest.map_or_else(|| "over 1000".to_owned(), |it| it.to_string());
+    let shown =
+        |fewest: Option<u32>| fewest.map_or_else(|| "over 1000".to_owned(), |it| it.to_string());
     for q in LAST_TABLE {
-        let _ = writeln!(page, "| {q} | {} | {} |", shown(fewest(exact, q)), shown(fewest(nakamoto, q)));
+        let _ = writeln!(
+            page,
+            "| {q} | {} | {} |",
+            shown(fewest(exact, q)),
+            shown(fewest(nakamoto, q))
+        );
     }
     page
 }

@@ -64,7 +64,9 @@ pub(super) fn run(options: &Options) -> Result<ExitCode> {
     let has_passed = match &options.action {
         Some(Action::Cost(options)) => report_cost(options).map(|()| true)?,
         #[cfg(feature = "mutants")]
-        Some(Action::Mutants { seeds }) => Mutant::ALL.iter().filter(|it| !find(**it, *seeds)).count() == 0,
+        Some(Action::Mutants { seeds }) => {
+            Mutant::ALL.iter().filter(|it| !find(**it, *seeds)).count() == 0
+        }
         None if options.trace => {
             let outcome = synod_backup_sim::run(options.seed);
             println!(
@@ -80,13 +82,19 @@ pub(super) fn run(options: &Options) -> Result<ExitCode> {
 }
 
 fn sweep(seeds: Range<u64>) -> bool {
-    let (mut counts, mut violations, total) = (BTreeMap::<String, u64>::new(), 0, seeds.end - seeds.start);
+    let (mut counts, mut violations, total) =
+        (BTreeMap::<String, u64>::new(), 0, seeds.end - seeds.start);
     for (done, seed) in seeds.enumerate() {
         let outcome = synod_backup_sim::run(seed);
-        outcome.counts.into_iter().for_each(|(event, count)| *counts.entry(event).or_default() += count);
+        outcome
+            .counts
+            .into_iter()
+            .for_each(|(event, count)| *counts.entry(event).or_default() += count);
         if let Some(violation) = outcome.violation {
             violations += 1;
-            println!("seed {seed}: {violation}\n  replay: synod simulate backup --seed {seed} --trace");
+            println!(
+                "seed {seed}: {violation}\n  replay: synod simulate backup --seed {seed} --trace"
+            );
         }
         synod_chart::progress::step(done + 1, total as usize, "seeds");
     }
@@ -101,8 +109,9 @@ fn find(mutant: Mutant, seeds: u64) -> bool {
         Mutant::activate(mutant);
         synod_backup_sim::run(seed).violation
     };
-    let attempt =
-        |seed| Some((seed, violation(Some(mutant), seed).filter(|_| violation(None, seed).is_none())?));
+    let attempt = |seed| {
+        Some((seed, violation(Some(mutant), seed).filter(|_| violation(None, seed).is_none())?))
+    };
     let found = (1..=seeds).find_map(attempt);
     println!("{}:{}", mutant.name(), mutant.story());
     match &found {
@@ -120,10 +129,14 @@ fn report_cost(&CostOptions { rate, minutes, interval_ms, ref into }: &CostOptio
         rate.saturating_mul(load.seconds) <= WRITES_MAX,
         "more than {WRITES_MAX} writes: lower --rate or --minutes"
     );
-    let Cost { upload, restore, restore_time, objects } = cost::measure(load, &std::env::temp_dir());
+    let Cost { upload, restore, restore_time, objects } =
+        cost::measure(load, &std::env::temp_dir());
     let [puts, lists, gets, deletes] =
         [upload.puts, upload.lists, upload.gets, upload.deletes].map(|it| it * 1440 / minutes);
-    println!("{rate} writes/s for {minutes} minutes, interval {interval_ms} ms: {} objects", objects.len());
+    println!(
+        "{rate} writes/s for {minutes} minutes, interval {interval_ms} ms: {} objects",
+        objects.len()
+    );
     let dollars = upload.dollars() * 30.0 * 1440.0 / minutes as f64;
     println!(
         "  a day: {puts} uploads, {lists} listings, {gets} reads, {deletes} deletions; ${dollars:.2} in 30 days on S3"

@@ -37,8 +37,16 @@ pub(crate) struct Options {
 
 pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
     let simulator = protocols::find(&options.protocol)?;
-    anyhow::ensure!((1..=3650).contains(&options.days), "--days {}: 1 to 3650 are possible", options.days);
-    anyhow::ensure!((1..=1000).contains(&options.hours), "--hours {}: 1 to 1000 are possible", options.hours);
+    anyhow::ensure!(
+        (1..=3650).contains(&options.days),
+        "--days {}: 1 to 3650 are possible",
+        options.days
+    );
+    anyhow::ensure!(
+        (1..=1000).contains(&options.hours),
+        "--hours {}: 1 to 1000 are possible",
+        options.hours
+    );
     let life = LongRun { days: options.days, seed: options.seed, hours: options.hours };
     let began = Instant::now();
     let shows = std::io::stderr().is_terminal();

@@ -1,8 +1,9 @@
-//! `synod simulate generals`: runs the algorithms of "The Byzantine Generals Problem" (Lamport, Shostak and Pease,
-//! 1982) once, many times or exhaustively; see `crate::generals`.
+//! `synod simulate generals`: runs the algorithms of "The Byzantine Generals Problem" (Lamport,
+//! Shostak and Pease, 1982) once, many times or exhaustively; see `crate::generals`.
 //!
-//! Without `--generals` it writes a page on the paper's theorems: how many generals tolerate how many traitors, with
-//! and without signatures, counterexamples beyond that, and the number of messages.
+//! Without `--generals` it writes a page on the paper's theorems: how many generals tolerate how
+//! many traitors, with and without signatures, counterexamples beyond that, and the number of
+//! messages.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,7 +21,8 @@ use crate::generals::{self, Game, Plot, Rules, Space};
 /// Run the Byzantine generals' algorithms, with oral or signed messages
 #[derive(Args)]
 pub struct Options {
-    /// Number of generals, including the commander, 2 to 10 [default: a table of the paper's theorems]
+    /// Number of generals, including the commander, 2 to 10 [default: a table of the paper's
+    /// theorems]
     #[arg(long, value_name = "N")]
     generals: Option<usize>,
 
@@ -28,7 +30,8 @@ pub struct Options {
     #[arg(long, value_name = "M", requires = "generals")]
     traitors: Option<usize>,
 
-    /// Rounds of relaying, the m of OM(m) and SM(m) [default: the number of traitors, or the possible maximum]
+    /// Rounds of relaying, the m of OM(m) and SM(m) [default: the number of traitors, or the
+    /// possible maximum]
     #[arg(long, value_name = "M", requires = "generals")]
     rounds: Option<usize>,
 
@@ -74,7 +77,10 @@ const SEEDS_MAX: u64 = 10_000_000;
 
 pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
     if let Some(seeds) = options.seeds {
-        anyhow::ensure!((1..=SEEDS_MAX).contains(&seeds), "--seeds {seeds}: 1 to {SEEDS_MAX} are possible");
+        anyhow::ensure!(
+            (1..=SEEDS_MAX).contains(&seeds),
+            "--seeds {seeds}: 1 to {SEEDS_MAX} are possible"
+        );
     }
     let usual = if options.generals.is_some() { 1 } else { SEEDS };
     let last = options.seed.checked_add(options.seeds.unwrap_or(usual));
@@ -114,8 +120,11 @@ fn games(options: &Options, generals: usize) -> anyhow::Result<(String, ExitCode
         let plot = Plot::drawn(&rules, options.seed);
         return Ok(one(options, &rules, &plot, &command(&rules, Replay::Seed(options.seed))));
     }
-    let which =
-        if options.exhaustive { Which::All } else { Which::Seeds { first: options.seed, count: seeds } };
+    let which = if options.exhaustive {
+        Which::All
+    } else {
+        Which::Seeds { first: options.seed, count: seeds }
+    };
     let found = play(&rules, which)?;
     let text = if options.json { format!("{:#}\n", as_json(&found)) } else { as_text(&found) };
     Ok((text, if found.breaks.is_any { ExitCode::FAILURE } else { ExitCode::SUCCESS }))

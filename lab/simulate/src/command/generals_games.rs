@@ -1,4 +1,5 @@
-//! Many games of the Byzantine generals with the same rules: how many of them break a condition, with the first that does.
+//! Many games of the Byzantine generals with the same rules: how many of them break a condition,
+//! with the first that does.
 
 use serde_json::json;
 use synod_chart::progress;
@@ -69,7 +70,8 @@ pub(super) struct Found {
 }
 
 impl Found {
-    /// Whether the result matches the paper: no violation within its bounds, and a counterexample outside.
+    /// Whether the result matches the paper: no violation within its bounds, and a counterexample
+    /// outside.
     pub(super) fn is_as_proven(&self) -> bool {
         self.breaks.is_any != self.rules.is_promised()
     }
@@ -115,7 +117,8 @@ pub(super) fn play(rules: &Rules, which: Which) -> anyhow::Result<Found> {
         split += u64::from(!outcome.agrees());
         disobeyed += u64::from(!outcome.obeys());
         if found.first.is_none() && !(outcome.agrees() && outcome.obeys()) {
-            let replay = if space.is_some() { Replay::Number(number) } else { Replay::Seed(number) };
+            let replay =
+                if space.is_some() { Replay::Number(number) } else { Replay::Seed(number) };
             found.first = Some((game.tell(plot), command(rules, replay)));
         }
         if done % step == 0 {
@@ -142,7 +145,8 @@ fn together(rules: &Rules, space: &Space) -> anyhow::Result<Found> {
         let outcome = game.play(Plot::drawn(rules, *seed));
         !(outcome.agrees() && outcome.obeys())
     });
-    let first = broken.map(|seed| (game.tell(Plot::drawn(rules, seed)), command(rules, Replay::Seed(seed))));
+    let first = broken
+        .map(|seed| (game.tell(Plot::drawn(rules, seed)), command(rules, Replay::Seed(seed))));
     Ok(Found {
         rules: *rules,
         games: format!("all {ways}, together"),
@@ -261,8 +265,12 @@ pub(super) fn outcome_as_text(outcome: &Outcome) -> String {
         (true, true) => {
             "The loyal lieutenants all acted alike (IC1), and none disobeyed a loyal commander (IC2)."
         }
-        (false, true) => "The traitors won: the loyal lieutenants acted differently (IC1 is broken).",
-        (true, false) => "The traitors won: a loyal lieutenant disobeyed a loyal commander (IC2 is broken).",
+        (false, true) => {
+            "The traitors won: the loyal lieutenants acted differently (IC1 is broken)."
+        }
+        (true, false) => {
+            "The traitors won: a loyal lieutenant disobeyed a loyal commander (IC2 is broken)."
+        }
         (false, false) => {
             "The traitors won: the loyal lieutenants acted differently (IC1 is broken), and some disobeyed a loyal \
              commander (IC2 is broken)."
@@ -292,7 +300,9 @@ pub(super) fn as_text(found: &Found) -> String {
         )
     };
     let promise = match (rules.algorithm(), rules.is_promised()) {
-        (Algorithm::Oral, true) => "Theorem 1 of Lamport, Shostak and Pease guarantees both conditions here.",
+        (Algorithm::Oral, true) => {
+            "Theorem 1 of Lamport, Shostak and Pease guarantees both conditions here."
+        }
         (Algorithm::Oral, false) => {
             "Theorem 1 of Lamport, Shostak and Pease guarantees nothing here. With m rounds of relaying, it needs \
              more than 3m generals and at most m traitors."
@@ -311,7 +321,9 @@ pub(super) fn as_text(found: &Found) -> String {
         formula(rules)
     );
     match found.messages {
-        Some((fewest, most)) if fewest == most => cost += &format!(" Each of these games took {most}."),
+        Some((fewest, most)) if fewest == most => {
+            cost += &format!(" Each of these games took {most}.")
+        }
         Some((fewest, most)) => cost += &format!(" These games took {fewest} to {most}."),
         None => {}
     }

@@ -1,5 +1,5 @@
-//! The page of `synod simulate generals`: the theorems of "The Byzantine Generals Problem", each checked by a campaign
-//! of games.
+//! The page of `synod simulate generals`: the theorems of "The Byzantine Generals Problem", each
+//! checked by a campaign of games.
 
 use std::fmt::Write as _;
 
@@ -121,7 +121,8 @@ impl Theorems {
 
     /// Whether no result contradicts the paper.
     pub(super) fn hold(&self) -> bool {
-        let is_right = |row: &Found| row.is_as_proven() && counted(&row.rules) == row.rules.messages();
+        let is_right =
+            |row: &Found| row.is_as_proven() && counted(&row.rules) == row.rules.messages();
         self.pairs.1 == 0 && self.rows().all(is_right)
     }
 
@@ -134,7 +135,8 @@ impl Theorems {
 
     /// The results as Markdown, which also fits a terminal.
     pub(super) fn as_page(&self) -> String {
-        let mut page = format!("# The Byzantine generals\n\n{}\n{}", self.summary(), self.introduction());
+        let mut page =
+            format!("# The Byzantine generals\n\n{}\n{}", self.summary(), self.introduction());
         for (part, rows) in &self.parts {
             page += &format!("\n## {}\n\n{}\n{}", part.heading, paragraph(part.story), table(rows));
         }
@@ -153,11 +155,18 @@ impl Theorems {
         let shown = [(3, 1, 1, Algorithm::Oral), (4, 2, 1, Algorithm::Signed)];
         for found in self.rows() {
             let rules = &found.rules;
-            if shown.contains(&(rules.generals(), rules.traitors(), rules.rounds(), rules.algorithm()))
-                && let Some((story, replay)) = &found.first
+            if shown.contains(&(
+                rules.generals(),
+                rules.traitors(),
+                rules.rounds(),
+                rules.algorithm(),
+            )) && let Some((story, replay)) = &found.first
             {
-                page +=
-                    &format!("\n```console\n{}{}```\n", command_as_text("$ ", replay), story_as_text(story));
+                page += &format!(
+                    "\n```console\n{}{}```\n",
+                    command_as_text("$ ", replay),
+                    story_as_text(story)
+                );
             }
         }
         page += "\n";

@@ -1,7 +1,9 @@
-//! `synod simulate messages`: the cost of a commit, counted in a simulation without faults in which no time passes.
+//! `synod simulate messages`: the cost of a commit, counted in a simulation without faults in which
+//! no time passes.
 //!
-//! Every protocol gets the same commands: one after the other, each committed before the next; and sixteen at once,
-//! each in its own batch. The result does not depend on a clock, so the same program always gives the same figures.
+//! Every protocol gets the same commands: one after the other, each committed before the next; and
+//! sixteen at once, each in its own batch. The result does not depend on a clock, so the same
+//! program always gives the same figures.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -54,7 +56,10 @@ impl<P: Protocol> Measured<P> {
         let mut measured = Measured { cluster, cost: Cost::default() };
         (1..=nodes).for_each(|id| measured.cluster.start(NodeId(id)));
         measured.settle();
-        while measured.cluster.now < Time::ZERO + READY && measured.leader().is_none() && !measured.mines() {
+        while measured.cluster.now < Time::ZERO + READY
+            && measured.leader().is_none()
+            && !measured.mines()
+        {
             measured.pass();
         }
         // The followers learn who the leader is.
@@ -88,7 +93,9 @@ impl<P: Protocol> Measured<P> {
 
     fn leader(&self) -> Option<NodeId> {
         let mut replicas = self.cluster.nodes.values().filter_map(|node| node.replica.as_ref());
-        replicas.find(|replica| replica.status().leader == Some(replica.id())).map(|replica| replica.id())
+        replicas
+            .find(|replica| replica.status().leader == Some(replica.id()))
+            .map(|replica| replica.id())
     }
 
     /// Syncs and delivers until nothing is left, and counts.
@@ -114,8 +121,8 @@ impl<P: Protocol> Measured<P> {
         self.cluster.effects.clear();
     }
 
-    /// Submits `at_once` commands at one replica and counts their total cost; `None` if they are not committed without
-    /// time passing.
+    /// Submits `at_once` commands at one replica and counts their total cost; `None` if they are
+    /// not committed without time passing.
     fn submit(&mut self, at: NodeId, at_once: u64) -> Option<Cost> {
         let before = self.applied(at);
         self.cost = Cost::default();
@@ -149,7 +156,11 @@ fn count<F: Family>(nodes: u64) -> Option<Counted> {
     let each = |count: u64| count as f64 / COMMANDS as f64;
     Some([1, 16].map(|at_once| {
         let cost = measured.submit(at, at_once)?;
-        Some(PerDecision { messages: each(cost.messages), bytes: each(cost.bytes), syncs: each(cost.syncs) })
+        Some(PerDecision {
+            messages: each(cost.messages),
+            bytes: each(cost.bytes),
+            syncs: each(cost.syncs),
+        })
     }))
 }
 
@@ -175,8 +186,16 @@ pub fn one_at_a_time(protocol: &str, nodes: u64) -> Option<PerDecision> {
 
 /// Prints the table, and what it shows.
 pub(super) fn run() -> anyhow::Result<ExitCode> {
-    let head =
-        ["protocol", "replicas", "messages", "bytes", "syncs", "messages, 16 at once", "bytes", "syncs"];
+    let head = [
+        "protocol",
+        "replicas",
+        "messages",
+        "bytes",
+        "syncs",
+        "messages, 16 at once",
+        "bytes",
+        "syncs",
+    ];
     let mut rows = Vec::new();
     for nodes in [3, 4, 5, 7, 9, 10] {
         for (name, count) in counters() {
@@ -207,7 +226,8 @@ pub(super) fn run() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a stable leader saves, and why the two halves of the table rank Paxos and Multi-Paxos differently.
+/// What a stable leader saves, and why the two halves of the table rank Paxos and Multi-Paxos
+/// differently.
 fn paxos_note() -> Option<String> {
     let [paxos, paxos_many] = count::<PaxosFamily>(3)?;
     let [multi, multi_many] = count::<MultiPaxosFamily>(3)?;

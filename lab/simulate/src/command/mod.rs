@@ -1,8 +1,8 @@
 //! `synod simulate`: runs the production code under injected faults, reproducibly from a seed.
 //!
-//! It runs one seed or many, possibly as a shard of a larger campaign, records a run as text, diagram or ShiViz log,
-//! replays scripts, and reproduces the papers' figures and the table of mutants. Each protocol is described to the
-//! simulator by a [`Simulator`].
+//! It runs one seed or many, possibly as a shard of a larger campaign, records a run as text,
+//! diagram or ShiViz log, replays scripts, and reproduces the papers' figures and the table of
+//! mutants. Each protocol is described to the simulator by a [`Simulator`].
 
 mod attack;
 mod backup;
@@ -66,8 +66,8 @@ pub struct Options {
     #[arg(long, value_name = "I/N")]
     shard: Option<String>,
 
-    /// Record the run of one seed: `.html` as a diagram, `.shiviz` for ShiViz, otherwise as text; `-` for standard
-    /// output
+    /// Record the run of one seed: `.html` as a diagram, `.shiviz` for ShiViz, otherwise as text;
+    /// `-` for standard output
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
 
@@ -75,8 +75,8 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
-    /// Show only these parts of a recorded run: n2, a kind (sent, arrived, lost, synced, stands, applied, client,
-    /// fault, note), or a word
+    /// Show only these parts of a recorded run: n2, a kind (sent, arrived, lost, synced, stands,
+    /// applied, client, fault, note), or a word
     #[arg(long, value_name = "WORD")]
     only: Vec<String>,
 
@@ -180,7 +180,8 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     }
     let (part, parts) = shard::parse(options.shard.as_deref())?;
     let last = options.run.seed.checked_add(options.seeds);
-    let last = last.ok_or_else(|| anyhow::anyhow!("--seed and --seeds together are beyond 2^64"))?;
+    let last =
+        last.ok_or_else(|| anyhow::anyhow!("--seed and --seeds together are beyond 2^64"))?;
     let mut seeds = (options.run.seed..last).filter(|seed| seed % parts == part);
     let all = options.seeds.div_ceil(parts);
     let began = Instant::now();
@@ -189,7 +190,8 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     let mut properties = Properties::default();
     progress::step(0, all as usize, &format!("seeds of {}", simulator.name()));
     let (is_interrupted, mut stopped) = (interrupted(), false);
-    // A protocol's panic is a finding and is reported as such, without a backtrace in the middle of the progress bar.
+    // A protocol's panic is a finding and is reported as such, without a backtrace in the middle of
+    // the progress bar.
     std::panic::set_hook(Box::new(|_| {}));
     let report = simulator.campaign(&mut seeds, &wishes, &mut |seed, outcome| {
         done += 1;
@@ -225,12 +227,15 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-/// Set by the first Ctrl-C: the seed at work is the last, and what was found is reported. The second ends the process.
+/// Set by the first Ctrl-C: the seed at work is the last, and what was found is reported. The
+/// second ends the process.
 fn interrupted() -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(false));
     let set = flag.clone();
     std::thread::spawn(move || {
-        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+            return;
+        };
         runtime.block_on(async {
             while tokio::signal::ctrl_c().await.is_ok() {
                 if set.swap(true, Relaxed) {
@@ -284,7 +289,8 @@ fn record(
         print!("{content}");
         return Ok(());
     }
-    std::fs::write(path, content).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+    std::fs::write(path, content)
+        .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
     eprintln!("{} events written to {}", outcome.happenings.len(), path.display());
     Ok(())
 }
@@ -308,8 +314,9 @@ fn write_history(
     Ok(())
 }
 
-const KINDS: [&str; 10] =
-    ["sent", "arrived", "lost", "records", "synced", "stands", "applied", "client", "fault", "note"];
+const KINDS: [&str; 10] = [
+    "sent", "arrived", "lost", "records", "synced", "stands", "applied", "client", "fault", "note",
+];
 
 fn filter(words: &[String]) -> Filter {
     let mut filter = Filter::default();
@@ -319,9 +326,13 @@ fn filter(words: &[String]) -> Filter {
             filter.kinds.push(word.clone());
         } else if let Some(id) = node {
             filter.nodes.push(NodeId(id));
-        } else if let Some(seconds) = word.strip_prefix("from=").and_then(|text| text.parse::<f64>().ok()) {
+        } else if let Some(seconds) =
+            word.strip_prefix("from=").and_then(|text| text.parse::<f64>().ok())
+        {
             filter.from = Some(Time((seconds * 1e9) as u64));
-        } else if let Some(seconds) = word.strip_prefix("to=").and_then(|text| text.parse::<f64>().ok()) {
+        } else if let Some(seconds) =
+            word.strip_prefix("to=").and_then(|text| text.parse::<f64>().ok())
+        {
             filter.to = Some(Time((seconds * 1e9) as u64));
         } else {
             filter.text = Some(word.clone());
@@ -333,11 +344,11 @@ fn filter(words: &[String]) -> Filter {
 fn merge(files: &[PathBuf], json: bool, details: bool) -> anyhow::Result<ExitCode> {
     let mut reports = Vec::new();
     for file in files {
-        let text =
-            std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        let text = std::fs::read_to_string(file)
+            .map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
         // serde_json's error has line and column.
-        let report: Report =
-            serde_json::from_str(&text).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+        let report: Report = serde_json::from_str(&text)
+            .map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
         reports.push(report);
     }
     show(&Report::merge(reports)?, json, details)

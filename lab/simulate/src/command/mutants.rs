@@ -58,14 +58,16 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
     anyhow::ensure!(!chosen.is_empty(), "{} has no mutant of that name", simulator.name());
     let hunt = Hunt::new(options.seeds, options.seconds);
     std::panic::set_hook(Box::new(|_| {}));
-    let threads =
-        options.threads.or_else(|| Some(std::thread::available_parallelism().ok()?.get())).unwrap_or(1);
+    let threads = options
+        .threads
+        .or_else(|| Some(std::thread::available_parallelism().ok()?.get()))
+        .unwrap_or(1);
     let next = AtomicUsize::new(0);
     // Each thread takes the next mutant.
     let hunter = || {
         let mut found = Vec::new();
-        while let Some((place, mutant)) =
-            Some(next.fetch_add(1, Ordering::Relaxed)).and_then(|place| Some((place, *chosen.get(place)?)))
+        while let Some((place, mutant)) = Some(next.fetch_add(1, Ordering::Relaxed))
+            .and_then(|place| Some((place, *chosen.get(place)?)))
         {
             let began = Instant::now();
             let finding = hunt.find(simulator, mutant)?;

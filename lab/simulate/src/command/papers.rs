@@ -1,10 +1,12 @@
-//! Reproduces published measurements: figure 16 of the Raft paper, and the effect of partial connectivity on Raft.
+//! Reproduces published measurements: figure 16 of the Raft paper, and the effect of partial
+//! connectivity on Raft.
 //!
-//! Figure 16 (Ongaro and Ousterhout, 2014, section 9.3) shows how long five servers are without a leader after a crash,
-//! depending on the randomness of their election timeouts. The parameters are the paper's: a broadcast takes 15 ms, the
-//! heartbeat interval is half the minimum timeout, the leader crashes at a random time between two heartbeats, and some
-//! servers have shorter logs and cannot win. The cases of partial connectivity are those of Ng, Haridi and Carbone,
-//! "Omni-Paxos" (2023), section 2: quorum loss, constrained election, and a chain.
+//! Figure 16 (Ongaro and Ousterhout, 2014, section 9.3) shows how long five servers are without a
+//! leader after a crash, depending on the randomness of their election timeouts. The parameters are
+//! the paper's: a broadcast takes 15 ms, the heartbeat interval is half the minimum timeout, the
+//! leader crashes at a random time between two heartbeats, and some servers have shorter logs and
+//! cannot win. The cases of partial connectivity are those of Ng, Haridi and Carbone, "Omni-Paxos"
+//! (2023), section 2: quorum loss, constrained election, and a chain.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -47,7 +49,8 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
 
 fn write(folder: &Path, name: &str, content: &str) -> anyhow::Result<()> {
     let path = folder.join(name);
-    std::fs::write(&path, content).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+    std::fs::write(&path, content)
+        .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
     progress::clear();
     println!("{}", path.display());
     Ok(())
@@ -69,7 +72,8 @@ fn paper(jitter: u64) -> &'static str {
 /// The longest time of a trial.
 const WAIT_MAX: Duration = Duration::from_secs(100);
 
-/// The latency of a message in microseconds: with the response and the disk, a broadcast takes 15 ms.
+/// The latency of a message in microseconds: with the response and the disk, a broadcast takes 15
+/// ms.
 const ON_ITS_WAY: u64 = 7000;
 
 struct Curve {
@@ -80,8 +84,12 @@ struct Curve {
 
 fn plan_of(seed: u64, nodes: u64, set: &[(&str, String)]) -> anyhow::Result<Plan> {
     let set = set.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
-    let wishes =
-        RunOptions { nodes: Some(nodes), faults: FaultSet::NONE, options: set, ..RunOptions::default() };
+    let wishes = RunOptions {
+        nodes: Some(nodes),
+        faults: FaultSet::NONE,
+        options: set,
+        ..RunOptions::default()
+    };
     let mut plan = RAFT.draw(seed, &wishes)?;
     // The papers measure Raft's own timeouts, without a failure detector or a preferred leader.
     (plan.detection, plan.preferred) = (synod_sim::swarm::Detection::Off, Vec::new());
@@ -105,8 +113,10 @@ fn measure(jitter: u64, on_its_way: u64, trials: u64) -> anyhow::Result<Curve> {
             ("lease_reads", "off".to_owned()),
         ];
         let mut plan = plan_of(trial, 5, &set)?;
-        plan.rates =
-            synod_sim::network::Rates::calm(Duration::from_micros(on_its_way), Duration::from_micros(400));
+        plan.rates = synod_sim::network::Rates::calm(
+            Duration::from_micros(on_its_way),
+            Duration::from_micros(400),
+        );
         plan.disk = (Duration::from_micros(50), Duration::from_micros(150));
         (plan.clients, plan.watchers) = (0, 0);
         times.push(election(trial, plan));
@@ -127,9 +137,9 @@ fn election(seed: u64, plan: Plan) -> f64 {
         reign = if world.leader().is_some() { reign + 1 } else { 0 };
     }
     let Some(leader) = world.leader() else { return WAIT_MAX.as_secs_f64() * 1e3 };
-    // Two of the others miss the last command, so their logs are shorter and they cannot win. From then on the leader
-    // does not receive their messages, so that it does not notice; its heartbeats still reach all servers at the same
-    // time and keep their timers in step.
+    // Two of the others miss the last command, so their logs are shorter and they cannot win. From
+    // then on the leader does not receive their messages, so that it does not notice; its
+    // heartbeats still reach all servers at the same time and keep their timers in step.
     let others: Vec<NodeId> = (1..=5).map(NodeId).filter(|id| *id != leader).collect();
     let first = rng.below(4) as usize;
     let behind = [others[first], others[(first + 1) % 4]];
@@ -191,7 +201,8 @@ fn delays(trials: u64) -> anyhow::Result<String> {
     for on_its_way in [1000, 2000, 3000, 4000, 5000, ON_ITS_WAY] {
         let (narrow, wide) = (measure(5, on_its_way, trials)?, measure(50, on_its_way, trials)?);
         let (median, worst) = (quantile(&narrow, 0.5), quantile(&wide, 1.0));
-        let _ = writeln!(out, "| {:.1} ms | {median:.0} ms | {worst:.0} ms |", on_its_way as f64 / 1e3);
+        let _ =
+            writeln!(out, "| {:.1} ms | {median:.0} ms | {worst:.0} ms |", on_its_way as f64 / 1e3);
     }
     out.push_str("| the paper | 287 ms | 513 ms |\n");
     Ok(out)
@@ -199,10 +210,16 @@ fn delays(trials: u64) -> anyhow::Result<String> {
 
 /// The cumulative distributions, with logarithmic time as in the paper.
 fn figure(curves: &[Curve]) -> String {
-    let x = Axis::log(100.0..1e5).ticks([(100.0, "100 ms"), (1e3, "1 s"), (1e4, "10 s"), (1e5, "100 s")]);
-    let y =
-        Axis::linear(0.0..1.0).ticks((0..=5).map(|step| (f64::from(step) / 5.0, format!("{} %", step * 20))));
-    let mut chart = Chart::new("Time without a leader, cumulative share of elections", (620.0, 370.0), x, y);
+    let x = Axis::log(100.0..1e5).ticks([
+        (100.0, "100 ms"),
+        (1e3, "1 s"),
+        (1e4, "10 s"),
+        (1e5, "100 s"),
+    ]);
+    let y = Axis::linear(0.0..1.0)
+        .ticks((0..=5).map(|step| (f64::from(step) / 5.0, format!("{} %", step * 20))));
+    let mut chart =
+        Chart::new("Time without a leader, cumulative share of elections", (620.0, 370.0), x, y);
     for (curve, color) in curves.iter().zip(Color::ALL) {
         let share = |rank: usize| (rank + 1) as f64 / curve.times.len() as f64;
         chart.line(color, curve.times.iter().enumerate().map(|(rank, ms)| (*ms, share(rank))));
@@ -212,12 +229,14 @@ fn figure(curves: &[Curve]) -> String {
             chart.point(color, (*ms, *share), label);
         }
     }
-    let names: Vec<String> = curves.iter().map(|curve| format!("150-{} ms", 150 + curve.jitter)).collect();
-    chart.document(&Color::ALL.into_iter().zip(names.iter().map(String::as_str)).collect::<Vec<_>>())
+    let names: Vec<String> =
+        curves.iter().map(|curve| format!("150-{} ms", 150 + curve.jitter)).collect();
+    chart
+        .document(&Color::ALL.into_iter().zip(names.iter().map(String::as_str)).collect::<Vec<_>>())
 }
 
-/// The paper's results for three of the curves: the random part, milliseconds, the share of faster elections, and the
-/// text.
+/// The paper's results for three of the curves: the random part, milliseconds, the share of faster
+/// elections, and the text.
 const PAPER: &[(u64, f64, f64, &str)] = &[
     (0, 10_000.0, 0.5, "paper: over 10 s"),
     (5, 287.0, 0.5, "paper: median 287 ms"),
@@ -265,7 +284,8 @@ fn connectivity() -> anyhow::Result<String> {
     out.push_str("\n| case | plain | pre-vote | check-quorum | both |\n|---|---|---|---|---|\n");
     for case in &CASES {
         let _ = write!(out, "| {} |", case.name);
-        for (pre_vote, check_quorum) in [("off", "off"), ("on", "off"), ("off", "on"), ("on", "on")] {
+        for (pre_vote, check_quorum) in [("off", "off"), ("on", "off"), ("off", "on"), ("on", "on")]
+        {
             let (mut longest, mut elections) = (Duration::ZERO, 0);
             for seed in 0..RUNS {
                 progress::step(seed as usize, RUNS as usize, case.name);
@@ -286,7 +306,12 @@ fn connectivity() -> anyhow::Result<String> {
 }
 
 /// The longest time without a commit, and the number of leaders.
-fn observe(case: &Case, seed: u64, pre_vote: &str, check_quorum: &str) -> anyhow::Result<(Duration, u64)> {
+fn observe(
+    case: &Case,
+    seed: u64,
+    pre_vote: &str,
+    check_quorum: &str,
+) -> anyhow::Result<(Duration, u64)> {
     let set = [
         ("election_timeout", "1s".to_owned()),
         ("election_jitter", "1s".to_owned()),
@@ -299,7 +324,9 @@ fn observe(case: &Case, seed: u64, pre_vote: &str, check_quorum: &str) -> anyhow
     (plan.clients, plan.watchers) = (0, 0);
     let mut world = RAFT.world(seed, plan, Recorder::default());
     world.run_for(Duration::from_secs(10));
-    let leader = world.leader().ok_or_else(|| anyhow::anyhow!("a quiet cluster has no leader after 10 s"))?;
+    let leader = world
+        .leader()
+        .ok_or_else(|| anyhow::anyhow!("a quiet cluster has no leader after 10 s"))?;
     let all: Vec<NodeId> = (1..=case.nodes).map(NodeId).collect();
     let others: Vec<NodeId> = all.iter().copied().filter(|id| *id != leader).collect();
     let hub = others[0];

@@ -1,4 +1,5 @@
-//! The properties that passing runs have checked. They depend on the protocol, on its options, and on how far a run got.
+//! The properties that passing runs have checked. They depend on the protocol, on its options, and
+//! on how far a run got.
 
 use std::fmt;
 

@@ -24,11 +24,13 @@ pub struct RunArgs {
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
 
-    /// Faults to inject: `all`, `none`, names separated by commas, or `-name` for all but that one; `help` lists them
+    /// Faults to inject: `all`, `none`, names separated by commas, or `-name` for all but that one;
+    /// `help` lists them
     #[arg(long, default_value = "all", allow_hyphen_values = true)]
     faults: String,
 
-    /// Duration of the faults in each run, in simulated seconds; afterwards the cluster must recover
+    /// Duration of the faults in each run, in simulated seconds; afterwards the cluster must
+    /// recover
     #[arg(long, default_value_t = 40)]
     seconds: u64,
 
@@ -89,7 +91,10 @@ impl RunArgs {
             faults,
             safety: Duration::from_secs(self.seconds),
             options: set,
-            keep: self.keep.as_ref().map(|keep| keep.iter().flat_map(|numbers| numbers.0.clone()).collect()),
+            keep: self
+                .keep
+                .as_ref()
+                .map(|keep| keep.iter().flat_map(|numbers| numbers.0.clone()).collect()),
             liars: self.liars,
         })
     }
@@ -106,7 +111,8 @@ impl RunArgs {
             #[command(flatten)]
             run: RunArgs,
         }
-        clap::Parser::try_parse_from(std::iter::once("synod").chain(words)).map(|line: Line| line.run)
+        clap::Parser::try_parse_from(std::iter::once("synod").chain(words))
+            .map(|line: Line| line.run)
     }
 }
 
@@ -120,7 +126,8 @@ mod tests {
     #[test]
     fn a_printed_command_can_be_typed() {
         for keep in [None, Some(vec![]), Some(vec![3]), Some(vec![0, 2, 17])] {
-            let wishes = RunOptions { keep, nodes: Some(5), liars: Some(2), ..RunOptions::default() };
+            let wishes =
+                RunOptions { keep, nodes: Some(5), liars: Some(2), ..RunOptions::default() };
             let command = report::command("pbft", 7, &wishes);
             let run = RunArgs::typed(command.split(' ').skip(2));
             let run = run.unwrap_or_else(|error| panic!("{command}: {error}"));

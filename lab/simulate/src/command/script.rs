@@ -7,13 +7,16 @@ use synod_sim::script::plain;
 use synod_store_sim::protocols;
 
 pub(super) fn replay(protocol: &str, file: &Path) -> anyhow::Result<ExitCode> {
-    let text =
-        std::fs::read_to_string(file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
+    let text = std::fs::read_to_string(file)
+        .map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
     let protocol = protocols::find(protocol)?.name();
     // Some editors on Windows begin a file with a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     if !has_commands(text) {
-        anyhow::bail!("{}: the script has no commands: a script begins with `cluster N`", file.display());
+        anyhow::bail!(
+            "{}: the script has no commands: a script begins with `cluster N`",
+            file.display()
+        );
     }
     let result = crate::replay::replay(protocol, text);
     // The error begins with line and column.

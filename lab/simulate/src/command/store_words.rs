@@ -6,10 +6,16 @@ use synod_sim::phrasebook::Phrase;
 pub(super) const PHRASES: &[Phrase] = &[
     ("Get { key: <key> }", "read k<key>"),
     ("Put { key: <key>, value: <value>, lease: 0 }", "write <value> to k<key>"),
-    ("Put { key: <key>, value: <value>, lease: <lease> }", "write <value> to k<key> under lease <lease>"),
+    (
+        "Put { key: <key>, value: <value>, lease: <lease> }",
+        "write <value> to k<key> under lease <lease>",
+    ),
     ("Delete { key: <key> }", "delete k<key>"),
     ("Swap { key: <key>, expected: <old>, value: <new> }", "change k<key> from <old> to <new>"),
-    ("Both { first: <first>, second: <second>, <_> }", "write k<first> and k<second> in one transaction"),
+    (
+        "Both { first: <first>, second: <second>, <_> }",
+        "write k<first> and k<second> in one transaction",
+    ),
     (
         "Look { key: <key>, revision: <revision>, value: <value> }",
         "read k<key> at revision <revision> and then write <value>",
@@ -27,6 +33,9 @@ pub(super) const PHRASES: &[Phrase] = &[
     ("Deleted(<count>)", "<count> keys were deleted"),
     ("Swapped(Ok(()))", "done"),
     ("Swapped(Err(None))", "not changed, because there is no such key"),
-    ("Swapped(Err(Some(Pair { value: <value>, <_> })))", "not changed, because the value is <value>"),
+    (
+        "Swapped(Err(Some(Pair { value: <value>, <_> })))",
+        "not changed, because the value is <value>",
+    ),
     ("Error(<error>)", "failed with \"<error:spaced>\""),
 ];

@@ -1,4 +1,5 @@
-//! What `synod simulate` tells a person about a campaign: its clusters, its figures, its failures and its verdict.
+//! What `synod simulate` tells a person about a campaign: its clusters, its figures, its failures
+//! and its verdict.
 //!
 //! Sentences are wrapped to 100 columns. A command stays on one line, so that it can be copied.
 
@@ -31,7 +32,8 @@ pub(super) fn members(
     let Some(&smallest) = sizes.iter().min() else { return Ok(String::new()) };
     let largest = sizes.iter().copied().max().unwrap_or(smallest);
     let mut text = if sizes.len() <= SEEDS_NAMED {
-        let mut text = format!("Seed {} starts with {}", report.seeds[0].seed, counted(sizes[0], "member"));
+        let mut text =
+            format!("Seed {} starts with {}", report.seeds[0].seed, counted(sizes[0], "member"));
         for (run, size) in report.seeds.iter().zip(&sizes).skip(1) {
             write!(text, ", seed {} with {size}", run.seed)?;
         }
@@ -53,7 +55,8 @@ pub(super) fn members(
     Ok(paragraph(&text))
 }
 
-/// The main figures and the failures. The text depends on the report alone, so merged shards give the same text.
+/// The main figures and the failures. The text depends on the report alone, so merged shards give
+/// the same text.
 pub(super) fn figures(report: &Report) -> String {
     let count = |name: &str| report.counts.get(name).copied().unwrap_or_default();
     let seeds = report.seeds.len();
@@ -88,9 +91,13 @@ pub(super) fn figures(report: &Report) -> String {
     );
     for failure in &report.failures {
         text.push('\n');
-        text += &paragraph(&format!("seed {} violates {}: {}", failure.seed, failure.property, failure.what));
+        text += &paragraph(&format!(
+            "seed {} violates {}: {}",
+            failure.seed, failure.property, failure.what
+        ));
         let _ = writeln!(text, "  replay:   {}", failure.replay);
-        let _ = writeln!(text, "  smallest: {}   ({} faults)", failure.smallest, failure.faults_left);
+        let _ =
+            writeln!(text, "  smallest: {}   ({} faults)", failure.smallest, failure.faults_left);
     }
     text
 }
@@ -111,7 +118,8 @@ pub(super) fn verdict(report: &Report, options: &RunOptions) -> String {
     let protocol = &report.protocol;
     // The default faults need no flag, and without it the command fits one line.
     let command = report::command(protocol, last.seed, options).replace(" --faults=all ", " ");
-    let clusters = if seeds == 1 { "the cluster".to_owned() } else { format!("all {seeds} clusters") };
+    let clusters =
+        if seeds == 1 { "the cluster".to_owned() } else { format!("all {seeds} clusters") };
     format!(
         "Passed: {clusters} kept every promise of {protocol}.\n\
          To see seed {} as a page:\n  {command} --trace run.html\n",

@@ -1,14 +1,16 @@
 //! Decides all games of oral messages at once, where there are too many to play one by one.
 //!
-//! What traitors say along one path does not affect other paths. So the subgames of OM(m) are independent of
-//! one another, given what their commanders said. For each it is enough to know which decisions of the loyal
-//! lieutenants are possible, and how frequent; the votes are then added up for each lieutenant over all
-//! combinations. For seven generals with two traitors this covers 2^45 games in no time, without exception.
+//! What traitors say along one path does not affect other paths. So the subgames of OM(m) are
+//! independent of one another, given what their commanders said. For each it is enough to know
+//! which decisions of the loyal lieutenants are possible, and how frequent; the votes are then
+//! added up for each lieutenant over all combinations. For seven generals with two traitors this
+//! covers 2^45 games in no time, without exception.
 //!
-//! *How frequent* is a share, with the traitors' words drawn evenly from attack and retreat; whether a game is
-//! possible at all does not depend on the precision of a double. Left out: a number for each broken game. Where
-//! many outcomes are possible the combinations exceed `STATES_MAX`, and there is no answer; that happens where
-//! the theorem does not hold, and seeds find a broken game there at once.
+//! *How frequent* is a share, with the traitors' words drawn evenly from attack and retreat;
+//! whether a game is possible at all does not depend on the precision of a double. Left out: a
+//! number for each broken game. Where many outcomes are possible the combinations exceed
+//! `STATES_MAX`, and there is no answer; that happens where the theorem does not hold, and seeds
+//! find a broken game there at once.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -30,11 +32,12 @@ pub struct Shares {
     pub disobeyed: f64,
 }
 
-/// The possible decisions of the loyal lieutenants, a bit for each (set: attack), with their shares.
+/// The possible decisions of the loyal lieutenants, a bit for each (set: attack), with their
+/// shares.
 type Spread = Rc<Vec<(u16, f64)>>;
 
-/// A subgame: its remaining rounds, the numbers of loyal and traitorous lieutenants, and what each loyal one
-/// heard.
+/// A subgame: its remaining rounds, the numbers of loyal and traitorous lieutenants, and what each
+/// loyal one heard.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Part {
     rounds: usize,
@@ -51,7 +54,8 @@ struct Every {
     states: u64,
 }
 
-/// The shares of all games under these rules; `None` for signed messages, or if too many outcomes are possible.
+/// The shares of all games under these rules; `None` for signed messages, or if too many outcomes
+/// are possible.
 #[must_use]
 pub fn shares(rules: &Rules) -> Option<Shares> {
     if rules.algorithm() != Algorithm::Oral {
@@ -59,8 +63,8 @@ pub fn shares(rules: &Rules) -> Option<Shares> {
     }
     let mut every = Every::default();
     let (generals, traitors, rounds) = (rules.generals(), rules.traitors(), rules.rounds());
-    // Each set of traitors, each order and each way to lie is a game, so loyal and traitorous commanders are
-    // weighted by their number of games.
+    // Each set of traitors, each order and each way to lie is a game, so loyal and traitorous
+    // commanders are weighted by their number of games.
     let (loyal_bits, traitor_bits) = super::space::bits(rules);
     let most = loyal_bits.max(traitor_bits);
     let weigh = |bits: f64| if bits.is_finite() { (bits - most).exp2() } else { 0.0 };
@@ -84,7 +88,8 @@ pub fn shares(rules: &Rules) -> Option<Shares> {
         let loyal = generals - traitors;
         let weight = weigh(traitor_bits) / all;
         let spread = every.any(Part { rounds, loyal, traitors: traitors - 1, heard: 0 })?;
-        let is_split = |decided: u16| Order::ALL.iter().all(|order| decided != unanimous(*order, loyal));
+        let is_split =
+            |decided: u16| Order::ALL.iter().all(|order| decided != unanimous(*order, loyal));
         for (_, share) in spread.iter().filter(|(decided, _)| is_split(*decided)) {
             shares.is_broken = true;
             shares.split += share * weight;
@@ -120,17 +125,26 @@ impl Every {
             for speaker in 0..loyal {
                 let order = Order::ALL[usize::from(heard >> speaker & 1)];
                 let others = loyal - 1;
-                let below =
-                    Part { rounds: rounds - 1, loyal: others, traitors, heard: unanimous(order, others) };
+                let below = Part {
+                    rounds: rounds - 1,
+                    loyal: others,
+                    traitors,
+                    heard: unanimous(order, others),
+                };
                 let spread = self.spread(below)?;
                 // A lieutenant has no second vote from himself.
                 let low = (1u16 << speaker) - 1;
                 let room = |decided: u16| decided & low | (decided & !low) << 1;
-                states = self.add(&states, spread.iter().map(|(decided, share)| (room(*decided), *share)))?;
+                states = self
+                    .add(&states, spread.iter().map(|(decided, share)| (room(*decided), *share)))?;
             }
             for _ in 0..traitors {
-                let spread =
-                    self.any(Part { rounds: rounds - 1, traitors: traitors - 1, heard: 0, ..part })?;
+                let spread = self.any(Part {
+                    rounds: rounds - 1,
+                    traitors: traitors - 1,
+                    heard: 0,
+                    ..part
+                })?;
                 states = self.add(&states, spread.iter().copied())?;
             }
             // His own, and one from each of the other lieutenants.
@@ -138,7 +152,8 @@ impl Every {
             let mut decided = BTreeMap::new();
             for (votes, share) in states {
                 let attacks = (0..loyal).filter(|place| 2 * (votes >> (4 * place) & 15) > cast);
-                *decided.entry(attacks.fold(0u16, |all, place| all | 1 << place)).or_insert(0.0) += share;
+                *decided.entry(attacks.fold(0u16, |all, place| all | 1 << place)).or_insert(0.0) +=
+                    share;
             }
             decided.into_iter().collect()
         };
@@ -147,7 +162,8 @@ impl Every {
         Some(spread)
     }
 
-    /// The outcomes of a subgame whose commander is a traitor and tells each loyal lieutenant anything.
+    /// The outcomes of a subgame whose commander is a traitor and tells each loyal lieutenant
+    /// anything.
     fn any(&mut self, part: Part) -> Option<Spread> {
         if let Some(known) = self.betrayed.get(&part) {
             return Some(known.clone());

@@ -1,15 +1,16 @@
 //! Three generals cannot tolerate one traitor (section 2, figures 1 and 2).
 //!
-//! A lieutenant must obey a loyal commander even if the other lieutenant reports the opposite (figure 1); but a
-//! traitorous commander can make both hear exactly that (figure 2). So no pair of rules works, not only
-//! OM(1)'s: here all 256 pairs are tried for orders that are passed on once. The paper proves it for any number
-//! of rounds, and reduces n = 3m to it: each of three generals simulates m, so that an algorithm for 3m
-//! generals with m traitors would be one for three with one.
+//! A lieutenant must obey a loyal commander even if the other lieutenant reports the opposite
+//! (figure 1); but a traitorous commander can make both hear exactly that (figure 2). So no pair of
+//! rules works, not only OM(1)'s: here all 256 pairs are tried for orders that are passed on once.
+//! The paper proves it for any number of rounds, and reduces n = 3m to it: each of three generals
+//! simulates m, so that an algorithm for 3m generals with m traitors would be one for three with
+//! one.
 
 use super::general::{General, Order};
 
-/// A lieutenant's decision, given what the commander and the other lieutenant told him: one bit for each of the
-/// four cases.
+/// A lieutenant's decision, given what the commander and the other lieutenant told him: one bit for
+/// each of the four cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule(u8);
 
@@ -48,7 +49,8 @@ pub struct Scene {
 }
 
 impl Scene {
-    /// All of them: two orders of a loyal commander, either lieutenant a traitor, either report; or two orders of a traitorous one.
+    /// All of them: two orders of a loyal commander, either lieutenant a traitor, either report; or
+    /// two orders of a traitorous one.
     #[must_use]
     pub fn all() -> Vec<Scene> {
         let mut all = Vec::new();
@@ -56,7 +58,9 @@ impl Scene {
             for second in Order::ALL {
                 all.push(Scene { told: [first, second], liar: None });
                 let liars = [General(1), General(2)];
-                all.extend(liars.map(|liar| Scene { told: [first, first], liar: Some((liar, second)) }));
+                all.extend(
+                    liars.map(|liar| Scene { told: [first, first], liar: Some((liar, second)) }),
+                );
             }
         }
         all

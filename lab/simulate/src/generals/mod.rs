@@ -1,9 +1,9 @@
-//! The Byzantine generals problem, simulated: Lamport, Shostak and Pease, "The Byzantine Generals Problem"
-//! (TOPLAS, 1982).
+//! The Byzantine generals problem, simulated: Lamport, Shostak and Pease, "The Byzantine Generals
+//! Problem" (TOPLAS, 1982).
 //!
-//! A commander orders n - 1 lieutenants to attack or to retreat; some of the n are traitors, unknown to the
-//! others. The loyal ones follow an algorithm, the traitors send anything. Two conditions, together
-//! *interactive consistency* (section 1):
+//! A commander orders n - 1 lieutenants to attack or to retreat; some of the n are traitors,
+//! unknown to the others. The loyal ones follow an algorithm, the traitors send anything. Two
+//! conditions, together *interactive consistency* (section 1):
 //!
 //! - **IC1**: all loyal lieutenants obey the same order;
 //! - **IC2**: if the commander is loyal, every loyal lieutenant obeys the order that he sends.
@@ -17,15 +17,16 @@
 //! | [`every`] | all games of oral messages at once | |
 //! | `story`, `transcript` | a readable account of a game, and its messages as data | |
 //!
-//! The paper's assumptions hold: messages arrive (A1), the receiver knows the sender (A2), a missing message is
-//! detected (A3), and a loyal general's signature cannot be forged and every general can verify it (A4). A
-//! missing message counts as *retreat*. A game is determined by its [`Rules`] and its [`Plot`]: no clock, no
-//! threads.
+//! The paper's assumptions hold: messages arrive (A1), the receiver knows the sender (A2), a
+//! missing message is detected (A3), and a loyal general's signature cannot be forged and every
+//! general can verify it (A4). A missing message counts as *retreat*. A game is determined by its
+//! [`Rules`] and its [`Plot`]: no clock, no threads.
 //!
-//! Left out: orders other than the two (the paper allows any set of values; two suffice for its theorems and
-//! for what breaks), missing paths, that is, generals who cannot reach one another, with p-regular graphs for
-//! oral messages and connected loyal generals for signed ones (section 5), and what the paper says of building
-//! reliable systems from this (section 6): that is PBFT's part here.
+//! Left out: orders other than the two (the paper allows any set of values; two suffice for its
+//! theorems and for what breaks), missing paths, that is, generals who cannot reach one another,
+//! with p-regular graphs for oral messages and connected loyal generals for signed ones (section
+//! 5), and what the paper says of building reliable systems from this (section 6): that is PBFT's
+//! part here.
 
 pub mod every;
 mod general;
@@ -83,8 +84,8 @@ impl Game {
         }
     }
 
-    /// Plays a game, and returns a readable account: the traitors, the messages, the decision of each loyal
-    /// lieutenant, and whether IC1 and IC2 hold.
+    /// Plays a game, and returns a readable account: the traitors, the messages, the decision of
+    /// each loyal lieutenant, and whether IC1 and IC2 hold.
     pub fn tell(&mut self, plot: Plot) -> String {
         match self.rules.algorithm() {
             Algorithm::Oral => {

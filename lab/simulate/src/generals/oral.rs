@@ -1,13 +1,13 @@
 //! OM(m), the algorithm for oral messages (section 3).
 //!
-//! OM(0): the commander sends his order to every lieutenant, who follows it. OM(m): the commander sends his
-//! order; each lieutenant then acts as the commander of an OM(m - 1) in which he tells the others what he
-//! heard; and each decides by the majority of n - 1 values: his own, and the result of each other lieutenant's
-//! game.
+//! OM(0): the commander sends his order to every lieutenant, who follows it. OM(m): the commander
+//! sends his order; each lieutenant then acts as the commander of an OM(m - 1) in which he tells
+//! the others what he heard; and each decides by the majority of n - 1 values: his own, and the
+//! result of each other lieutenant's game.
 //!
-//! The recursion is unrolled into a tree of *paths*. The path 0, 3, 5 stands for "5 said that 3 said that the
-//! commander said"; every general who is not on the path hears that from 5. There are (n - 1)(n - 2)...(n - 1 -
-//! k) messages with orders that were passed on k times.
+//! The recursion is unrolled into a tree of *paths*. The path 0, 3, 5 stands for "5 said that 3
+//! said that the commander said"; every general who is not on the path hears that from 5. There are
+//! (n - 1)(n - 2)...(n - 1 - k) messages with orders that were passed on k times.
 
 use std::ops::Range;
 
@@ -43,14 +43,20 @@ impl Council {
     pub(super) fn new(generals: usize, rounds: usize) -> Council {
         let everybody = Group::all(generals);
         let first = Group::default().with(General::COMMANDER);
-        let mut paths = vec![Path { speaker: General::COMMANDER, passed: first, parent: 0, longer: 0..0 }];
+        let mut paths =
+            vec![Path { speaker: General::COMMANDER, passed: first, parent: 0, longer: 0..0 }];
         let mut level = 0..1;
         for _ in 0..rounds {
             for parent in level.clone() {
                 let begin = paths.len();
                 let passed = paths[parent].passed;
                 for speaker in everybody.without(passed).iter() {
-                    paths.push(Path { speaker, passed: passed.with(speaker), parent, longer: 0..0 });
+                    paths.push(Path {
+                        speaker,
+                        passed: passed.with(speaker),
+                        parent,
+                        longer: 0..0,
+                    });
                 }
                 paths[parent].longer = begin..paths.len();
             }
@@ -73,12 +79,17 @@ impl Council {
     /// What a loyal speaker says along a path: what he heard himself.
     pub(super) fn truth(&self, path: usize, order: Order) -> Order {
         let Path { speaker, parent, .. } = self.paths[path];
-        if path == 0 { order } else { self.heard[parent][speaker.place()].unwrap_or(Order::Retreat) }
+        if path == 0 {
+            order
+        } else {
+            self.heard[parent][speaker.place()].unwrap_or(Order::Retreat)
+        }
     }
 
     /// The number of messages from traitors to loyal generals.
     pub(super) fn lies(&self, traitors: Group) -> usize {
-        let lying = (0..self.paths.len()).filter(|path| traitors.contains(self.paths[*path].speaker));
+        let lying =
+            (0..self.paths.len()).filter(|path| traitors.contains(self.paths[*path].speaker));
         lying.map(|path| self.listeners(path).without(traitors).len()).sum()
     }
 
@@ -90,8 +101,11 @@ impl Council {
             let truth = self.truth(path, order);
             let speaker = self.paths[path].speaker;
             for listener in self.listeners(path).iter() {
-                let said =
-                    if traitors.contains(speaker) { plot.say(speaker, listener, truth) } else { Some(truth) };
+                let said = if traitors.contains(speaker) {
+                    plot.say(speaker, listener, truth)
+                } else {
+                    Some(truth)
+                };
                 messages += u64::from(said.is_some());
                 self.heard[path][listener.place()] = said;
             }
@@ -109,9 +123,15 @@ impl Council {
         Outcome { traitors, order, decisions, messages }
     }
 
-    /// The other votes of a listener in the subgame of a path: each general, and the result of his own subgame.
-    pub(super) fn others(&self, path: usize, listener: General) -> impl Iterator<Item = (General, Order)> {
-        let longer = self.paths[path].longer.clone().map(|longer| (self.paths[longer].speaker, longer));
+    /// The other votes of a listener in the subgame of a path: each general, and the result of his
+    /// own subgame.
+    pub(super) fn others(
+        &self,
+        path: usize,
+        listener: General,
+    ) -> impl Iterator<Item = (General, Order)> {
+        let longer =
+            self.paths[path].longer.clone().map(|longer| (self.paths[longer].speaker, longer));
         let others = longer.filter(move |(speaker, _)| *speaker != listener);
         others.map(move |(speaker, longer)| (speaker, self.decided[longer][listener.place()]))
     }

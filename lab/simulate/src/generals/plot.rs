@@ -1,13 +1,14 @@
 //! The traitors' behaviour: random, or one of all possibilities.
 //!
-//! Random: in half of the games with a traitor the commander is one; the others are drawn evenly. Each traitor
-//! has a strategy, in half of the games the same for all (a conspiracy): he says anything or nothing, tells one
-//! half of the generals this and the other half that, says the opposite to all or to some, or is silent. For
-//! signatures see [`signed`](super::signed).
+//! Random: in half of the games with a traitor the commander is one; the others are drawn evenly.
+//! Each traitor has a strategy, in half of the games the same for all (a conspiracy): he says
+//! anything or nothing, tells one half of the generals this and the other half that, says the
+//! opposite to all or to some, or is silent. For signatures see [`signed`](super::signed).
 //!
-//! Enumerated ([`Space`](super::Space)): every choice of traitors, both orders of a loyal commander, and every combination of
-//! messages to loyal generals. Silence is not a separate choice, because it counts as *retreat*; nor are
-//! messages among traitors, because no loyal general depends on them.
+//! Enumerated ([`Space`](super::Space)): every choice of traitors, both orders of a loyal
+//! commander, and every combination of messages to loyal generals. Silence is not a separate
+//! choice, because it counts as *retreat*; nor are messages among traitors, because no loyal
+//! general depends on them.
 
 use synod_core::Rng;
 
@@ -90,13 +91,20 @@ impl Plot {
     }
 
     /// What a traitor says to `listener`, where a loyal general would say `truth`.
-    pub(super) fn say(&mut self, speaker: General, listener: General, truth: Order) -> Option<Order> {
+    pub(super) fn say(
+        &mut self,
+        speaker: General,
+        listener: General,
+        truth: Order,
+    ) -> Option<Order> {
         let is_to_traitor = self.traitors.contains(listener);
         match &mut self.will {
             Will::Numbered(_) if is_to_traitor => Some(truth),
             Will::Numbered(left) => Some(Order::ALL[digit(left, 2) as usize]),
             Will::Drawn { rng, manners } => match manners[speaker.place()] {
-                Manner::Any => [None, Some(Order::Retreat), Some(Order::Attack)][rng.below(3) as usize],
+                Manner::Any => {
+                    [None, Some(Order::Retreat), Some(Order::Attack)][rng.below(3) as usize]
+                }
                 Manner::Split(these) => Some(Order::ALL[usize::from(these.contains(listener))]),
                 Manner::Contrary(these) if these.contains(listener) => Some(truth.other()),
                 Manner::Contrary(_) => Some(truth),

@@ -35,12 +35,13 @@ pub struct RulesError {
 }
 
 impl Rules {
-    /// Creates the rules of a game; `rounds` is the m of OM(m) or SM(m), how often an order is passed on.
+    /// Creates the rules of a game; `rounds` is the m of OM(m) or SM(m), how often an order is
+    /// passed on.
     ///
     /// # Errors
-    /// Unless there are 2 to [`GENERALS_MAX`] generals, fewer traitors than generals, and at most `generals -
-    /// 2` rounds: an order that was passed on m times has been through m + 1 generals, and another one must be
-    /// left to receive it.
+    /// Unless there are 2 to [`GENERALS_MAX`] generals, fewer traitors than generals, and at most
+    /// `generals - 2` rounds: an order that was passed on m times has been through m + 1 generals,
+    /// and another one must be left to receive it.
     pub fn new(
         generals: usize,
         traitors: usize,
@@ -52,8 +53,10 @@ impl Rules {
             return error("generals", generals, format!("2 to {GENERALS_MAX} are possible"));
         }
         if traitors >= generals {
-            let allowed =
-                format!("0 to {} are possible among {generals} generals: somebody is loyal", generals - 1);
+            let allowed = format!(
+                "0 to {} are possible among {generals} generals: somebody is loyal",
+                generals - 1
+            );
             return error("traitors", traitors, allowed);
         }
         if rounds > generals - 2 {
@@ -90,8 +93,8 @@ impl Rules {
         self.algorithm
     }
 
-    /// Whether the paper guarantees IC1 and IC2: theorem 1 for oral messages (more than 3m generals, at most m
-    /// traitors), theorem 2 for signed ones (at most m traitors).
+    /// Whether the paper guarantees IC1 and IC2: theorem 1 for oral messages (more than 3m
+    /// generals, at most m traitors), theorem 2 for signed ones (at most m traitors).
     #[must_use]
     pub fn is_promised(&self) -> bool {
         let enough = self.traitors <= self.rounds;
@@ -103,9 +106,9 @@ impl Rules {
 
     /// The number of messages of a game in which no message is missing or false.
     ///
-    /// OM(m): n - 1 from the commander, and each level of the recursion multiplies by one general fewer. SM(m):
-    /// n - 1 from the commander, and with m > 0 each lieutenant passes the one order on to the n - 2 others
-    /// once, (n - 1)² in all.
+    /// OM(m): n - 1 from the commander, and each level of the recursion multiplies by one general
+    /// fewer. SM(m): n - 1 from the commander, and with m > 0 each lieutenant passes the one order
+    /// on to the n - 2 others once, (n - 1)² in all.
     #[must_use]
     pub fn messages(&self) -> u64 {
         let others = self.generals as u64 - 1;
@@ -116,8 +119,8 @@ impl Rules {
         }
     }
 
-    /// The number of OM's messages with orders that were passed on `level` times: (n - 1)(n - 2)...(n - 1 -
-    /// level).
+    /// The number of OM's messages with orders that were passed on `level` times: (n - 1)(n -
+    /// 2)...(n - 1 - level).
     #[must_use]
     pub fn messages_at(&self, level: usize) -> u64 {
         (0..=level).map(|step| (self.generals - 1 - step) as u64).product()
@@ -166,6 +169,7 @@ impl Outcome {
     /// Whether IC2 holds: they do what a loyal commander ordered.
     #[must_use]
     pub fn obeys(&self) -> bool {
-        self.order.is_none_or(|order| self.decisions.iter().flatten().all(|decided| *decided == order))
+        self.order
+            .is_none_or(|order| self.decisions.iter().flatten().all(|decided| *decided == order))
     }
 }

@@ -1,9 +1,9 @@
 //! Unforgeable signatures, enforced by the type system (assumption A4).
 //!
-//! A [`Pen`] signs in one general's name. It cannot be copied, and a game gives one to each general; the
-//! traitors share theirs. A [`Signed`] order has private fields and can be created in two ways only: a pen
-//! signs a new order, or countersigns an existing one. So a loyal general's signature is on an order only if he
-//! saw exactly this order and signed it:
+//! A [`Pen`] signs in one general's name. It cannot be copied, and a game gives one to each
+//! general; the traitors share theirs. A [`Signed`] order has private fields and can be created in
+//! two ways only: a pen signs a new order, or countersigns an existing one. So a loyal general's
+//! signature is on an order only if he saw exactly this order and signed it:
 //!
 //! ```compile_fail
 //! use synod_simulate::generals::{Order, signature::Signed};

@@ -1,22 +1,23 @@
 //! SM(m), the algorithm for signed messages (section 4).
 //!
-//! The commander signs his order and sends it to every lieutenant. A lieutenant who receives a new order adds
-//! it to his set V, and, if it has at most m signatures, countersigns it and sends it to every lieutenant who
-//! has not signed it. When no more messages can arrive he obeys the order in V, if there is exactly one, and
-//! retreats otherwise. Signatures cannot be denied: a commander who signed two orders is exposed, because each
-//! loyal lieutenant shows all others what he has.
+//! The commander signs his order and sends it to every lieutenant. A lieutenant who receives a new
+//! order adds it to his set V, and, if it has at most m signatures, countersigns it and sends it to
+//! every lieutenant who has not signed it. When no more messages can arrive he obeys the order in
+//! V, if there is exactly one, and retreats otherwise. Signatures cannot be denied: a commander who
+//! signed two orders is exposed, because each loyal lieutenant shows all others what he has.
 //!
-//! Time passes in m + 1 rounds: messages arrive at the end of their round. An order that arrives in round r
-//! counts if it has at least r signatures, if the commander's is the first, and if all are different; otherwise
-//! it is late (the paper's time-out, section 4).
+//! Time passes in m + 1 rounds: messages arrive at the end of their round. An order that arrives in
+//! round r counts if it has at least r signatures, if the commander's is the first, and if all are
+//! different; otherwise it is late (the paper's time-out, section 4).
 //!
-//! Traitors can stay silent, withhold messages, send different orders that a traitorous commander signed, sign
-//! for one another (they share their [`Pen`]s), send early, late or repeatedly, and forward what loyal generals
-//! signed. They cannot sign for a loyal general. Random games do all of it. Enumerated games vary only what can
-//! have an effect: whether a loyal lieutenant gets an order that traitors alone have signed, in which round,
-//! with how many signatures. That covers everything, because a loyal lieutenant signs an order only to send it
-//! to all who have not signed it, so the other loyal ones get it together with the traitors; and a loyal
-//! commander signs one order, which every lieutenant has after the first round.
+//! Traitors can stay silent, withhold messages, send different orders that a traitorous commander
+//! signed, sign for one another (they share their [`Pen`]s), send early, late or repeatedly, and
+//! forward what loyal generals signed. They cannot sign for a loyal general. Random games do all of
+//! it. Enumerated games vary only what can have an effect: whether a loyal lieutenant gets an order
+//! that traitors alone have signed, in which round, with how many signatures. That covers
+//! everything, because a loyal lieutenant signs an order only to send it to all who have not signed
+//! it, so the other loyal ones get it together with the traitors; and a loyal commander signs one
+//! order, which every lieutenant has after the first round.
 
 use synod_core::Rng;
 
@@ -49,14 +50,15 @@ pub enum Reception {
     Known,
     /// It has fewer signatures than the round requires.
     Late,
-    /// The commander's signature is not first, a signature is repeated, there are too many, or one is the
-    /// receiver's own.
+    /// The commander's signature is not first, a signature is repeated, there are too many, or one
+    /// is the receiver's own.
     Improper,
     /// The receiver is a traitor.
     Betrayed,
 }
 
-/// When a loyal lieutenant gets an order from the traitors: the round, and the number of signatures.
+/// When a loyal lieutenant gets an order from the traitors: the round, and the number of
+/// signatures.
 type Appointment = Option<(usize, usize)>;
 
 /// All appointments, by lieutenant and order.
@@ -70,7 +72,8 @@ fn signatures_max(rules: &Rules) -> usize {
 /// The possible appointments: never, or in a round with at least as many signatures.
 fn appointments(rules: &Rules) -> Vec<Appointment> {
     let most = signatures_max(rules);
-    let pairs = (1..=most).flat_map(|round| (round..=most).map(move |signatures| Some((round, signatures))));
+    let pairs = (1..=most)
+        .flat_map(|round| (round..=most).map(move |signatures| Some((round, signatures))));
     std::iter::once(None).chain(pairs).collect()
 }
 
@@ -146,8 +149,17 @@ impl Conspiracy {
 }
 
 /// How a loyal lieutenant treats an order with these signatures in a round.
-fn judge(rules: &Rules, to: General, known: &[bool; 2], round: usize, signed: &Signed) -> Reception {
-    if !signed.is_proper() || signed.signatures() > rules.rounds() + 1 || signed.signers().contains(to) {
+fn judge(
+    rules: &Rules,
+    to: General,
+    known: &[bool; 2],
+    round: usize,
+    signed: &Signed,
+) -> Reception {
+    if !signed.is_proper()
+        || signed.signatures() > rules.rounds() + 1
+        || signed.signers().contains(to)
+    {
         Reception::Improper
     } else if signed.signatures() < round {
         Reception::Late
@@ -173,7 +185,8 @@ pub(super) fn play(rules: &Rules, mut plot: Plot) -> (Outcome, Vec<Letter>) {
         }
     }
     // Half of the random games use a plan, the others random letters.
-    let mut chance = plot.chance().and_then(|rng| (!traitors.is_empty() && rng.chance(0.5)).then_some(rng));
+    let mut chance =
+        plot.chance().and_then(|rng| (!traitors.is_empty() && rng.chance(0.5)).then_some(rng));
     let mut conspiracy = Conspiracy { pens, plan, pool: Vec::new() };
     let mut known = [[false; 2]; GENERALS_MAX];
     let mut letters: Vec<Letter> = Vec::new();
@@ -188,8 +201,8 @@ pub(super) fn play(rules: &Rules, mut plot: Plot) -> (Outcome, Vec<Letter>) {
             Some(rng) => conspiracy.by_chance(loyal, rng),
             None => conspiracy.by_plan(round, loyal),
         };
-        // The traitors' letters come first: an order that arrives with many signatures is not passed on, even
-        // if it arrives again with fewer.
+        // The traitors' letters come first: an order that arrives with many signatures is not
+        // passed on, even if it arrives again with fewer.
         let lies = lies.into_iter().map(|(to, signed)| (conspiracy.sender(&signed), to, signed));
         let sent: Vec<_> = lies.chain(std::mem::take(&mut next)).collect();
         for (from, to, signed) in sent {
@@ -202,8 +215,10 @@ pub(super) fn play(rules: &Rules, mut plot: Plot) -> (Outcome, Vec<Letter>) {
             if fate == Reception::New {
                 known[to.place()][signed.order() as usize] = true;
                 if signed.signatures() <= rules.rounds() {
-                    let pen =
-                        loyal_pens.iter().find(|pen| pen.owner() == to).expect("who is loyal keeps his pen");
+                    let pen = loyal_pens
+                        .iter()
+                        .find(|pen| pen.owner() == to)
+                        .expect("who is loyal keeps his pen");
                     let own = pen.countersign(&signed);
                     let others = rules.lieutenants().without(own.signers());
                     next.extend(others.iter().map(|other| (to, other, own.clone())));

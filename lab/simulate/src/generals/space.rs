@@ -33,14 +33,18 @@ impl Space {
     /// All plots under these rules.
     #[must_use]
     pub fn new(rules: &Rules) -> Space {
-        // The number of choices depends on whether the commander is a traitor, not on which lieutenants are.
-        let first = (1..=rules.traitors() as u8).fold(Group::default(), |group, it| group.with(General(it)));
+        // The number of choices depends on whether the commander is a traitor, not on which
+        // lieutenants are.
+        let first = (1..=rules.traitors() as u8)
+            .fold(Group::default(), |group, it| group.with(General(it)));
         let loyal = choices(rules, first);
         let commands =
             (0..rules.traitors() as u8).fold(Group::default(), |group, it| group.with(General(it)));
         let traitorous = choices(rules, commands);
         let mut casts = Vec::new();
-        for traitors in (0..1u16 << rules.generals()).map(Group).filter(|it| it.len() == rules.traitors()) {
+        for traitors in
+            (0..1u16 << rules.generals()).map(Group).filter(|it| it.len() == rules.traitors())
+        {
             if traitors.contains(General::COMMANDER) {
                 let (radix, choices) = traitorous;
                 casts.push(Cast { traitors, order: Order::Retreat, radix, choices });
@@ -82,7 +86,8 @@ impl Space {
 pub(super) fn bits(rules: &Rules) -> (f64, f64) {
     let (mut loyal, mut traitorous) = (f64::NEG_INFINITY, f64::NEG_INFINITY);
     for cast in Space::new(rules).casts {
-        let sum = if cast.traitors.contains(General::COMMANDER) { &mut traitorous } else { &mut loyal };
+        let sum =
+            if cast.traitors.contains(General::COMMANDER) { &mut traitorous } else { &mut loyal };
         let most = sum.max(cast.bits());
         *sum = most + ((*sum - most).exp2() + (cast.bits() - most).exp2()).log2();
     }

@@ -20,14 +20,18 @@ pub(super) fn oral(rules: &Rules, council: &Council, outcome: &Outcome) -> Strin
         for listener in council.listeners(path).iter() {
             let heard = council.heard[path][listener.place()];
             let truth = council.truth(path, order);
-            let words = heard.map_or_else(|| "nothing".to_owned(), |heard| quote(council, path, heard));
+            let words =
+                heard.map_or_else(|| "nothing".to_owned(), |heard| quote(council, path, heard));
             // A traitorous commander has no true order that he could change.
             let is_twisted = is_false && path > 0 && heard != Some(truth);
             let aside = if is_twisted { format!(" (he had heard {truth})") } else { String::new() };
             let from = named(speaker, outcome.traitors);
             // Messages among traitors have no effect.
             let is_lie = is_false && !outcome.traitors.contains(listener);
-            said.push((is_lie, format!("{from} to {}: {words}{aside}", named(listener, outcome.traitors))));
+            said.push((
+                is_lie,
+                format!("{from} to {}: {words}{aside}", named(listener, outcome.traitors)),
+            ));
         }
     }
     let mut story = head(rules, outcome);
@@ -78,8 +82,9 @@ pub(super) fn signed(rules: &Rules, letters: &[Letter], outcome: &Outcome) -> St
     tell(&mut story, &said);
     for (general, decision) in decisions(outcome) {
         let has = |order: Order| {
-            let new =
-                |it: &&Letter| it.to == general && it.fate == Reception::New && it.signed.order() == order;
+            let new = |it: &&Letter| {
+                it.to == general && it.fate == Reception::New && it.signed.order() == order
+            };
             letters.iter().find(new).map(|it| it.signed.to_string())
         };
         let all: Vec<String> = Order::ALL.into_iter().filter_map(has).collect();
@@ -96,7 +101,8 @@ fn head(rules: &Rules, outcome: &Outcome) -> String {
         one if one.len() == 1 => format!("{} is a traitor", listed(one)),
         many => format!("{} are traitors", listed(many)),
     };
-    let order = outcome.order.map_or_else(String::new, |order| format!("; the commander orders: {order}"));
+    let order =
+        outcome.order.map_or_else(String::new, |order| format!("; the commander orders: {order}"));
     format!("{rules}: {traitors}{order}\n")
 }
 
@@ -120,13 +126,17 @@ fn named(general: General, traitors: Group) -> String {
 
 /// All messages, or only the false ones.
 fn tell(story: &mut String, said: &[(bool, String)]) {
-    let told: Vec<_> = said.iter().filter(|(is_false, _)| *is_false || said.len() <= TOLD_MAX).collect();
+    let told: Vec<_> =
+        said.iter().filter(|(is_false, _)| *is_false || said.len() <= TOLD_MAX).collect();
     for (_, words) in told.iter().take(TOLD_MAX) {
         let _ = writeln!(story, "{words}");
     }
     let (lies, honest) = (told.len().saturating_sub(TOLD_MAX), said.len() - told.len());
     if lies + honest > 0 {
-        let _ = writeln!(story, "(not told: {lies} more of the traitors' words, {honest} of loyal generals)");
+        let _ = writeln!(
+            story,
+            "(not told: {lies} more of the traitors' words, {honest} of loyal generals)"
+        );
     }
 }
 

@@ -7,8 +7,8 @@ fn rules(generals: usize, traitors: usize, rounds: usize, algorithm: Algorithm) 
     Rules::new(generals, traitors, rounds, algorithm).expect("possible")
 }
 
-/// Plays all plots, or those of `seeds` seeds: the number of games, and of those in which IC1 and IC2 are
-/// broken.
+/// Plays all plots, or those of `seeds` seeds: the number of games, and of those in which IC1 and
+/// IC2 are broken.
 fn count(rules: Rules, seeds: Option<u64>) -> (u64, u64, u64) {
     let mut game = Game::new(rules);
     let space = Space::new(&rules);
@@ -68,8 +68,8 @@ fn three_m_do_not() {
     }
 }
 
-/// Too few rounds fail with any number of generals; too many rounds among too few generals fail, too, because
-/// lemma 1 needs more than 2k + m generals for k traitors.
+/// Too few rounds fail with any number of generals; too many rounds among too few generals fail,
+/// too, because lemma 1 needs more than 2k + m generals for k traitors.
 #[test]
 fn rounds_matter() {
     assert!(oral(4, 1, 0, None).1 > 0);
@@ -78,24 +78,39 @@ fn rounds_matter() {
     assert!(oral(4, 1, 2, None).2 > 0);
 }
 
-/// Lemma 1: OM(m) satisfies IC2 among more than 2k + m generals with k traitors, for any k and m; and not in every game among fewer.
+/// Lemma 1: OM(m) satisfies IC2 among more than 2k + m generals with k traitors, for any k and m;
+/// and not in every game among fewer.
 #[test]
 fn lemma_one_holds() {
-    for (generals, traitors, rounds) in [(4, 1, 1), (5, 1, 2), (6, 2, 1), (7, 2, 2), (8, 3, 1), (9, 3, 2)] {
-        assert_eq!(oral(generals, traitors, rounds, Some(5_000)).2, 0, "{generals} {traitors} {rounds}");
+    for (generals, traitors, rounds) in
+        [(4, 1, 1), (5, 1, 2), (6, 2, 1), (7, 2, 2), (8, 3, 1), (9, 3, 2)]
+    {
+        assert_eq!(
+            oral(generals, traitors, rounds, Some(5_000)).2,
+            0,
+            "{generals} {traitors} {rounds}"
+        );
     }
-    for (generals, traitors, rounds) in [(3, 1, 1), (4, 1, 2), (5, 2, 1), (6, 2, 2), (7, 3, 1), (8, 3, 2)] {
-        assert!(oral(generals, traitors, rounds, Some(5_000)).2 > 0, "{generals} {traitors} {rounds}");
+    for (generals, traitors, rounds) in
+        [(3, 1, 1), (4, 1, 2), (5, 2, 1), (6, 2, 2), (7, 3, 1), (8, 3, 2)]
+    {
+        assert!(
+            oral(generals, traitors, rounds, Some(5_000)).2 > 0,
+            "{generals} {traitors} {rounds}"
+        );
     }
 }
 
-/// Theorem 2: with signatures any number of generals tolerates m traitors in m rounds; all possible games are
-/// played.
+/// Theorem 2: with signatures any number of generals tolerates m traitors in m rounds; all possible
+/// games are played.
 #[test]
 fn signatures_help_any_number() {
     for (generals, traitors) in [(3, 1), (4, 1), (4, 2), (5, 2), (5, 3), (6, 4), (7, 1)] {
         let (games, split, disobeyed) = signed(generals, traitors, traitors, None);
-        assert!(games > 0 && split == 0 && disobeyed == 0, "{generals} generals, {traitors} traitors");
+        assert!(
+            games > 0 && split == 0 && disobeyed == 0,
+            "{generals} generals, {traitors} traitors"
+        );
     }
     // Random games include replays, late and early letters, and invalid first signatures.
     for (generals, traitors) in [(3, 1), (5, 3), (7, 3), (10, 3), (10, 8)] {
@@ -104,8 +119,8 @@ fn signatures_help_any_number() {
     }
 }
 
-/// With fewer rounds than traitors a traitorous commander divides the lieutenants, but a loyal one is still
-/// obeyed.
+/// With fewer rounds than traitors a traitorous commander divides the lieutenants, but a loyal one
+/// is still obeyed.
 #[test]
 fn signatures_need_their_rounds() {
     for (generals, traitors, rounds) in [(3, 1, 0), (4, 2, 1), (5, 3, 2), (5, 2, 1)] {
@@ -115,8 +130,8 @@ fn signatures_need_their_rounds() {
     }
 }
 
-/// The numbers of messages match the formulas if no general is silent: 9, 156 and 3,609 for one, two and three
-/// traitors.
+/// The numbers of messages match the formulas if no general is silent: 9, 156 and 3,609 for one,
+/// two and three traitors.
 #[test]
 fn messages_are_counted() {
     for (generals, rounds, formula) in
@@ -133,8 +148,8 @@ fn messages_are_counted() {
     }
 }
 
-/// Figures 1 and 2: a lieutenant hears the same in a game in which he must attack and in one without a right
-/// answer; and no pair of rules for two lieutenants works.
+/// Figures 1 and 2: a lieutenant hears the same in a game in which he must attack and in one
+/// without a right answer; and no pair of rules for two lieutenants works.
 #[test]
 fn no_rule_saves_three_generals() {
     use Order::{Attack, Retreat};
@@ -163,11 +178,14 @@ fn together_as_one_by_one() {
         (7, 2, 1),
     ] {
         let (games, split, disobeyed) = oral(generals, traitors, rounds, None);
-        let shares =
-            every::shares(&rules(generals, traitors, rounds, Algorithm::Oral)).expect("few outcomes");
+        let shares = every::shares(&rules(generals, traitors, rounds, Algorithm::Oral))
+            .expect("few outcomes");
         for (share, counted) in [(shares.split, split), (shares.disobeyed, disobeyed)] {
             let expected = counted as f64 / games as f64;
-            assert!((share - expected).abs() < 1e-9, "{generals} {traitors} {rounds}: {share}, {expected}");
+            assert!(
+                (share - expected).abs() < 1e-9,
+                "{generals} {traitors} {rounds}: {share}, {expected}"
+            );
             assert_eq!(share > 0.0, counted > 0);
         }
     }
@@ -193,26 +211,40 @@ fn a_seed_tells_the_same_story() {
         let rules = rules(5, 2, 2, algorithm);
         for seed in 0..50 {
             let mut game = Game::new(rules);
-            let first = (game.tell(Plot::drawn(&rules, seed)), game.play(Plot::drawn(&rules, seed)));
-            assert_eq!(first, (game.tell(Plot::drawn(&rules, seed)), game.play(Plot::drawn(&rules, seed))));
+            let first =
+                (game.tell(Plot::drawn(&rules, seed)), game.play(Plot::drawn(&rules, seed)));
+            assert_eq!(
+                first,
+                (game.tell(Plot::drawn(&rules, seed)), game.play(Plot::drawn(&rules, seed)))
+            );
             let (story, outcome) = first;
-            assert_eq!(story.ends_with("IC1 and IC2 hold\n"), outcome.agrees() && outcome.obeys(), "{story}");
+            assert_eq!(
+                story.ends_with("IC1 and IC2 hold\n"),
+                outcome.agrees() && outcome.obeys(),
+                "{story}"
+            );
         }
     }
 }
 
-/// Impossible numbers are refused with the allowed ones; and a space that is too large to count reports its
-/// size.
+/// Impossible numbers are refused with the allowed ones; and a space that is too large to count
+/// reports its size.
 #[test]
 fn impossible_numbers_are_refused() {
     let refused = |generals, traitors, rounds| {
-        Rules::new(generals, traitors, rounds, Algorithm::Oral).map_err(|error| error.to_string()).err()
+        Rules::new(generals, traitors, rounds, Algorithm::Oral)
+            .map_err(|error| error.to_string())
+            .err()
     };
     assert_eq!(refused(1, 0, 0).as_deref(), Some("generals 1: 2 to 10 are possible"));
     assert!(
-        refused(4, 4, 0).is_some_and(|error| error.starts_with("traitors 4: 0 to 3 are possible among 4"))
+        refused(4, 4, 0)
+            .is_some_and(|error| error.starts_with("traitors 4: 0 to 3 are possible among 4"))
     );
-    assert!(refused(4, 1, 3).is_some_and(|error| error.starts_with("rounds 3: 0 to 2 are possible among 4")));
+    assert!(
+        refused(4, 1, 3)
+            .is_some_and(|error| error.starts_with("rounds 3: 0 to 2 are possible among 4"))
+    );
     let space = Space::new(&rules(10, 3, 3, Algorithm::Oral));
     assert_eq!(space.count(), None);
     assert!(space.bits() > 400.0, "{}", space.bits());

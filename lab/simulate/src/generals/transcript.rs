@@ -14,7 +14,8 @@ pub struct Message {
     pub to: General,
     /// The order that it contains.
     pub order: Order,
-    /// Whether a lieutenant passes on the opposite of what he heard. Signatures make that impossible.
+    /// Whether a lieutenant passes on the opposite of what he heard. Signatures make that
+    /// impossible.
     pub is_lie: bool,
 }
 

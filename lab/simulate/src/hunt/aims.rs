@@ -25,10 +25,13 @@ const SOME_FAULTS: Condition = Condition("at least 4 faults", |plan| plan.planne
 const MANY_FAULTS: Condition = Condition("at least 8 faults", |plan| plan.planned.len() >= 8);
 const DENSE_FAULTS: Condition = Condition("at least 16 faults", |plan| plan.planned.len() >= 16);
 /// Its beats take much of the CPU time of a run.
-const NO_DETECTOR: Condition = Condition("no failure detector", |plan| plan.detection == Detection::Off);
-const DETECTOR: Condition = Condition("a failure detector", |plan| plan.detection != Detection::Off);
+const NO_DETECTOR: Condition =
+    Condition("no failure detector", |plan| plan.detection == Detection::Off);
+const DETECTOR: Condition =
+    Condition("a failure detector", |plan| plan.detection != Detection::Off);
 const SLOW_SYNCS: Condition = Condition("slow syncs", |plan| plan.disk.1.as_micros() > 4000);
-const FREQUENT_SNAPSHOTS: Condition = Condition("frequent snapshots", |plan| plan.snapshot_every <= 6);
+const FREQUENT_SNAPSHOTS: Condition =
+    Condition("frequent snapshots", |plan| plan.snapshot_every <= 6);
 const WATCHERS: Condition = Condition("watchers", |plan| plan.watchers > 0);
 // The numbers of the store's request mixes.
 const QUOTAS: Condition = Condition("quotas", |plan| plan.workload == 1);
@@ -41,10 +44,12 @@ const DIRECT_CHANGES: Condition =
     Condition("changes at the protocol", |plan| plan.changes == Changes::Direct);
 const REQUESTED_CHANGES: Condition =
     Condition("changes by request", |plan| plan.changes == Changes::Requested);
-const SMALL_QUEUE: Condition = Condition("a small disk queue", |plan| plan.unsynced_bytes_max < 1 << 20);
+const SMALL_QUEUE: Condition =
+    Condition("a small disk queue", |plan| plan.unsynced_bytes_max < 1 << 20);
 const NO_PREFERENCE: Condition = Condition("no preferred leader", |plan| plan.preferred.is_empty());
 const LONG_TIMEOUT: Condition = Condition("a long timeout", |plan| plan.election.as_millis() > 900);
-const SHORT_TIMEOUT: Condition = Condition("a short timeout", |plan| plan.election.as_millis() < 700);
+const SHORT_TIMEOUT: Condition =
+    Condition("a short timeout", |plan| plan.election.as_millis() < 700);
 const AUTOMATIC: Condition = Condition("automatic replacement", |plan| plan.is_automatic);
 const LIARS: Condition = Condition("liars", |plan| !plan.liars.is_empty());
 
@@ -144,7 +149,10 @@ const AIMS: &[Aim] = &[
     Aim {
         flags: "--faults kill,snapshots --nodes 3 --seconds 5",
         conditions: &[SOME_FAULTS, NO_DETECTOR, QUOTAS, BUSY],
-        mutants: &[("store", "snapshot-forgets-quotas quota-ignores-history quota-skips-transactions")],
+        mutants: &[(
+            "store",
+            "snapshot-forgets-quotas quota-ignores-history quota-skips-transactions",
+        )],
     },
     Aim {
         flags: "--faults members,kill,blackout,snapshots --nodes 5 --seconds 5",
@@ -240,7 +248,10 @@ const AIMS: &[Aim] = &[
             ("raft", "read-too-early"),
             ("log", "log-confirms-unsynced log-forgets-folder"),
             ("replica", "promises-early opens-at-once"),
-            ("multipaxos", "forgets-promise promise-before-disk ballot-before-disk ack-before-disk"),
+            (
+                "multipaxos",
+                "forgets-promise promise-before-disk ballot-before-disk ack-before-disk",
+            ),
             ("multipaxos", "leaves-gaps read-too-early promise-leaves-out"),
             ("primary-backup", "promise-before-disk view-before-disk leads-after-restart"),
             ("primary-backup", "ack-before-backup read-too-early ignores-accepted ack-before-disk"),
@@ -276,7 +287,10 @@ const AIMS: &[Aim] = &[
     Aim {
         flags: "--faults revert --nodes 3 --seconds 1",
         conditions: &[NO_DETECTOR],
-        mutants: &[("node", "replies-by-number-alone ignores-exchange-counts ignores-forgotten-promises")],
+        mutants: &[(
+            "node",
+            "replies-by-number-alone ignores-exchange-counts ignores-forgotten-promises",
+        )],
     },
     Aim {
         flags: "--faults rollback --nodes 3 --seconds 5",
@@ -291,7 +305,10 @@ const AIMS: &[Aim] = &[
     Aim {
         flags: "--faults rot --nodes 3 --seconds 3",
         conditions: &[MANY_FAULTS, NO_DETECTOR],
-        mutants: &[("log", "log-damage-is-torn log-checks-no-sums"), ("node", "rollback-forgets-disk")],
+        mutants: &[
+            ("log", "log-damage-is-torn log-checks-no-sums"),
+            ("node", "rollback-forgets-disk"),
+        ],
     },
     Aim {
         flags: "--faults slow-disk --nodes 3 --seconds 1",

@@ -1,8 +1,8 @@
 //! The scripted mutants that cannot break safety, each with the reason.
 //!
-//! No property fails in a script with one of these mutants, so a changed trace counts as finding it. Every other mutant
-//! must violate a property. Add a mutant here only with an argument that holds for every schedule. That no
-//! counter-example was found is not such an argument.
+//! No property fails in a script with one of these mutants, so a changed trace counts as finding
+//! it. Every other mutant must violate a property. Add a mutant here only with an argument that
+//! holds for every schedule. That no counter-example was found is not such an argument.
 
 use synod_sim::mutants::Mutant;
 

@@ -54,9 +54,15 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("replica", "repair-copies-by-index") => scenario!(repair::damaged_entry_was_replaced),
         ("replica", "repair-trusts-one-peer") => scenario!(repair::lost_log_beside_lagging_peer),
         ("log", "salvage-ignores-lost-end") => scenario!(repair::lost_log_beside_lagging_peer),
-        ("replica", "repair-takes-shortest-log") => scenario!(repair::lost_log_between_unequal_peers),
-        ("replica", "repair-drops-on-any-word") => scenario!(repair::damaged_entry_beside_lagging_peer),
-        ("primary-backup", "repair-awaits-writes") => scenario!(repair::damaged_state_of_lost_history),
+        ("replica", "repair-takes-shortest-log") => {
+            scenario!(repair::lost_log_between_unequal_peers)
+        }
+        ("replica", "repair-drops-on-any-word") => {
+            scenario!(repair::damaged_entry_beside_lagging_peer)
+        }
+        ("primary-backup", "repair-awaits-writes") => {
+            scenario!(repair::damaged_state_of_lost_history)
+        }
         ("node", "refusals-multiply-retries") => scenario!(leases::duplicated_refusals),
         ("node", "renews-before-applying") => scenario!(leases::renewal_of_inherited_grant),
         ("store", "lease-renews-when-over") => scenario!(leases::renewal_during_revocation),
@@ -100,7 +106,9 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("multipaxos", "no-barrier") => script!("multipaxos", "unprepared-voters"),
         ("multipaxos", "read-across-ballots") => golden!("multipaxos", "multipaxos/lease-read"),
         ("multipaxos", "lease-by-old-clock") => golden!("multipaxos", "multipaxos/lease-read"),
-        ("multipaxos", "lease-survives-transfer") => golden!("multipaxos", "multipaxos/lease-transfer"),
+        ("multipaxos", "lease-survives-transfer") => {
+            golden!("multipaxos", "multipaxos/lease-transfer")
+        }
         ("multipaxos", "silent-to-old-ballots") => golden!("multipaxos", "multipaxos/promise-kept"),
         ("multipaxos", "forgets-snapshot-need") => script!("multipaxos", "awaited-snapshot"),
         ("multipaxos", "promises-despite-lease") => script!("multipaxos", "promises-despite-lease"),
@@ -126,10 +134,16 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("primary-backup", "read-unfenced") => script!("primary-backup", "paused-primary"),
         ("primary-backup", "read-awaits-lost-entries") => script!("primary-backup", "lost-read"),
         ("primary-backup", "acks-old-views") => script!("primary-backup", "old-view"),
-        ("primary-backup", "confirms-replaced-primary") => script!("primary-backup", "replaced-primary"),
+        ("primary-backup", "confirms-replaced-primary") => {
+            script!("primary-backup", "replaced-primary")
+        }
         ("primary-backup", "unheard-outbids") => script!("primary-backup", "unheard"),
-        ("primary-backup", "primary-succeeds-itself") => script!("primary-backup", "failed-primary"),
-        ("primary-backup", "reinstates-for-ever") => script!("primary-backup", "unreachable-primary"),
+        ("primary-backup", "primary-succeeds-itself") => {
+            script!("primary-backup", "failed-primary")
+        }
+        ("primary-backup", "reinstates-for-ever") => {
+            script!("primary-backup", "unreachable-primary")
+        }
         ("primary-backup", "full-backup-takes-one") => script!("primary-backup", "full-backup"),
         ("primary-backup", "ignores-older-snapshot") => script!("primary-backup", "older-snapshot"),
         ("primary-backup", "promises-under-lease") => script!("primary-backup", "leased-backup"),

@@ -1,8 +1,10 @@
-//! Mutation testing of the simulator: each mutant is our own code with one rule left out, and must be found.
+//! Mutation testing of the simulator: each mutant is our own code with one rule left out, and must
+//! be found.
 //!
-//! A seed stops reaching its bug whenever the code changes, so none is pinned. A mutant counts as found when several
-//! seeds or one script violate a property with it. The same runs must pass without the mutant. A script whose trace
-//! merely changes counts only for a mutant that cannot break safety.
+//! A seed stops reaching its bug whenever the code changes, so none is pinned. A mutant counts as
+//! found when several seeds or one script violate a property with it. The same runs must pass
+//! without the mutant. A script whose trace merely changes counts only for a mutant that cannot
+//! break safety.
 //!
 //! | file | contents |
 //! |---|---|
@@ -98,7 +100,8 @@ pub fn is_scripted(mutant: Mutant) -> bool {
 }
 
 impl Hunt {
-    /// A hunt with at most so many runs for each mutant. Runs that are not aimed have faults for so many seconds.
+    /// A hunt with at most so many runs for each mutant. Runs that are not aimed have faults for so
+    /// many seconds.
     #[must_use]
     pub fn new(runs: u64, seconds: u64) -> Hunt {
         Hunt { runs, seconds, passed: Mutex::default() }
@@ -108,15 +111,20 @@ impl Hunt {
     ///
     /// # Errors
     /// If a run or a script fails without the mutant.
-    pub fn find(&self, simulator: &'static dyn Simulator, mutant: Mutant) -> anyhow::Result<Finding> {
+    pub fn find(
+        &self,
+        simulator: &'static dyn Simulator,
+        mutant: Mutant,
+    ) -> anyhow::Result<Finding> {
         let (method, evidence) = match methods::of(mutant) {
             Method::Random => {
                 let search = Search::new(simulator, &format!("--seconds {}", self.seconds), &[])?;
                 ("random runs".to_owned(), self.search(&search, mutant))
             }
             Method::Aimed(Aim { flags, conditions, .. }) => {
-                let words =
-                    conditions.iter().fold(format!("runs with `{flags}`"), |text, it| text + ", " + it.0);
+                let words = conditions
+                    .iter()
+                    .fold(format!("runs with `{flags}`"), |text, it| text + ", " + it.0);
                 (words, self.search(&Search::new(simulator, flags, conditions)?, mutant))
             }
             Method::Scenario { module, name, run } => {
@@ -124,7 +132,10 @@ impl Hunt {
                     let _active = ActiveMutant::<StoreSubject>::new(mutant);
                     catch_unwind(|| run(seed, mutant)).unwrap_or(Err("no panic"))
                 });
-                (format!("scenario [`{name}`](../../../lab/simulate/src/scenarios/{module}.rs)"), evidence)
+                (
+                    format!("scenario [`{name}`](../../../lab/simulate/src/scenarios/{module}.rs)"),
+                    evidence,
+                )
             }
             Method::Script(script) => (script.link(), script.judge(mutant)),
         };
@@ -133,7 +144,9 @@ impl Hunt {
     }
 
     fn search(&self, search: &Search, mutant: Mutant) -> anyhow::Result<Evidence> {
-        self.sample(&search.command, search.seeds(), mutant, |seed, mutant| search.run(seed, mutant))
+        self.sample(&search.command, search.seeds(), mutant, |seed, mutant| {
+            search.run(seed, mutant)
+        })
     }
 
     /// Runs seeds until enough of them have failed.
@@ -152,7 +165,9 @@ impl Hunt {
             let control = (name.to_owned(), seed);
             if !passed().contains(&control) {
                 if let Err(property) = run(seed, None) {
-                    anyhow::bail!("seed {seed} of `{name}` violates \"{property}\" without the mutant");
+                    anyhow::bail!(
+                        "seed {seed} of `{name}` violates \"{property}\" without the mutant"
+                    );
                 }
                 passed().insert(control);
             }

@@ -1,4 +1,5 @@
-//! The results of a hunt as a page of the manual. It has no timings, so the same code always writes the same page.
+//! The results of a hunt as a page of the manual. It has no timings, so the same code always writes
+//! the same page.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
@@ -13,7 +14,8 @@ impl Hunt {
     pub fn page(&self, protocol: &str, findings: &[Finding]) -> String {
         let all = findings.len();
         let found = findings.iter().filter(|finding| finding.is_found()).count();
-        let reasons: Vec<String> = findings.iter().filter_map(Finding::reason_for_changed_trace).collect();
+        let reasons: Vec<String> =
+            findings.iter().filter_map(Finding::reason_for_changed_trace).collect();
         let changed = reasons.len();
         let violating = found - changed;
         let Hunt { runs, seconds, .. } = self;
@@ -30,7 +32,12 @@ impl Hunt {
         );
         for finding in findings {
             let Mutant { part, name, story } = finding.mutant;
-            let _ = writeln!(page, "| {part} | {name} | {} | {} | {finding} |", story.trim(), finding.method);
+            let _ = writeln!(
+                page,
+                "| {part} | {name} | {} | {} | {finding} |",
+                story.trim(),
+                finding.method
+            );
         }
         if !reasons.is_empty() {
             page.push_str(
@@ -60,11 +67,14 @@ impl fmt::Display for Finding {
         match &self.evidence {
             Evidence::Seeds { hits, runs } if self.is_found() => {
                 let seeds: Vec<String> = hits.iter().map(|(seed, _)| seed.to_string()).collect();
-                let properties: BTreeSet<String> = hits.iter().map(|(_, it)| format!("*{it}*")).collect();
+                let properties: BTreeSet<String> =
+                    hits.iter().map(|(_, it)| format!("*{it}*")).collect();
                 let properties = Vec::from_iter(properties).join(", ");
                 write!(f, "violates {properties}: seeds {} in {runs} runs", seeds.join(", "))
             }
-            Evidence::Seeds { hits, runs } => write!(f, "**survives**: {} of {runs} runs fail", hits.len()),
+            Evidence::Seeds { hits, runs } => {
+                write!(f, "**survives**: {} of {runs} runs fail", hits.len())
+            }
             Evidence::Violation(property) => write!(f, "violates *{property}*"),
             Evidence::ChangedTrace if self.is_found() => {
                 f.write_str("changes the trace; cannot break safety")

@@ -1,4 +1,5 @@
-//! Scripts that control every message: the protocols' golden traces, and those in `scripts/`, which only mutants need.
+//! Scripts that control every message: the protocols' golden traces, and those in `scripts/`, which
+//! only mutants need.
 
 use std::panic::catch_unwind;
 
@@ -26,7 +27,8 @@ impl Script {
     /// Replays it without and with the mutant.
     pub(super) fn judge(&self, mutant: Mutant) -> anyhow::Result<Evidence> {
         let (path, protocol) = (self.path, self.protocol);
-        let (effects, _) = replay(protocol, self.text).map_err(|error| anyhow::anyhow!("{path}:{error}"))?;
+        let (effects, _) =
+            replay(protocol, self.text).map_err(|error| anyhow::anyhow!("{path}:{error}"))?;
         anyhow::ensure!(
             effects == self.text,
             "the effects differ without the mutant; see `synod simulate script --protocol {protocol} {path}`"
@@ -38,8 +40,9 @@ impl Script {
             false => format!("{line}\n"),
         };
         let text: String = self.text.lines().map(mutate).collect();
-        let _active =
-            ActiveMutant::<StoreSubject>::new(Some(mutant.name).filter(|_| mutant.part != protocol));
+        let _active = ActiveMutant::<StoreSubject>::new(
+            Some(mutant.name).filter(|_| mutant.part != protocol),
+        );
         Ok(match catch_unwind(|| replay(protocol, &text)) {
             Ok(Ok((effects, _))) if effects == text => Evidence::SameTrace,
             Ok(Ok(_)) => Evidence::ChangedTrace,

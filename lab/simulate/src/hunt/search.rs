@@ -1,6 +1,7 @@
 //! Random runs, aimed at a mutant by their options and by skipping the seeds that cannot show it.
 //!
-//! Drawing a plan costs almost nothing, and no plan is edited, so `synod simulate --seed N` repeats every run.
+//! Drawing a plan costs almost nothing, and no plan is edited, so `synod simulate --seed N` repeats
+//! every run.
 
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
@@ -38,20 +39,26 @@ impl Search {
         Ok(Search { command, simulator, options, conditions })
     }
 
-    /// The seeds that draw every named fault, or any if none is named, and that meet the conditions.
+    /// The seeds that draw every named fault, or any if none is named, and that meet the
+    /// conditions.
     pub(super) fn seeds(&self) -> impl Iterator<Item = u64> {
         let has_faults = |plan: &Plan| match self.options.faults == FaultSet::all() {
             true => plan.faults != FaultSet::NONE,
             false => plan.faults == self.options.faults,
         };
-        let suits = move |plan: Plan| has_faults(&plan) && self.conditions.iter().all(|it| it.1(&plan));
-        (1..=LAST_SEED).filter(move |seed| self.simulator.draw(*seed, &self.options).is_ok_and(suits))
+        let suits =
+            move |plan: Plan| has_faults(&plan) && self.conditions.iter().all(|it| it.1(&plan));
+        (1..=LAST_SEED)
+            .filter(move |seed| self.simulator.draw(*seed, &self.options).is_ok_and(suits))
     }
 
     pub(super) fn run(&self, seed: u64, mutant: Option<&str>) -> Verdict {
         let mut options = self.options.clone();
         options.options.extend(mutant.map(|name| ("mutant".to_owned(), name.to_owned())));
         let outcome = self.simulator.run(seed, &options, Recorder::default());
-        outcome.expect("the protocol has the mutant").violation.map_or(Ok(()), |it| Err(it.property))
+        outcome
+            .expect("the protocol has the mutant")
+            .violation
+            .map_or(Ok(()), |it| Err(it.property))
     }
 }

@@ -18,7 +18,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 /// When the cluster has settled, and the scenario begins.
 pub(super) const START: Duration = Duration::from_secs(6);
 
-/// Three members (four under PBFT) without faults, whose packets and syncs take about a millisecond.
+/// Three members (four under PBFT) without faults, whose packets and syncs take about a
+/// millisecond.
 pub(super) fn plan(
     simulator: &dyn Simulator,
     seed: u64,

@@ -16,13 +16,15 @@ fn reply(world: &mut World) -> Option<Ended> {
     world.listen(world.now() + TIMEOUT * 10).map(|(_, record)| record.ended)
 }
 
-/// Lets a renewal get as far as the seed says: its read barrier, the leader, or the leader's notice.
+/// Lets a renewal get as far as the seed says: its read barrier, the leader, or the leader's
+/// notice.
 fn begin_renewal(world: &mut World, at: NodeId, seed: u64) {
     ask(world, at, RENEWAL);
     world.run_for(Rng::new(seed).span(MILLISECOND * 2, MILLISECOND * 7));
 }
 
-/// The leader restarts during a follower's renewal, and refuses it until the next election. Packets are duplicated.
+/// The leader restarts during a follower's renewal, and refuses it until the next election. Packets
+/// are duplicated.
 pub(crate) fn duplicated_refusals(seed: u64, mutant: Option<&str>) -> Verdict {
     /// Far more than a tenth of a timeout takes with one retry at a time.
     const EVENTS: u64 = 1000;
@@ -41,7 +43,8 @@ pub(crate) fn duplicated_refusals(seed: u64, mutant: Option<&str>) -> Verdict {
     conclude(world)
 }
 
-/// The leader fails during the first renewal of a lease. Its successor may not know that the grant is committed.
+/// The leader fails during the first renewal of a lease. Its successor may not know that the grant
+/// is committed.
 pub(crate) fn renewal_of_inherited_grant(seed: u64, mutant: Option<&str>) -> Verdict {
     let mut plan = plan(RAFT, seed, mutant, &[]);
     plan.disk = (MILLISECOND * 30, MILLISECOND * 40);

@@ -1,4 +1,5 @@
-//! Scenarios of a log by itself. In a cluster, the outline and the file `applied` hide most of such damage.
+//! Scenarios of a log by itself. In a cluster, the outline and the file `applied` hide most of such
+//! damage.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ pub(crate) fn lost_sector(seed: u64, _: Option<&str>) -> Verdict {
 /// The sector with the mark lands in the last batch.
 pub(crate) fn misplaced_mark(seed: u64, _: Option<&str>) -> Verdict {
     damage_last_batch(seed, SEGMENT_BYTES / 2, |segment, sector| {
-        let last = segment.iter().rposition(|byte| *byte != 0).unwrap_or(0) / SECTOR_BYTES * SECTOR_BYTES;
+        let last =
+            segment.iter().rposition(|byte| *byte != 0).unwrap_or(0) / SECTOR_BYTES * SECTOR_BYTES;
         segment.copy_within(last..last + SECTOR_BYTES, sector);
         segment[last..].fill(0);
     })
@@ -55,7 +57,8 @@ fn open(disk: &SimDisk) -> Result<(Log, Recovery), LogError> {
     Log::open(Arc::new(disk.clone()), IDENTITY, options)
 }
 
-/// Writes a batch and its mark, and damages the batch's last sector. The log must not drop the batch silently.
+/// Writes a batch and its mark, and damages the batch's last sector. The log must not drop the
+/// batch silently.
 fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize)) -> Verdict {
     let disk = SimDisk::new(seed);
     let (mut log, _) = open(&disk).expect(HEALTHY);
@@ -65,7 +68,9 @@ fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize
     disk.process_ended();
     for (file, batches) in synod_wal::batches_on(&disk, IDENTITY).expect(HEALTHY) {
         if let Some(batch) = batches.iter().find(|batch| !batch.records.is_empty()) {
-            disk.edit(&file, |segment| damage(segment, (batch.range.end - 1) / SECTOR_BYTES * SECTOR_BYTES));
+            disk.edit(&file, |segment| {
+                damage(segment, (batch.range.end - 1) / SECTOR_BYTES * SECTOR_BYTES)
+            });
             break;
         }
     }

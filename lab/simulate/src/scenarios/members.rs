@@ -8,7 +8,9 @@ use synod_store_sim::protocols::{Plan, RAFT, World};
 use synod_wal::sim_disk::{Damage, Loss};
 
 use super::Verdict;
-use super::cluster::{MILLISECOND, START, TIMEOUT, conclude, plan, schedule, start, verdict, write};
+use super::cluster::{
+    MILLISECOND, START, TIMEOUT, conclude, plan, schedule, start, verdict, write,
+};
 
 /// Plans the request to add a fourth voter, one timeout after the beginning.
 fn plan_addition(seed: u64, mutant: Option<&str>, options: &[(&str, &str)]) -> Plan {
@@ -36,7 +38,8 @@ pub(crate) fn unknown_leader(seed: u64, mutant: Option<&str>) -> Verdict {
 /// All disks hang in the middle of an addition, until its request has timed out.
 pub(crate) fn addition_times_out(seed: u64, mutant: Option<&str>) -> Verdict {
     let mut plan = plan_addition(seed, mutant, &[("disk_stuck_after", "60s")]);
-    let (after, lasts) = (TIMEOUT + Rng::new(seed).span(MILLISECOND, MILLISECOND * 8), plan.patience * 2);
+    let (after, lasts) =
+        (TIMEOUT + Rng::new(seed).span(MILLISECOND, MILLISECOND * 8), plan.patience * 2);
     for target in [1, 2, 3].map(NodeId).map(Target::Node) {
         schedule(&mut plan, after, FaultKind::StuckDisk, Fault::StuckDisk { target, lasts });
     }
@@ -73,7 +76,8 @@ fn start_without(seed: u64, plan: Plan, late: NodeId) -> World {
 /// A founder of an older release comes too late, is barred, and then loses its disk.
 pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> Verdict {
     let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
-    (plan.changes, plan.is_automatic, plan.detection) = (Changes::Requested, true, Detection::Fixed);
+    (plan.changes, plan.is_automatic, plan.detection) =
+        (Changes::Requested, true, Detection::Fixed);
     (plan.older, plan.victims) = (vec![late], vec![late]);
     let wipe = Fault::Harm { target: Target::Node(late), damage: Damage::Wiped, down: TIMEOUT };
     schedule(&mut plan, TIMEOUT * 2, FaultKind::Wipe, wipe);
@@ -90,10 +94,15 @@ pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> Verd
     world.run_for(TIMEOUT * 3);
     let before = world.decided();
     world.run_for(TIMEOUT * 2);
-    if world.decided() > before { Err("a new command waits for all members") } else { verdict(&world) }
+    if world.decided() > before {
+        Err("a new command waits for all members")
+    } else {
+        verdict(&world)
+    }
 }
 
-/// A founder starts without its volume while it is cut off, and meets its peers only after a blackout.
+/// A founder starts without its volume while it is cut off, and meets its peers only after a
+/// blackout.
 pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> Verdict {
     let (mut plan, stray) = (plan(RAFT, seed, mutant, &[]), NodeId(1));
     let unmount = Fault::Accident { target: Target::Node(stray), lasts: TIMEOUT * 30, draw: 0 };

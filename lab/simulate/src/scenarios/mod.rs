@@ -1,7 +1,7 @@
 //! Scenarios: fixed sequences of faults that few random runs reach.
 //!
-//! Each takes a seed, which varies the timing, and the name of a mutant. The simulator's oracles judge the run, and some
-//! scenarios check a property of their own.
+//! Each takes a seed, which varies the timing, and the name of a mutant. The simulator's oracles
+//! judge the run, and some scenarios check a property of their own.
 
 mod cluster;
 pub(crate) mod leases;

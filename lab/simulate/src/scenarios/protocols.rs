@@ -1,4 +1,5 @@
-//! Scenarios of single protocols that a script cannot express: load, slow links, and the lies that a seed draws.
+//! Scenarios of single protocols that a script cannot express: load, slow links, and the lies that
+//! a seed draws.
 
 use synod_core::{NodeId, Rng};
 use synod_sim::faults::{Fault, FaultKind, Target};
@@ -14,7 +15,8 @@ const LIAR: NodeId = NodeId(4);
 
 /// A packet takes many times as long as the replicas of Paxos wait for an open slot.
 pub(crate) fn slow_rounds(seed: u64, mutant: Option<&str>) -> Verdict {
-    let options = [("retry", "20ms"), ("patience", "20ms"), ("gossip", "1s"), ("backoff_max", "10s")];
+    let options =
+        [("retry", "20ms"), ("patience", "20ms"), ("gossip", "1s"), ("backoff_max", "10s")];
     let mut plan = plan(PAXOS, seed, mutant, &options);
     plan.rates.delay_min = MILLISECOND * 300;
     let (mut world, [proposer, ..]) = start(PAXOS, seed, plan);
@@ -28,10 +30,15 @@ pub(crate) fn slow_rounds(seed: u64, mutant: Option<&str>) -> Verdict {
     Err("slow links are not dead")
 }
 
-/// A busy causal replica merges a peer's snapshot, and restarts soon after it has adopted the result.
+/// A busy causal replica merges a peer's snapshot, and restarts soon after it has adopted the
+/// result.
 pub(crate) fn merge_under_load(seed: u64, mutant: Option<&str>) -> Verdict {
-    let options =
-        [("gossip", "50ms"), ("resend", "100ms"), ("retain_bytes_max", "1"), ("inflight_max", "64")];
+    let options = [
+        ("gossip", "50ms"),
+        ("resend", "100ms"),
+        ("retain_bytes_max", "1"),
+        ("inflight_max", "64"),
+    ];
     let mut plan = plan(CAUSAL, seed, mutant, &options);
     (plan.nodes, plan.snapshot_every, plan.disk) = (2, 1, (MILLISECOND * 30, MILLISECOND * 40));
     let (mut world, [busy, peer, _]) = start(CAUSAL, seed, plan);
@@ -60,7 +67,12 @@ pub(crate) fn lies_in_view_change(seed: u64, mutant: Option<&str>) -> Verdict {
     let lagging = primary_of(view + 2);
     plan.liars = vec![primary_of(view)];
     for next in 1..=view {
-        schedule(&mut plan, TIMEOUT * next as u32, FaultKind::Transfer, Fault::Transfer { draw: next });
+        schedule(
+            &mut plan,
+            TIMEOUT * next as u32,
+            FaultKind::Transfer,
+            Fault::Transfer { draw: next },
+        );
     }
     let (mut world, _) = start(PBFT, seed, plan);
     world.run_for(TIMEOUT * view as u32 - MILLISECOND * 50);
@@ -92,10 +104,15 @@ pub(crate) fn forged_requests(seed: u64, mutant: Option<&str>) -> Verdict {
     conclude(world)
 }
 
-/// On slow links a liar's false state arrives when the members have a snapshot at its index. Then they restart.
+/// On slow links a liar's false state arrives when the members have a snapshot at its index. Then
+/// they restart.
 pub(crate) fn false_snapshot(seed: u64, mutant: Option<&str>) -> Verdict {
-    let mut plan =
-        plan(PBFT, seed, mutant, &[("snapshot_every", "1"), ("heartbeat", "50ms"), ("view_timeout", "2s")]);
+    let mut plan = plan(
+        PBFT,
+        seed,
+        mutant,
+        &[("snapshot_every", "1"), ("heartbeat", "50ms"), ("view_timeout", "2s")],
+    );
     (plan.liars, plan.rates.delay_min) = (vec![LIAR], TIMEOUT / 4);
     let (mut world, honest) = start(PBFT, seed, plan);
     for _ in 0..5 {
@@ -107,7 +124,8 @@ pub(crate) fn false_snapshot(seed: u64, mutant: Option<&str>) -> Verdict {
     verdict(&world)
 }
 
-/// A member is killed right after it has restored a peer's snapshot, and starts again without any peer.
+/// A member is killed right after it has restored a peer's snapshot, and starts again without any
+/// peer.
 pub(crate) fn kill_after_restore(seed: u64, mutant: Option<&str>) -> Verdict {
     let options = [("snapshot_every", "10"), ("log_bytes_max", "200")];
     let (mut world, others) = start(PBFT, seed, plan(PBFT, seed, mutant, &options));
@@ -125,7 +143,8 @@ pub(crate) fn kill_after_restore(seed: u64, mutant: Option<&str>) -> Verdict {
     conclude(world)
 }
 
-/// The next primary is gone, and the last write of another member hangs for long before its disk recovers.
+/// The next primary is gone, and the last write of another member hangs for long before its disk
+/// recovers.
 pub(crate) fn election_after_hang(seed: u64, mutant: Option<&str>) -> Verdict {
     let mut plan = plan(PBFT, seed, mutant, &[]);
     plan.detection = Detection::Fixed;
@@ -139,7 +158,8 @@ pub(crate) fn election_after_hang(seed: u64, mutant: Option<&str>) -> Verdict {
     verdict(&world).and(if world.leader() == Some(third) { Ok(()) } else { Err("termination") })
 }
 
-/// The primary of PBFT is gone. One member asks for the next view before the other two have heard that it suspects the primary.
+/// The primary of PBFT is gone. One member asks for the next view before the other two have heard
+/// that it suspects the primary.
 pub(crate) fn early_view_change(seed: u64, mutant: Option<&str>) -> Verdict {
     let mut plan = plan(PBFT, seed, mutant, &[]);
     plan.detection = Detection::Fixed;

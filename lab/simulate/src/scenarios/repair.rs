@@ -9,7 +9,10 @@ use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, start, write};
 /// Cuts off the files with this prefix within their headers.
 fn truncate(world: &World, id: NodeId, prefix: &str) {
     let disk = world.disk(id);
-    disk.names().iter().filter(|name| name.starts_with(prefix)).for_each(|name| disk.truncate(name, 20));
+    disk.names()
+        .iter()
+        .filter(|name| name.starts_with(prefix))
+        .for_each(|name| disk.truncate(name, 20));
 }
 
 /// Stops a member for a moment, and damages the last entry of its log.
@@ -20,14 +23,16 @@ fn damage_last_entry(world: &mut World, id: NodeId) {
     }
 }
 
-/// A follower's entry is damaged, and it reaches only an old leader, which has another one at that index.
+/// A follower's entry is damaged, and it reaches only an old leader, which has another one at that
+/// index.
 pub(crate) fn damaged_entry_was_replaced(seed: u64, mutant: Option<&str>) -> Verdict {
     let (mut world, [old, second, third]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
     world.part(old, second);
     world.part(old, third);
     write(&mut world, old, 2);
     world.run_for(TIMEOUT * 5);
-    let (leader, follower) = if world.leader() == Some(second) { (second, third) } else { (third, second) };
+    let (leader, follower) =
+        if world.leader() == Some(second) { (second, third) } else { (third, second) };
     write(&mut world, leader, 1);
     world.run_for(TIMEOUT * 2);
     damage_last_entry(&mut world, follower);
@@ -37,7 +42,8 @@ pub(crate) fn damaged_entry_was_replaced(seed: u64, mutant: Option<&str>) -> Ver
     conclude(world)
 }
 
-/// The leader commits an entry with one follower, and is isolated before it can report that. Returns both.
+/// The leader commits an entry with one follower, and is isolated before it can report that.
+/// Returns both.
 fn commit_on_two(seed: u64, mutant: Option<&str>) -> (World, [NodeId; 2]) {
     let (mut world, [leader, follower, lagging]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
     world.part(leader, lagging);
@@ -76,9 +82,11 @@ pub(crate) fn lost_log_between_unequal_peers(seed: u64, mutant: Option<&str>) ->
     conclude(world)
 }
 
-/// An asynchronous primary saves writes in a snapshot that no backup gets. After the takeover that snapshot is damaged.
+/// An asynchronous primary saves writes in a snapshot that no backup gets. After the takeover that
+/// snapshot is damaged.
 pub(crate) fn damaged_state_of_lost_history(seed: u64, mutant: Option<&str>) -> Verdict {
-    let mut plan = plan(BACKUP, seed, mutant, &[("replication", "async"), ("backup_timeout", "1s")]);
+    let mut plan =
+        plan(BACKUP, seed, mutant, &[("replication", "async"), ("backup_timeout", "1s")]);
     plan.snapshot_every = 8;
     let (mut world, [old, second, third]) = start(BACKUP, seed, plan);
     world.part(old, second);

@@ -20,11 +20,17 @@ fn overwrite(world: &mut World, at: NodeId, values: Range<u64>) {
     }
 }
 
-/// A compaction removes damaged values during their repair, and a snapshot then replaces the log that had them.
+/// A compaction removes damaged values during their repair, and a snapshot then replaces the log
+/// that had them.
 pub(crate) fn compaction_during_repair(seed: u64, mutant: Option<&str>) -> Verdict {
     let mut plan = plan(RAFT, seed, mutant, &[]);
     plan.snapshot_every = 50;
-    schedule(&mut plan, TIMEOUT, FaultKind::ReadError, Fault::ReadError { draw: seed, down: TIMEOUT });
+    schedule(
+        &mut plan,
+        TIMEOUT,
+        FaultKind::ReadError,
+        Fault::ReadError { draw: seed, down: TIMEOUT },
+    );
     let (mut world, [leader, ..]) = start(RAFT, seed, plan);
     overwrite(&mut world, leader, 0..30);
     world.run_for(TIMEOUT + MILLISECOND * 60);
@@ -49,5 +55,9 @@ pub(crate) fn failing_seals(seed: u64, mutant: Option<&str>) -> Verdict {
     overwrite(&mut world, leader, 45..55);
     world.run_for(TIMEOUT / 10);
     // Each attempt proposes one empty command.
-    if world.decided() > before + 30 { Err("snapshots that free nothing are rare") } else { verdict(&world) }
+    if world.decided() > before + 30 {
+        Err("snapshots that free nothing are rare")
+    } else {
+        verdict(&world)
+    }
 }

@@ -8,7 +8,8 @@ use synod_store_sim::protocols::ALL;
 
 use crate::{run_options, seeds};
 
-/// Every accident happens, among crashes, partitions and growth, and none splits a cluster or stalls it.
+/// Every accident happens, among crashes, partitions and growth, and none splits a cluster or
+/// stalls it.
 #[test]
 fn a_cluster_keeps_one_history() {
     let accidents = "rollback,late-mount,clone,missed-restore,revert,volume-snapshots";
@@ -16,11 +17,15 @@ fn a_cluster_keeps_one_history() {
     let mut happened = BTreeSet::new();
     for simulator in ALL {
         let report = simulator.campaign(&mut (0..seeds(40)), &options, &mut |_, outcome| {
-            happened.extend(outcome.counts.faults.keys().copied().filter(|kind| kind.is_accident()));
+            happened
+                .extend(outcome.counts.faults.keys().copied().filter(|kind| kind.is_accident()));
             Proceed::Yes
         });
         let report = report.expect("it runs");
         assert!(report.failures.is_empty(), "{}", report.table());
     }
-    assert_eq!(happened, FaultKind::ALL.iter().copied().filter(|kind| kind.is_accident()).collect());
+    assert_eq!(
+        happened,
+        FaultKind::ALL.iter().copied().filter(|kind| kind.is_accident()).collect()
+    );
 }

@@ -1,5 +1,5 @@
-//! Causal broadcast with the production log and store: availability that no total order allows. (The sweeps of
-//! all protocols are in `sweeps.rs`.)
+//! Causal broadcast with the production log and store: availability that no total order allows.
+//! (The sweeps of all protocols are in `sweeps.rs`.)
 
 use std::time::Duration;
 
@@ -15,12 +15,16 @@ fn quiet_world(nodes: u64) -> World {
         nodes: Some(nodes),
         faults: FaultSet::NONE,
         safety: Duration::from_secs(600),
-        options: vec![("gossip".to_owned(), "50ms".to_owned()), ("resend".to_owned(), "100ms".to_owned())],
+        options: vec![
+            ("gossip".to_owned(), "50ms".to_owned()),
+            ("resend".to_owned(), "100ms".to_owned()),
+        ],
         ..RunOptions::default()
     };
     let mut plan = CAUSAL.draw(1, &wishes).expect("so many replicas are possible");
     plan.snapshot_every = 10;
-    plan.options.downcast_mut::<causal::Options>().expect("its own options").retain_bytes_max = 2_000;
+    plan.options.downcast_mut::<causal::Options>().expect("its own options").retain_bytes_max =
+        2_000;
     let mut world = CAUSAL.world(1, plan, Recorder::default());
     world.hush();
     world.run_for(Duration::from_secs(1));
@@ -39,9 +43,9 @@ fn everything_parted(world: &mut World, nodes: u64) {
     }
 }
 
-/// Five isolated replicas: each applies its writes within one write of its disk, for the whole partition. That
-/// is so long that all of them discard messages which the others lack; after it all have everything, by
-/// merging.
+/// Five isolated replicas: each applies its writes within one write of its disk, for the whole
+/// partition. That is so long that all of them discard messages which the others lack; after it all
+/// have everything, by merging.
 #[test]
 fn each_alone_in_a_partition_takes_writes() {
     let mut world = quiet_world(5);
@@ -52,7 +56,11 @@ fn each_alone_in_a_partition_takes_writes() {
         }
         world.run_for(Duration::from_millis(50));
         for id in 1..=5 {
-            assert_eq!(vector(&world, id), Vector::from_iter([(NodeId(id), round)]), "alone, n{id} goes on");
+            assert_eq!(
+                vector(&world, id),
+                Vector::from_iter([(NodeId(id), round)]),
+                "alone, n{id} goes on"
+            );
         }
     }
     assert_eq!(world.decided(), 300);
@@ -60,8 +68,8 @@ fn each_alone_in_a_partition_takes_writes() {
     world.run_for(Duration::from_secs(60));
     assert_eq!(world.violation(), None);
     let all = Vector::from_iter((1..=5).map(|id| (NodeId(id), 60)));
-    // If two replicas had snapshots of different states at one position, one of them moved on with an empty
-    // broadcast.
+    // If two replicas had snapshots of different states at one position, one of them moved on with
+    // an empty broadcast.
     let first = vector(&world, 1);
     assert!(first.dominates(&all), "n1 has everything: {first:?}");
     for id in 2..=5 {
@@ -71,8 +79,8 @@ fn each_alone_in_a_partition_takes_writes() {
     assert_eq!(contents, [contents[0]; 5], "all hold the same");
 }
 
-/// Two of three replicas are lost for good: the third continues, and none of its acknowledged writes is lost in
-/// a power failure.
+/// Two of three replicas are lost for good: the third continues, and none of its acknowledged
+/// writes is lost in a power failure.
 #[test]
 fn one_left_of_three_goes_on() {
     let mut world = quiet_world(3);

@@ -23,7 +23,8 @@ fn a_seed_repeats() {
     (1..=5).for_each(|seed| assert_eq!(run(seed), run(seed)));
 }
 
-/// With an interval of a second, a month costs less than $14, or $0.50 when idle; a restore lists only the last chain.
+/// With an interval of a second, a month costs less than $14, or $0.50 when idle; a restore lists
+/// only the last chain.
 #[test]
 fn requests_stay_within_their_budget() {
     for (rate, dollars) in [(0, 0.5), (2, 14.0)] {

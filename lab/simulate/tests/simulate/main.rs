@@ -26,5 +26,6 @@ fn run_options(faults: &str, seconds: u64) -> RunOptions {
 
 /// The number of seeds of a sweep: `SYNOD_SEEDS`, or else the usual one.
 fn seeds(usual: u64) -> u64 {
-    std::env::var("SYNOD_SEEDS").map_or(usual, |count| count.parse().expect("SYNOD_SEEDS is a number"))
+    std::env::var("SYNOD_SEEDS")
+        .map_or(usual, |count| count.parse().expect("SYNOD_SEEDS is a number"))
 }

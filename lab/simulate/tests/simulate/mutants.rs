@@ -1,4 +1,5 @@
-//! The mutants that CI has time for. `synod simulate mutants` searches for all of them in the same way.
+//! The mutants that CI has time for. `synod simulate mutants` searches for all of them in the same
+//! way.
 
 use synod_sim::mutants::Mutant;
 use synod_simulate::hunt::{self, Evidence, Finding, Hunt};
@@ -8,7 +9,8 @@ use synod_store_sim::protocols::{ALL, Simulator};
 const SHARES: usize = 20;
 
 fn mutants() -> impl Iterator<Item = (&'static dyn Simulator, Mutant)> {
-    ALL.iter().flat_map(|simulator| simulator.mutants().into_iter().map(|mutant| (*simulator, mutant)))
+    ALL.iter()
+        .flat_map(|simulator| simulator.mutants().into_iter().map(|mutant| (*simulator, mutant)))
 }
 
 fn named(part: &str, name: &str) -> Mutant {
@@ -22,8 +24,11 @@ fn assert_found(mutants: impl Iterator<Item = (&'static dyn Simulator, Mutant)>)
     let mut count = 0;
     let mut failures = Vec::new();
     for (simulator, mutant) in mutants {
-        let command =
-            format!("synod simulate mutants --protocol {} --only {}", simulator.name(), mutant.name);
+        let command = format!(
+            "synod simulate mutants --protocol {} --only {}",
+            simulator.name(),
+            mutant.name
+        );
         match hunt.find(simulator, mutant) {
             Ok(finding) if finding.is_found() => println!("{command}: {finding}"),
             Ok(finding) => failures.push(format!("{command}: {finding}")),
@@ -32,10 +37,16 @@ fn assert_found(mutants: impl Iterator<Item = (&'static dyn Simulator, Mutant)>)
         count += 1;
     }
     assert!(count > 0, "this build has no mutants");
-    assert!(failures.is_empty(), "{} of {count} were not found:\n{}", failures.len(), failures.join("\n"));
+    assert!(
+        failures.is_empty(),
+        "{} of {count} were not found:\n{}",
+        failures.len(),
+        failures.join("\n")
+    );
 }
 
-/// The share in `SYNOD_SHARE`, or else the first. The default is fixed, so that one tree always gives one result.
+/// The share in `SYNOD_SHARE`, or else the first. The default is fixed, so that one tree always
+/// gives one result.
 fn share() -> usize {
     match std::env::var("SYNOD_SHARE") {
         Ok(share) => share.parse().expect("SYNOD_SHARE is a number"),
@@ -49,12 +60,15 @@ fn scripts_find_their_mutants() {
     assert_found(mutants().filter(|(_, mutant)| hunt::is_scripted(*mutant)));
 }
 
-/// Searches and scenarios find one share of the other mutants. `just prove` searches for all of them.
+/// Searches and scenarios find one share of the other mutants. `just prove` searches for all of
+/// them.
 #[test]
 fn searches_find_a_share_of_the_mutants() {
     let share = share() % SHARES;
     println!("SYNOD_SHARE={share}");
-    assert_found(mutants().filter(|(_, mutant)| !hunt::is_scripted(*mutant)).skip(share).step_by(SHARES));
+    assert_found(
+        mutants().filter(|(_, mutant)| !hunt::is_scripted(*mutant)).skip(share).step_by(SHARES),
+    );
 }
 
 /// A single failing seed is not enough, and the page says so.
@@ -67,7 +81,8 @@ fn one_seed_may_be_luck() {
     assert!(page.contains("**found 0 of 1**") && page.contains("**survives**: 1 of 1"), "{page}");
 }
 
-/// A changed trace finds a mutant that cannot break safety, and the page gives the reason. Any other mutant survives it.
+/// A changed trace finds a mutant that cannot break safety, and the page gives the reason. Any
+/// other mutant survives it.
 #[test]
 fn a_changed_trace_does_not_find_a_safety_mutant() {
     let changed = |name| Finding {
@@ -79,7 +94,13 @@ fn a_changed_trace_does_not_find_a_safety_mutant() {
     assert!(!findings[0].is_found());
     assert!(findings[1].is_found());
     let page = Hunt::new(1, hunt::SECONDS).page("raft", &findings);
-    assert!(page.contains("**found 1 of 2**, 0 by a violated property and 1 by a changed trace"), "{page}");
-    assert!(page.contains("**survives**: the trace changes, but no property is violated"), "{page}");
+    assert!(
+        page.contains("**found 1 of 2**, 0 by a violated property and 1 by a changed trace"),
+        "{page}"
+    );
+    assert!(
+        page.contains("**survives**: the trace changes, but no property is violated"),
+        "{page}"
+    );
     assert!(page.contains("- `keeps-slow-timeout`: Liveness only."), "{page}");
 }

@@ -17,10 +17,12 @@ const FLAPPING_PHASES: u32 = 8;
 
 /// Whether some majority is still fully connected, in both directions.
 fn leaves_a_quorum(nodes: u64, cuts: &[(NodeId, NodeId)]) -> bool {
-    let reach =
-        |a: u64, b: u64| !cuts.contains(&(NodeId(a), NodeId(b))) && !cuts.contains(&(NodeId(b), NodeId(a)));
+    let reach = |a: u64, b: u64| {
+        !cuts.contains(&(NodeId(a), NodeId(b))) && !cuts.contains(&(NodeId(b), NodeId(a)))
+    };
     (0u64..1 << nodes).any(|set| {
-        let members: Vec<u64> = (0..nodes).filter(|bit| set >> bit & 1 == 1).map(|bit| bit + 1).collect();
+        let members: Vec<u64> =
+            (0..nodes).filter(|bit| set >> bit & 1 == 1).map(|bit| bit + 1).collect();
         members.len() as u64 > nodes / 2
             && members.iter().all(|a| members.iter().all(|b| a == b || reach(*a, *b)))
     })
@@ -29,9 +31,11 @@ fn leaves_a_quorum(nodes: u64, cuts: &[(NodeId, NodeId)]) -> bool {
 /// The time from the partition to a new decision, in election timeouts; `None` if more than thirty.
 fn recovery(shape: Shape, nodes: u64, seed: u64) -> (bool, Option<f64>) {
     let options = [("election_timeout", "1s"), ("election_jitter", "1s"), ("heartbeat", "100ms")];
-    let options = options.iter().chain(&[("pre_vote", "on"), ("check_quorum", "on"), ("lease_reads", "off")]);
+    let options =
+        options.iter().chain(&[("pre_vote", "on"), ("check_quorum", "on"), ("lease_reads", "off")]);
     let options = options.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    let wishes = RunOptions { nodes: Some(nodes), faults: FaultSet::NONE, options, ..RunOptions::default() };
+    let wishes =
+        RunOptions { nodes: Some(nodes), faults: FaultSet::NONE, options, ..RunOptions::default() };
     let mut plan = RAFT.draw(seed, &wishes).expect("these are possible");
     let election = plan.election;
     (plan.clients, plan.watchers) = (0, 0);
@@ -62,8 +66,8 @@ fn recovery(shape: Shape, nodes: u64, seed: u64) -> (bool, Option<f64>) {
     (quorum, None)
 }
 
-/// Heals and cuts these links in turn, each time for `phase`; they are cut at first. Returns the longest time without
-/// a decision.
+/// Heals and cuts these links in turn, each time for `phase`; they are cut at first. Returns the
+/// longest time without a decision.
 fn longest_stall_while_flapping(
     world: &mut World,
     nodes: u64,

@@ -18,8 +18,8 @@ fn wishes(liars: usize) -> RunOptions {
     }
 }
 
-/// With one liar of four no property is violated; with two some seed finds a violation, which shows that the
-/// test works.
+/// With one liar of four no property is violated; with two some seed finds a violation, which shows
+/// that the test works.
 #[test]
 fn one_liar_more_than_it_bears_is_noticed() {
     for seed in 1..=25 {
@@ -37,9 +37,9 @@ fn one_liar_more_than_it_bears_is_noticed() {
     println!("seed {seed}: {violation}");
 }
 
-/// A liar may be the first to learn of a decision, and restart from a snapshot after it before the others have
-/// learned of it. That is no violation: the ledger holds what correct replicas have applied, and once they are
-/// back they decide the same.
+/// A liar may be the first to learn of a decision, and restart from a snapshot after it before the
+/// others have learned of it. That is no violation: the ledger holds what correct replicas have
+/// applied, and once they are back they decide the same.
 #[test]
 fn a_liar_that_is_the_first_to_know_breaks_nothing() {
     let mut first_to_know = 0;
@@ -50,8 +50,9 @@ fn a_liar_that_is_the_first_to_know_breaks_nothing() {
         let liar = plan.liars[0];
         let others: Vec<NodeId> = (1..=4).map(NodeId).filter(|id| *id != liar).collect();
         let mut world = PBFT.world(seed, plan, Recorder::default());
-        let is_ahead =
-            |world: &World| world.stands_behind(liar).is_some_and(|known| known > world.decided() as u64);
+        let is_ahead = |world: &World| {
+            world.stands_behind(liar).is_some_and(|known| known > world.decided() as u64)
+        };
         let found = (0..20_000).any(|_| {
             world.run_for(Duration::from_micros(100));
             is_ahead(&world)

@@ -1,4 +1,5 @@
-//! Raft with the production log and store: recorded runs, and exhaustive corruption. Sweeps: `sweeps.rs`.
+//! Raft with the production log and store: recorded runs, and exhaustive corruption. Sweeps:
+//! `sweeps.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use synod_wal::{Identity, Log, LogError, LogOptions};
 
 use crate::run_options;
 
-/// A recorded run has a line of text for each event, and filters work; ShiViz gets a clock for each.
+/// A recorded run has a line of text for each event, and filters work; ShiViz gets a clock for
+/// each.
 #[test]
 fn a_recorded_run_can_be_read() {
     let outcome = RAFT.run(3, &run_options("none", 3), Recorder::recording()).expect("it runs");
@@ -33,14 +35,18 @@ fn impossible_options_are_refused() {
     let ten = RunOptions { nodes: Some(10), ..RunOptions::default() };
     let refused = RAFT.draw(1, &ten).expect_err("ten replicas are too many");
     assert_eq!(refused.to_string(), "raft cannot run on 10 replicas: 1 to 9 are possible");
-    let odd = RunOptions { options: vec![("colour".to_owned(), "red".to_owned())], ..RunOptions::default() };
+    let odd = RunOptions {
+        options: vec![("colour".to_owned(), "red".to_owned())],
+        ..RunOptions::default()
+    };
     assert!(matches!(RAFT.draw(1, &odd), Err(RunOptionsError::Option { .. })));
-    let slow = RunOptions { options: vec![("heartbeat".into(), "100s".into())], ..RunOptions::default() };
+    let slow =
+        RunOptions { options: vec![("heartbeat".into(), "100s".into())], ..RunOptions::default() };
     assert!(matches!(RAFT.draw(1, &slow), Err(RunOptionsError::Conflict { seed: 1, .. })));
 }
 
-/// A disk with a trap for a permanent failure counts as lost: otherwise another one could be wiped, and two of
-/// three would be gone for good.
+/// A disk with a trap for a permanent failure counts as lost: otherwise another one could be wiped,
+/// and two of three would be gone for good.
 #[test]
 fn a_disk_that_is_to_fail_counts_as_lost_before_it_does() {
     let day = Duration::from_secs(86_400);
@@ -58,12 +64,13 @@ fn a_disk_that_is_to_fail_counts_as_lost_before_it_does() {
     assert_eq!(world.books().map(|books| books.spared), Some(1));
 }
 
-/// A snapshot that failed on a full disk is written again when there is room, even if the memory is full of
-/// entries that it would free and so no command is decided before: waiting for more commands would take for
-/// ever.
+/// A snapshot that failed on a full disk is written again when there is room, even if the memory is
+/// full of entries that it would free and so no command is decided before: waiting for more
+/// commands would take for ever.
 #[test]
 fn a_snapshot_that_found_no_room_is_tried_again() {
-    let small = [("log_bytes_max", "100"), ("backlog_bytes_max", "300"), ("election_timeout", "150ms")];
+    let small =
+        [("log_bytes_max", "100"), ("backlog_bytes_max", "300"), ("election_timeout", "150ms")];
     let options = small.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
     let options = RunOptions { nodes: Some(1), options, ..run_options("none", 600) };
     let mut plan = RAFT.draw(5, &options).expect("one replica is possible");
@@ -84,8 +91,11 @@ fn a_snapshot_that_found_no_room_is_tried_again() {
 /// The records of a log, or why it cannot be opened.
 fn open(disk: &SimDisk) -> Result<Vec<bytes::Bytes>, LogError> {
     let identity = Identity { cluster: CLUSTER, node: NodeId(1) };
-    let options =
-        LogOptions { segment_bytes_first: 16 << 10, segment_bytes_max: 64 << 10, ..LogOptions::default() };
+    let options = LogOptions {
+        segment_bytes_first: 16 << 10,
+        segment_bytes_max: 64 << 10,
+        ..LogOptions::default()
+    };
     Log::open(Arc::new(disk.clone()), identity, options).map(|(_, recovery)| recovery.records)
 }
 
@@ -97,7 +107,11 @@ fn log_of_n1(end: End) -> SimDisk {
         loop {
             world.run_for(Duration::from_micros(50));
             let disk = world.disk(NodeId(1));
-            if disk.files().iter().any(|(name, _)| name.starts_with("log-") && disk.unsynced(name) > 0) {
+            if disk
+                .files()
+                .iter()
+                .any(|(name, _)| name.starts_with("log-") && disk.unsynced(name) > 0)
+            {
                 return disk.copy(1);
             }
         }
@@ -129,8 +143,8 @@ enum End {
     Written,
 }
 
-/// Flips every `step`-th bit of the first 64 KiB of the log, one at a time: recovery must return every
-/// acknowledged record, or refuse to open with a specific error.
+/// Flips every `step`-th bit of the first 64 KiB of the log, one at a time: recovery must return
+/// every acknowledged record, or refuse to open with a specific error.
 fn flip_bits(step: usize) -> (usize, usize) {
     let disk = log_of_n1(End::Quiet);
     let whole = open(&disk.copy(2)).expect("the log is whole");
@@ -158,11 +172,13 @@ fn flip_bits(step: usize) -> (usize, usize) {
     (refused, harmless)
 }
 
-/// A sample of all single-bit flips of a 64 KiB log: each is harmless or refused with a specific error.
+/// A sample of all single-bit flips of a 64 KiB log: each is harmless or refused with a specific
+/// error.
 #[test]
 fn flipped_bits_are_noticed() {
     let (refused, _) = flip_bits(1009);
-    // Each sync fills a block of 4 KiB, and a simulated one has few records: most bits are zeros in between.
+    // Each sync fills a block of 4 KiB, and a simulated one has few records: most bits are zeros in
+    // between.
     assert!(refused > 10, "only {refused} flips were noticed");
 }
 
@@ -178,13 +194,14 @@ fn every_flipped_bit_is_noticed() {
 /// Every `step`-th bit of the first 64 KiB of the log of a cluster's first replica, with its file.
 fn bits_of_the_log(step: usize) -> Vec<(String, usize)> {
     let files = cluster_with_a_log().disk(NodeId(1)).files();
-    let bits =
-        files.into_iter().flat_map(|(name, length)| (0..length * 8).map(move |bit| (name.clone(), bit)));
+    let bits = files
+        .into_iter()
+        .flat_map(|(name, length)| (0..length * 8).map(move |bit| (name.clone(), bit)));
     bits.take((64 << 10) * 8).step_by(step).collect()
 }
 
-/// Flips bits of one replica's log, each in a new cluster under load: the replica comes back, with a repair or
-/// without; nothing acknowledged is lost, and the others keep deciding.
+/// Flips bits of one replica's log, each in a new cluster under load: the replica comes back, with
+/// a repair or without; nothing acknowledged is lost, and the others keep deciding.
 fn flip_in_clusters(bits: &[(String, usize)]) -> (usize, usize) {
     let (mut repaired, mut back) = (0, 0);
     for (name, bit) in bits {
@@ -215,12 +232,14 @@ fn a_flipped_bit_costs_a_cluster_nothing() {
 #[ignore = "long run: just prove"]
 fn many_flipped_bits_cost_a_cluster_nothing() {
     let (repaired, back) = flip_in_clusters(&bits_of_the_log(1009));
-    println!("{repaired} replicas were repaired, {back} came back whole; nothing acknowledged was lost");
+    println!(
+        "{repaired} replicas were repaired, {back} came back whole; nothing acknowledged was lost"
+    );
 }
 
-/// Every bit. A cluster's behaviour depends on what its replica reads after the flip: so each of the 524,288 is
-/// read, and for each distinct result (the same records, or the same error except for its numbers) the first
-/// and the last flip are tried in a cluster.
+/// Every bit. A cluster's behaviour depends on what its replica reads after the flip: so each of
+/// the 524,288 is read, and for each distinct result (the same records, or the same error except
+/// for its numbers) the first and the last flip are tried in a cluster.
 #[test]
 #[ignore = "long run: just prove"]
 fn every_bit_costs_a_cluster_nothing() {
@@ -231,7 +250,9 @@ fn every_bit_costs_a_cluster_nothing() {
         let copy = disk.copy(3);
         copy.flip(&place.0, place.1);
         let outcome = match open(&copy) {
-            Ok(records) => format!("{} records, {:08x}", records.len(), crc32c::crc32c(&records.concat())),
+            Ok(records) => {
+                format!("{} records, {:08x}", records.len(), crc32c::crc32c(&records.concat()))
+            }
             Err(error) => error.to_string().replace(|letter: char| letter.is_ascii_digit(), ""),
         };
         alike.entry(format!("{}: {outcome}", place.0)).or_default().push(place);
@@ -239,7 +260,9 @@ fn every_bit_costs_a_cluster_nothing() {
     let mut tried: Vec<(String, usize)> = Vec::new();
     for (outcome, places) in &alike {
         println!("{:7} bits: {outcome}", places.len());
-        tried.extend([places.first(), places.last()].into_iter().flatten().map(|place| (*place).clone()));
+        tried.extend(
+            [places.first(), places.last()].into_iter().flatten().map(|place| (*place).clone()),
+        );
     }
     tried.dedup();
     let (repaired, back) = flip_in_clusters(&tried);
@@ -251,7 +274,8 @@ fn every_bit_costs_a_cluster_nothing() {
     assert!(bits.len() == (64 << 10) * 8 && repaired > 0 && back > 0);
 }
 
-/// The power fails within the last write, at every byte of it: every earlier acknowledged record is recovered.
+/// The power fails within the last write, at every byte of it: every earlier acknowledged record is
+/// recovered.
 #[test]
 fn a_write_torn_at_every_byte_loses_nothing_acknowledged() {
     let disk = log_of_n1(End::Written);
@@ -268,8 +292,8 @@ fn a_write_torn_at_every_byte_loses_nothing_acknowledged() {
     for keep in 0..=total {
         let copy = disk.copy(3);
         copy.tear(&name, keep);
-        let records =
-            open(&copy).unwrap_or_else(|error| panic!("torn after {keep} of {total} bytes: {error}"));
+        let records = open(&copy)
+            .unwrap_or_else(|error| panic!("torn after {keep} of {total} bytes: {error}"));
         assert!(records.starts_with(&acknowledged), "torn after {keep} of {total} bytes");
         whole += usize::from(records.len() > acknowledged.len());
     }

@@ -11,11 +11,14 @@ use synod_store_sim::protocols::{Simulator, World};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// Three idle members whose last four entries are writes, each in a batch of its own; and their election timeout.
+/// Three idle members whose last four entries are writes, each in a batch of its own; and their
+/// election timeout.
 fn with_four_entries(sim: &dyn Simulator) -> (World, Duration) {
     let options = RunOptions { nodes: Some(3), faults: FaultSet::NONE, ..RunOptions::default() };
-    let mut plans = (1..).map(|seed| sim.draw(seed, &options).expect("three replicas are possible"));
-    let mut plan = plans.find(|plan| sim.finality(plan) == Finality::Certain).expect("there is no end");
+    let mut plans =
+        (1..).map(|seed| sim.draw(seed, &options).expect("three replicas are possible"));
+    let mut plan =
+        plans.find(|plan| sim.finality(plan) == Finality::Certain).expect("there is no end");
     (plan.watchers, plan.passers, plan.preferred) = (0, false, Vec::new());
     let election = plan.election;
     let mut world = sim.world(1, plan, Recorder::default());
@@ -29,30 +32,40 @@ fn with_four_entries(sim: &dyn Simulator) -> (World, Duration) {
     (world, election)
 }
 
-/// Damages entry `e` of member `m` for each bit `4 * m + e` of `case`; returns whether the cluster was repaired.
+/// Damages entry `e` of member `m` for each bit `4 * m + e` of `case`; returns whether the cluster
+/// was repaired.
 fn damage(sim: &dyn Simulator, case: usize) -> bool {
     let (mut world, election) = with_four_entries(sim);
     let (before, mut indexes) = (world.contents(NodeId(1)), [Index::ZERO; 4]);
     for (member, id) in MEMBERS.into_iter().enumerate() {
         world.stop_for_damage(id, election / 10);
         let batches = world.stored_batches(id);
-        for (entry, batch) in (0..4).rev().zip(batches.iter().rev().filter(|batch| !batch.entries.is_empty()))
+        for (entry, batch) in
+            (0..4).rev().zip(batches.iter().rev().filter(|batch| !batch.entries.is_empty()))
         {
             assert_eq!(batch.entries.len(), 1);
             indexes[entry] = batch.entries[0].0;
             if case >> (4 * member + entry) & 1 == 1 {
-                world.disk(id).flip(&batch.file, batch.range.start * 8 + case % (batch.range.len() * 8));
+                world
+                    .disk(id)
+                    .flip(&batch.file, batch.range.start * 8 + case % (batch.range.len() * 8));
             }
         }
     }
     world.run_for(election * 4);
     assert_eq!(world.violation(), None, "case {case:012b}");
-    let lost: Vec<u64> =
-        (0..4).filter(|entry| case >> entry & 0x111 == 0x111).map(|entry| indexes[entry].0).collect();
+    let lost: Vec<u64> = (0..4)
+        .filter(|entry| case >> entry & 0x111 == 0x111)
+        .map(|entry| indexes[entry].0)
+        .collect();
     for id in MEMBERS {
         match world.repair_status(id) {
-            None => assert_eq!((world.contents(id), &lost[..]), (before, &[][..]), "case {case:012b}"),
-            Some(status) => assert_eq!(named(status), Some(lost.clone()), "case {case:012b}: {status}"),
+            None => {
+                assert_eq!((world.contents(id), &lost[..]), (before, &[][..]), "case {case:012b}")
+            }
+            Some(status) => {
+                assert_eq!(named(status), Some(lost.clone()), "case {case:012b}: {status}")
+            }
         }
     }
     match lost.is_empty() {
@@ -75,9 +88,13 @@ fn named(status: &str) -> Option<Vec<u64>> {
 /// Runs the first seeds that draw the fault `decay`, with whatever other faults they draw.
 fn sweep(sim: &dyn Simulator) {
     let count = crate::seeds(40);
-    let options =
-        RunOptions { faults: FaultSet::all(), safety: Duration::from_secs(15), ..RunOptions::default() };
-    let decays = |seed: &u64| sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::Decay));
+    let options = RunOptions {
+        faults: FaultSet::all(),
+        safety: Duration::from_secs(15),
+        ..RunOptions::default()
+    };
+    let decays =
+        |seed: &u64| sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::Decay));
     let (mut repaired, mut failures) = (0, 0);
     for seed in (0..).filter(decays).take(count as usize) {
         let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
@@ -94,10 +111,15 @@ fn sweep(sim: &dyn Simulator) {
 /// Runs the first seeds that draw the fault `read-error`, among crashes and snapshots.
 fn read_errors(sim: &dyn Simulator, nodes: u64) {
     let faults = FaultSet::parse("read-error,snapshots,kill,power,loss").expect("they exist");
-    let options =
-        RunOptions { nodes: Some(nodes), faults, safety: Duration::from_secs(10), ..RunOptions::default() };
-    let draws =
-        |seed: &u64| sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::ReadError));
+    let options = RunOptions {
+        nodes: Some(nodes),
+        faults,
+        safety: Duration::from_secs(10),
+        ..RunOptions::default()
+    };
+    let draws = |seed: &u64| {
+        sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::ReadError))
+    };
     let mut repaired = 0;
     for seed in (0..).filter(draws).take(crate::seeds(15) as usize) {
         let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
@@ -112,7 +134,8 @@ macro_rules! tests {
         mod $name {
             use synod_store_sim::protocols::$simulator;
 
-            /// The experiment of Alagappan et al. (FAST 2018): four entries on three members, damaged in all 4,096 ways.
+            /// The experiment of Alagappan et al. (FAST 2018): four entries on three members,
+            /// damaged in all 4,096 ways.
             #[test]
             #[ignore = "long run: just prove"]
             fn every_way_to_damage_four_entries() {
@@ -133,7 +156,8 @@ macro_rules! tests {
                 super::read_errors($simulator, 3);
             }
 
-            /// Damage on any number of replicas, among all other faults, loses nothing and is repaired.
+            /// Damage on any number of replicas, among all other faults, loses nothing and is
+            /// repaired.
             #[test]
             fn decay_is_repaired() {
                 super::sweep($simulator);

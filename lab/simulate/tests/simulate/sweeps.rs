@@ -26,8 +26,8 @@ fn happens_alike(sim: &dyn Simulator) {
         assert!(!again.happenings.is_empty());
         hashes += &format!("{seed}: {:016x}\n", once.hash);
     }
-    // A change in the behaviour of the protocol, the log, the store or the simulator changes these. Find out
-    // why, then update them with SYNOD_UPDATE=1.
+    // A change in the behaviour of the protocol, the log, the store or the simulator changes these.
+    // Find out why, then update them with SYNOD_UPDATE=1.
     let path = format!("{}/tests/hashes/{}.txt", env!("CARGO_MANIFEST_DIR"), sim.name());
     if std::env::var_os("SYNOD_UPDATE").is_some() {
         #[allow(
@@ -36,7 +36,8 @@ fn happens_alike(sim: &dyn Simulator) {
         )]
         std::fs::write(&path, &hashes).expect("the folder of hashes can be written");
     }
-    let committed = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let committed =
+        std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     assert_eq!(hashes, committed, "{path}");
 }
 
@@ -48,20 +49,22 @@ macro_rules! stories {
                 super::protocols::find(name).expect("every protocol is simulated")
             }
 
-            /// A hundred seeds with all faults: no property is violated, and every healed core decides again.
+            /// A hundred seeds with all faults: no property is violated, and every healed core
+            /// decides again.
             #[test]
             fn all_faults() {
                 super::sweep(simulator(), "all", 0..crate::seeds(100), 15);
             }
 
-            /// All machines lose power at once, repeatedly, with every kind of loss: nothing acknowledged is
-            /// lost.
+            /// All machines lose power at once, repeatedly, with every kind of loss: nothing
+            /// acknowledged is lost.
             #[test]
             fn unsynced_data_lost_everywhere_at_once() {
                 super::sweep(simulator(), "blackout,power,crash-point", 1000..1020, 15);
             }
 
-            /// A seed always gives the same run, recorded or not, after any earlier runs, and on every machine.
+            /// A seed always gives the same run, recorded or not, after any earlier runs, and on
+            /// every machine.
             #[test]
             fn the_same_seed_happens_alike() {
                 super::happens_alike(simulator());
@@ -72,8 +75,8 @@ macro_rules! stories {
 
 synod_protocols::each_protocol!(stories);
 
-/// The view changed during a slow transfer, and the oracle did not wait for the second one. A false alarm can have no
-/// mutant, so a change of what seeds draw makes this an ordinary seed.
+/// The view changed during a slow transfer, and the oracle did not wait for the second one. A false
+/// alarm can have no mutant, so a change of what seeds draw makes this an ordinary seed.
 #[test]
 fn a_second_slow_transfer_is_no_violation() {
     sweep(BACKUP, "all", 554..555, 40);
@@ -87,7 +90,12 @@ fn wiped_members_replace_themselves() {
         let replaces = |seed: &u64| sim.draw(*seed, &options).is_ok_and(|it| it.replaces_wiped());
         let run = |seed| {
             let outcome = sim.run(seed, &options, Recorder::default()).expect("it runs");
-            assert!(outcome.violation.is_none(), "{} seed {seed}: {:?}", sim.name(), outcome.violation);
+            assert!(
+                outcome.violation.is_none(),
+                "{} seed {seed}: {:?}",
+                sim.name(),
+                outcome.violation
+            );
             outcome.counts.admitted
         };
         (0..1000).filter(replaces).take(12).map(run).sum()
@@ -96,7 +104,8 @@ fn wiped_members_replace_themselves() {
     assert!(!admitted.contains(&0), "{admitted:?}");
 }
 
-/// The power fails while files of values are created, written, synced and deleted, and nothing acknowledged is lost.
+/// The power fails while files of values are created, written, synced and deleted, and nothing
+/// acknowledged is lost.
 #[test]
 fn the_power_fails_in_files_of_values() {
     let mut cut = BTreeSet::new();

@@ -1,12 +1,12 @@
-//! The requests of simulated clients, their conversion to the store's operations, and the replies. Every written value
-//! is unique.
+//! The requests of simulated clients, their conversion to the store's operations, and the replies.
+//! Every written value is unique.
 
 use bytes::Bytes;
 use synod_core::Wire;
 use synod_kv::OpError;
 use synod_kv::op::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Op, OpReply, Put, RangeReply, RangeRequest, Reply,
-    Txn, TxnOp, TxnOpReply,
+    Compare, CompareResult, CompareTarget, DeleteRange, Op, OpReply, Put, RangeReply, RangeRequest,
+    Reply, Txn, TxnOp, TxnOpReply,
 };
 use synod_kv::quota::QuotaLimits;
 use synod_kv::record::KeyValue;
@@ -51,8 +51,8 @@ pub enum Ask {
         /// The value of the first key; the second gets the next number.
         value: u64,
     },
-    /// Reads a key at an old revision and writes it, in one transaction: if the revision is compacted, neither
-    /// happens.
+    /// Reads a key at an old revision and writes it, in one transaction: if the revision is
+    /// compacted, neither happens.
     Look {
         /// The key.
         key: u64,
@@ -127,8 +127,12 @@ impl Ask {
     /// The store's operation; `None` for requests that do not go through the log.
     #[must_use]
     pub fn op(self) -> Option<Op> {
-        let put =
-            |key, value, lease| Put { key: key_name(key), value: value_name(value), lease, ..Put::default() };
+        let put = |key, value, lease| Put {
+            key: key_name(key),
+            value: value_name(value),
+            lease,
+            ..Put::default()
+        };
         Some(match self {
             Ask::Get { .. } | Ask::KeepAlive { .. } => return None,
             Ask::Put { key, value, lease } => Op::Put(put(key, value, lease)),
@@ -143,17 +147,27 @@ impl Ask {
                     target: CompareTarget::Value(value_name(expected)),
                 }],
                 success: vec![TxnOp::Put(put(key, value, 0))],
-                failure: vec![TxnOp::Range(RangeRequest { key: key_name(key), ..RangeRequest::default() })],
+                failure: vec![TxnOp::Range(RangeRequest {
+                    key: key_name(key),
+                    ..RangeRequest::default()
+                })],
             }),
             Ask::Both { first, second, value } => Op::Txn(Txn {
                 compare: Vec::new(),
-                success: vec![TxnOp::Put(put(first, value, 0)), TxnOp::Put(put(second, value + 1, 0))],
+                success: vec![
+                    TxnOp::Put(put(first, value, 0)),
+                    TxnOp::Put(put(second, value + 1, 0)),
+                ],
                 failure: Vec::new(),
             }),
             Ask::Look { key, revision, value } => Op::Txn(Txn {
                 compare: Vec::new(),
                 success: vec![
-                    TxnOp::Range(RangeRequest { key: key_name(key), revision, ..RangeRequest::default() }),
+                    TxnOp::Range(RangeRequest {
+                        key: key_name(key),
+                        revision,
+                        ..RangeRequest::default()
+                    }),
                     TxnOp::Put(put(key, value, 0)),
                 ],
                 failure: Vec::new(),
@@ -188,19 +202,23 @@ impl Ask {
         }
     }
 
-    /// The corresponding request without a total order. The checker finds the write that a read returned by its
-    /// value, and a deletion has none. So only keys that are never read are deleted, on which the replicas must
-    /// still converge.
+    /// The corresponding request without a total order. The checker finds the write that a read
+    /// returned by its value, and a deletion has none. So only keys that are never read are
+    /// deleted, on which the replicas must still converge.
     #[must_use]
     pub fn as_causal(self, value: u64) -> Ask {
         let scrap = |key| SCRAP_KEYS + key;
         match self {
             Ask::Get { .. } | Ask::Both { .. } | Ask::Compact { .. } => self,
             Ask::Put { key, value, .. } => Ask::Put { key, value, lease: 0 },
-            Ask::Swap { key, .. } | Ask::Look { key, .. } => Ask::Put { key: scrap(key), value, lease: 0 },
+            Ask::Swap { key, .. } | Ask::Look { key, .. } => {
+                Ask::Put { key: scrap(key), value, lease: 0 }
+            }
             Ask::Delete { key } => Ask::Delete { key: scrap(key) },
             Ask::Grant { .. } | Ask::Sweep { .. } => Ask::Sweep { first: scrap(0), end: scrap(4) },
-            Ask::Quota { .. } | Ask::Revoke { .. } | Ask::KeepAlive { .. } => Ask::Delete { key: scrap(0) },
+            Ask::Quota { .. } | Ask::Revoke { .. } | Ask::KeepAlive { .. } => {
+                Ask::Delete { key: scrap(0) }
+            }
         }
     }
 
@@ -232,7 +250,10 @@ impl Pair {
     pub fn parse(encoded: &[u8]) -> Option<(u64, Pair)> {
         let pair = KeyValue::parse(encoded)?;
         let KeyValue { create, modified, version, lease, .. } = pair;
-        Some((key_number(pair.key)?, Pair { value: number(pair.value)?, create, modified, version, lease }))
+        Some((
+            key_number(pair.key)?,
+            Pair { value: number(pair.value)?, create, modified, version, lease },
+        ))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Checks the clients' history against the consistency level of the protocol.
 //!
-//! With a total order the history uses the model of etcd's store, including revisions and watch events; the
-//! checker then verifies linearizability by revisions, the nine watch guarantees and the timing of leases.
-//! Without one, every key is a register.
+//! With a total order the history uses the model of etcd's store, including revisions and watch
+//! events; the checker then verifies linearizability by revisions, the nine watch guarantees and
+//! the timing of leases. Without one, every key is a register.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,9 @@ use synod_check::etcd::{
     Compare, CompareResult, CompareTarget, DeleteRange, KeyValue, Put, Range, RangeEnd, RangeReply,
     Reply as EtcdReply, ReplyBody, Request, Txn, TxnOp, TxnReply,
 };
-use synod_check::history::{Call, Datum, History, Key, ModelKind, Operation, Outcome, Process, Reply, Value};
+use synod_check::history::{
+    Call, Datum, History, Key, ModelKind, Operation, Outcome, Process, Reply, Value,
+};
 use synod_check::verdict::{Level, Verdict};
 use synod_core::Time;
 use synod_kv::OpError;
@@ -55,7 +57,8 @@ pub fn build(name: &str, records: &[Record], heard: &[WatchRecord], model: Model
         Ask::Get { key } if key >= SCRAP_KEYS => Some(key),
         _ => None,
     });
-    let mut writer = Writer { builder: Builder::new(name, "synod-sim", model), scrap_read: read.collect() };
+    let mut writer =
+        Writer { builder: Builder::new(name, "synod-sim", model), scrap_read: read.collect() };
     for (id, record) in records.iter().enumerate() {
         let told = if model == ModelKind::Etcd {
             Vec::from_iter(writer.etcd(record))
@@ -116,7 +119,8 @@ impl Writer {
             }
             Ask::Delete { key } => vec![self.register(record, key, Call::Delete)],
             Ask::Both { first, second, value } => {
-                let (one, other) = (Call::Write(self.value(value)), Call::Write(self.value(value + 1)));
+                let (one, other) =
+                    (Call::Write(self.value(value)), Call::Write(self.value(value + 1)));
                 vec![self.register(record, first, one), self.register(record, second, other)]
             }
             _ => Vec::new(),
@@ -137,7 +141,8 @@ impl Writer {
     }
 
     fn etcd(&mut self, record: &Record) -> Option<(Key, Call, Outcome)> {
-        let range = |key| Range { key, end: RangeEnd::Single, revision: 0, limit: 0, serializable: false };
+        let range =
+            |key| Range { key, end: RangeEnd::Single, revision: 0, limit: 0, serializable: false };
         let (key, request) = match record.ask {
             Ask::Get { key } => (key, Request::Range(range(self.key(key)))),
             Ask::Put { key, value, lease } => {
@@ -155,15 +160,20 @@ impl Writer {
                 let target = CompareTarget::Value(self.value(expected));
                 let then = TxnOp::Put(Put { key: name, value: self.value(value), lease: 0 });
                 let txn = Txn {
-                    compares: Box::new([Compare { key: name, target, result: CompareResult::Equal }]),
+                    compares: Box::new([Compare {
+                        key: name,
+                        target,
+                        result: CompareResult::Equal,
+                    }]),
                     then: Box::new([then]),
                     otherwise: Box::new([TxnOp::Range(range(name))]),
                 };
                 (key, Request::Txn(txn))
             }
             Ask::Both { first, second, value } => {
-                let mut put =
-                    |key, value| TxnOp::Put(Put { key: self.key(key), value: self.value(value), lease: 0 });
+                let mut put = |key, value| {
+                    TxnOp::Put(Put { key: self.key(key), value: self.value(value), lease: 0 })
+                };
                 let then = Box::new([put(first, value), put(second, value + 1)]);
                 (first, Request::Txn(Txn { compares: Box::new([]), then, otherwise: Box::new([]) }))
             }
@@ -178,12 +188,16 @@ impl Writer {
         };
         let reads = matches!(record.ask, Ask::Get { .. } | Ask::KeepAlive { .. });
         let outcome = match record.ended {
-            // A revocation that deletes nothing has no revision of its own, so its place among the reads at its
-            // revision is unknown: the checker may choose it.
-            Ended::Said(Said { answer: Answer::Done, .. }) if matches!(record.ask, Ask::Revoke { .. }) => {
+            // A revocation that deletes nothing has no revision of its own, so its place among the
+            // reads at its revision is unknown: the checker may choose it.
+            Ended::Said(Said { answer: Answer::Done, .. })
+                if matches!(record.ask, Ask::Revoke { .. }) =>
+            {
                 Outcome::Unknown
             }
-            Ended::Said(Said { answer: Answer::Error(_), .. }) if matches!(record.ask, Ask::Look { .. }) => {
+            Ended::Said(Said { answer: Answer::Error(_), .. })
+                if matches!(record.ask, Ask::Look { .. }) =>
+            {
                 Outcome::Failed
             }
             Ended::Said(said) => match self.reply(record.ask, said) {
@@ -214,9 +228,10 @@ impl Writer {
                 let reply = TxnReply::Range(self.range(key, pair));
                 ReplyBody::Txn { succeeded: Some(false), replies: Box::new([reply]) }
             }
-            Answer::Done if matches!(ask, Ask::Both { .. }) => {
-                ReplyBody::Txn { succeeded: Some(true), replies: Box::new([TxnReply::Put, TxnReply::Put]) }
-            }
+            Answer::Done if matches!(ask, Ask::Both { .. }) => ReplyBody::Txn {
+                succeeded: Some(true),
+                replies: Box::new([TxnReply::Put, TxnReply::Put]),
+            },
             Answer::Done => ReplyBody::Nothing,
             Answer::Error(OpError::Compacted) => ReplyBody::Compacted,
             Answer::Error(OpError::FutureRevision) => ReplyBody::FutureRevision,
@@ -240,7 +255,8 @@ impl Writer {
 /// Checks the records of clients and watchers.
 ///
 /// # Errors
-/// If the level or a guarantee is violated. The result "unknown" is not an error: it is counted and reported.
+/// If the level or a guarantee is violated. The result "unknown" is not an error: it is counted and
+/// reported.
 pub fn judge(
     name: &str,
     records: &[Record],
@@ -264,9 +280,16 @@ pub fn judge(
         Verdict::Holds(_) => Judged::Holds,
         Verdict::Unknown(_) => Judged::Unknown,
         Verdict::Violated(evidence) => {
-            let shown: Vec<String> =
-                evidence.operations.iter().take(6).map(|place| show(&history, records, *place)).collect();
-            return Err((level(consistency).name(), format!("{}: {}", evidence.reason, shown.join("; "))));
+            let shown: Vec<String> = evidence
+                .operations
+                .iter()
+                .take(6)
+                .map(|place| show(&history, records, *place))
+                .collect();
+            return Err((
+                level(consistency).name(),
+                format!("{}: {}", evidence.reason, shown.join("; ")),
+            ));
         }
     };
     for finding in synod_check::watch::check(&history) {

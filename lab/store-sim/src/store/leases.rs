@@ -1,4 +1,5 @@
-//! The oracle for leases: none expires before the time that was promised, and an expired one leaves no keys.
+//! The oracle for leases: none expires before the time that was promised, and an expired one leaves
+//! no keys.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,15 +39,25 @@ impl LeaseOracle {
         }
     }
 
-    /// A fast clock expires leases early by its drift. This oracle allows for that, and the checker does not.
+    /// A fast clock expires leases early by its drift. This oracle allows for that, and the checker
+    /// does not.
     pub(super) fn timing(&self) -> LeaseTiming {
-        if self.drift_ppm > 0 || self.clocks_jump { LeaseTiming::NotJudged } else { LeaseTiming::Judged }
+        if self.drift_ppm > 0 || self.clocks_jump {
+            LeaseTiming::NotJudged
+        } else {
+            LeaseTiming::Judged
+        }
     }
 
     /// Records the promised term of a lease, from the time of the client's request.
     pub(super) fn completed(&mut self, record: &Record) {
         let (id, ttl) = match (record.ask, record.ended) {
-            (_, Ended::Said(Said { answer: Answer::Error(_), .. }) | Ended::Refused | Ended::Unknown) => {
+            (
+                _,
+                Ended::Said(Said { answer: Answer::Error(_), .. })
+                | Ended::Refused
+                | Ended::Unknown,
+            ) => {
                 return;
             }
             (Ask::Grant { id, ttl }, _) => (id, ttl),
@@ -56,7 +67,8 @@ impl LeaseOracle {
             },
             _ => return,
         };
-        // The leader's clock may run fast by the plan's drift: a lease may be shorter by that share, and no more.
+        // The leader's clock may run fast by the plan's drift: a lease may be shorter by that
+        // share, and no more.
         let nanos = u128::from(ttl.unsigned_abs()) * 1_000_000_000 * 1_000_000;
         let nanos = nanos / (1_000_000 + u128::from(self.drift_ppm));
         let until = record.invoked + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));

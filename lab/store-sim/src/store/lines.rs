@@ -1,8 +1,8 @@
 //! Writes the clients' history as a file for `synod check` (docs/reference/history-format.md).
 //!
-//! With a total order of final decisions the lines use the model of etcd's store, including revisions.
-//! Otherwise each key is a register, and the clocks of different processes are not compared: a write of two
-//! keys becomes two consecutive writes.
+//! With a total order of final decisions the lines use the model of etcd's store, including
+//! revisions. Otherwise each key is a register, and the clocks of different processes are not
+//! compared: a write of two keys becomes two consecutive writes.
 
 use std::fmt::Write;
 
@@ -55,7 +55,10 @@ fn registers(record: &Record) -> Vec<Value> {
             let Ended::Said(Said { answer: Answer::Read(pair), .. }) = record.ended else {
                 return Vec::new();
             };
-            vec![frame(record, json!({ "f": "read", "key": key(of), "value": pair.map(|pair| pair.value) }))]
+            vec![frame(
+                record,
+                json!({ "f": "read", "key": key(of), "value": pair.map(|pair| pair.value) }),
+            )]
         }
         Ask::Put { key: of, value, .. } => {
             vec![frame(record, json!({ "f": "write", "key": key(of), "value": value }))]
@@ -99,8 +102,8 @@ fn store(record: &Record) -> Option<Value> {
     let mut line = json!({ "request": request });
     if let Ended::Said(said) = record.ended {
         match (record.ask, said.answer) {
-            // A revocation that deletes nothing has no revision of its own, so its place among the reads at its
-            // revision is unknown.
+            // A revocation that deletes nothing has no revision of its own, so its place among the
+            // reads at its revision is unknown.
             (Ask::Revoke { .. }, Answer::Done) => {
                 let open = Record { ended: Ended::Unknown, ..*record };
                 return Some(frame(&open, line));
@@ -144,10 +147,14 @@ fn reply(ask: Ask, said: Said) -> Option<Value> {
             let pairs = pairs(of, pair);
             txn(false, json!([{ "range": { "count": pairs.len(), "pairs": pairs } }]))
         }
-        Answer::Done if matches!(ask, Ask::Both { .. }) => txn(true, json!([{ "put": {} }, { "put": {} }])),
+        Answer::Done if matches!(ask, Ask::Both { .. }) => {
+            txn(true, json!([{ "put": {} }, { "put": {} }]))
+        }
         Answer::Done => json!({ "revision": revision }),
         Answer::Error(OpError::Compacted) => json!({ "revision": revision, "error": "compacted" }),
-        Answer::Error(OpError::FutureRevision) => json!({ "revision": revision, "error": "future" }),
+        Answer::Error(OpError::FutureRevision) => {
+            json!({ "revision": revision, "error": "future" })
+        }
         Answer::Error(OpError::LeaseNotFound | OpError::LeaseExists) => {
             json!({ "revision": revision, "error": "lease" })
         }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::repair::LogNeed;
 use synod_core::{
-    Audience, Command, Index, Level, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp, Time,
-    Tuning, Vector,
+    Audience, Command, Index, Level, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp,
+    Time, Tuning, Vector,
 };
 use synod_kv::op::RangeRequest;
 use synod_kv::snapshot::{FrozenStore, State};
@@ -29,7 +29,8 @@ pub struct SimulatedStore {
     pub(super) store: Store,
     /// Whether it belongs to an older release, which knows neither users nor snapshots with them.
     is_older: bool,
-    /// Until it applies commands, it may be in repair, and nobody knows which files its snapshot names.
+    /// Until it applies commands, it may be in repair, and nobody knows which files its snapshot
+    /// names.
     has_applied: bool,
     /// It changes from start to start, so members read what they would not write.
     storage: Storage,
@@ -50,9 +51,11 @@ enum Storage {
 
 impl SimulatedStore {
     pub(super) fn new(order: Order, start: Start) -> SimulatedStore {
-        let mut store = if order == Order::Causal { Store::convergent(start.node) } else { Store::default() };
+        let mut store =
+            if order == Order::Causal { Store::convergent(start.node) } else { Store::default() };
         if start.seed.is_multiple_of(4) {
-            // Few keys are enough for a deletion in steps. Members that differ in this must still agree.
+            // Few keys are enough for a deletion in steps. Members that differ in this must still
+            // agree.
             store.limit_keys_at_once((start.seed >> 8) as usize % 3);
         }
         let storage = match start.seed % 3 {
@@ -87,7 +90,8 @@ impl SimulatedStore {
         Ok(())
     }
 
-    /// Now and then does what a server's threads do for the files. As there, a failure is left for the next attempt.
+    /// Now and then does what a server's threads do for the files. As there, a failure is left for
+    /// the next attempt.
     fn tend_files(&mut self, at: Index) {
         if self.storage == Storage::Singly || at.0.is_multiple_of(4) {
             self.tend_now();
@@ -95,8 +99,11 @@ impl SimulatedStore {
     }
 
     pub(super) fn file_usage(&self) -> Option<FileUsage> {
-        let numbers =
-            self.store.files().filter(|it| it.are_linked() && self.storage != Storage::Memory)?.numbers();
+        let numbers = self
+            .store
+            .files()
+            .filter(|it| it.are_linked() && self.storage != Storage::Memory)?
+            .numbers();
         Some(FileUsage { stored: numbers.file_bytes, waiting: numbers.unsealed_bytes })
     }
 
@@ -153,7 +160,10 @@ impl Machine for SimulatedStore {
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Said {
         if self.is_older && synod_kv::level::of_command(&command.payload) > Level::UNANNOUNCED {
-            return Said { revision: self.store.revision(), answer: Answer::Error(OpError::UnknownCommand) };
+            return Said {
+                revision: self.store.revision(),
+                answer: Answer::Error(OpError::UnknownCommand),
+            };
         }
         self.tend_files(at);
         let revision = self.store.revision();
@@ -186,7 +196,8 @@ impl Machine for SimulatedStore {
         self.store.files().map_or(Ok(()), |files| linked::announce(source, files))?;
         self.store.restore(source)?;
         self.repair.note_snapshot(&self.store);
-        // A server finds damage when a client reads the value, and answers with an error; the clients here expect none.
+        // A server finds damage when a client reads the value, and answers with an error; the
+        // clients here expect none.
         self.store.verify_values()?;
         if self.is_older && self.store.level() > Level::UNANNOUNCED {
             return Err(io::ErrorKind::Unsupported.into());
@@ -222,7 +233,13 @@ impl Merging<Said, FrozenStore> for SimulatedStore {
         self.store.stamped(stamp);
     }
 
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Said {
+    fn apply_stamped(
+        &mut self,
+        at: Index,
+        stamp: &Stamp,
+        command: &Command,
+        audience: Audience,
+    ) -> Said {
         self.tend_files(at);
         self.store.apply_stamped(at, stamp, command, audience).into()
     }
@@ -295,7 +312,8 @@ impl Auditable for SimulatedStore {
     }
 
     fn converter(&self) -> Option<Converter> {
-        let files = self.store.files().filter(|files| files.are_linked() && !self.is_older)?.clone();
+        let files =
+            self.store.files().filter(|files| files.are_linked() && !self.is_older)?.clone();
         Some(Box::new(move |snapshot, out| {
             State::receive(snapshot, &files)?.save(snapshot.at, out)?;
             Ok(files.guard(snapshot.at))

@@ -64,7 +64,11 @@ impl Subject for StoreSubject {
         SimulatedStore::new(self.order, start)
     }
 
-    fn attach(machine: &mut SimulatedStore, disk: Arc<dyn Disk>, may_link: bool) -> std::io::Result<()> {
+    fn attach(
+        machine: &mut SimulatedStore,
+        disk: Arc<dyn Disk>,
+        may_link: bool,
+    ) -> std::io::Result<()> {
         machine.attach(disk, may_link)
     }
 
@@ -121,7 +125,10 @@ impl Subject for StoreSubject {
         machine: &SimulatedStore,
     ) -> Result<(), Broken> {
         if let Some(prefix) = &machine.exceeded_quota {
-            return Err(("quota", format!("{node:?} has applied a put beyond the quota of {prefix:?}")));
+            return Err((
+                "quota",
+                format!("{node:?} has applied a put beyond the quota of {prefix:?}"),
+            ));
         }
         self.leases.applied(now, node, command, machine)
     }
@@ -147,7 +154,8 @@ impl Subject for StoreSubject {
         let op = match command {
             SpaceCommand::Put(key, length) => {
                 let mut rng = Rng::new(key);
-                let value = (*b"0 ").into_iter().chain((2..length).map(|_| rng.next_u64() as u8)).collect();
+                let value =
+                    (*b"0 ").into_iter().chain((2..length).map(|_| rng.next_u64() as u8)).collect();
                 Op::Put(Put { key: name(key), value, ..Put::default() })
             }
             SpaceCommand::Delete(key) => {

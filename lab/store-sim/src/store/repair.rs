@@ -1,5 +1,5 @@
-//! Drives the store's repair of values as the server's task does, with a job taking one step; and knows which values the
-//! member's own log has.
+//! Drives the store's repair of values as the server's task does, with a job taking one step; and
+//! knows which values the member's own log has.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -32,16 +32,21 @@ impl RepairHost {
         revisions.insert(store.applied(), store.revision());
     }
 
-    pub(super) fn parts(&mut self, store: &Store, after: Option<Index>) -> Vec<(String, Range<u64>)> {
-        let revision =
-            |at| self.revisions.borrow().range(..=at).next_back().map_or(-1, |(_, revision)| *revision);
+    pub(super) fn parts(
+        &mut self,
+        store: &Store,
+        after: Option<Index>,
+    ) -> Vec<(String, Range<u64>)> {
+        let revision = |at| {
+            self.revisions.borrow().range(..=at).next_back().map_or(-1, |(_, revision)| *revision)
+        };
         self.logged_after = after.map(revision);
-        // Only a block's last revision is known, so the one before it must be after the snapshot too.
+        // Only a block's last revision is known, so the one before it must be after the snapshot
+        // too.
         let mut before = 0;
-        let logged = store
-            .values()
-            .blocks()
-            .filter(|(.., last)| Some(std::mem::replace(&mut before, last.main)) > self.logged_after);
+        let logged = store.values().blocks().filter(|(.., last)| {
+            Some(std::mem::replace(&mut before, last.main)) > self.logged_after
+        });
         logged.map(|(name, range, _)| (name, range)).collect()
     }
 
@@ -58,8 +63,10 @@ impl RepairHost {
         interval: Duration,
         peers: &[NodeId],
     ) -> RepairEffects {
-        let (repair, mut effects) =
-            (self.repair.get_or_insert_with(|| ValueRepair::new(interval)), RepairEffects::default());
+        let (repair, mut effects) = (
+            self.repair.get_or_insert_with(|| ValueRepair::new(interval)),
+            RepairEffects::default(),
+        );
         self.jobs.drain(..).for_each(|job| repair.finished(now, store, job.run()));
         for (from, message) in self.inbox.drain(..) {
             repair.receive(now, store, from, message).expect("a store has encoded it");
@@ -78,8 +85,8 @@ impl RepairHost {
                         .named
                         .iter()
                         .find(|(_, at)| self.logged_after.is_some_and(|after| *at > after));
-                    effects.wrongly_lost =
-                        logged.map(|(key, at)| format!("'{}' at revision {at}", key.escape_ascii()));
+                    effects.wrongly_lost = logged
+                        .map(|(key, at)| format!("'{}' at revision {at}", key.escape_ascii()));
                 }
             }
         }

@@ -1,13 +1,14 @@
 //! Simulated watchers: clients that receive every change, get disconnected, and resume.
 //!
-//! A watcher watches all keys through one replica's hub, from the revision after the last one that it received.
-//! When its replica fails, it connects to another. Each connection is recorded as one stream, and the checker
-//! verifies all of them.
+//! A watcher watches all keys through one replica's hub, from the revision after the last one that
+//! it received. When its replica fails, it connects to another. Each connection is recorded as one
+//! stream, and the checker verifies all of them.
 
 use bytes::Bytes;
 use synod_check::builder::Builder;
 use synod_check::etcd::{
-    Change, KeyValue, Previous, Progress, RangeEnd, ResponseKind, WatchEvent, WatchResponse, WatchStream,
+    Change, KeyValue, Previous, Progress, RangeEnd, ResponseKind, WatchEvent, WatchResponse,
+    WatchStream,
 };
 use synod_check::history::{Datum, Key, Value};
 use synod_core::Time;
@@ -102,8 +103,9 @@ impl Watchers<SimulatedStore> for StoreWatchers {
 
     fn take_ready(&mut self, machine: &mut SimulatedStore) -> Vec<usize> {
         let ready = machine.store.hub().take_ready();
-        let is_ready =
-            |number: &usize| self.watchers[*number].stream.is_some_and(|(it, _)| ready.contains(&it));
+        let is_ready = |number: &usize| {
+            self.watchers[*number].stream.is_some_and(|(it, _)| ready.contains(&it))
+        };
         (0..self.watchers.len()).filter(is_ready).collect()
     }
 
@@ -220,7 +222,8 @@ impl WatchRecord {
                 }
             });
             let events: Vec<WatchEvent> = events.collect();
-            let kind = if events.is_empty() { ResponseKind::Progress } else { ResponseKind::Events };
+            let kind =
+                if events.is_empty() { ResponseKind::Progress } else { ResponseKind::Events };
             WatchResponse {
                 events,
                 revision: saying.revision,

@@ -23,8 +23,8 @@ enum Vocabulary {
 /// A mix of requests. Each has its own weights, so that rare requests are frequent in some seeds.
 #[derive(Clone, Copy)]
 struct Mix {
-    /// The weights, out of a thousand, of get, put, delete, swap, both, compact, grant, put with a lease, renew,
-    /// revoke, and look.
+    /// The weights, out of a thousand, of get, put, delete, swap, both, compact, grant, put with a
+    /// lease, renew, revoke, and look.
     weights: [u64; 11],
     /// The longest lease, in seconds.
     ttl_max: u64,
@@ -36,7 +36,8 @@ const READS: Mix = Mix { weights: [740, 200, 10, 30, 10, 0, 2, 2, 2, 2, 2], ttl_
 /// Mostly short leases, renewed at the last moment.
 const LEASES: Mix = Mix { weights: [150, 60, 20, 20, 10, 10, 60, 240, 400, 20, 10], ttl_max: 2 };
 /// Mostly deletions, compactions and reads of old revisions.
-const HISTORIES: Mix = Mix { weights: [200, 200, 240, 40, 60, 80, 20, 20, 10, 10, 120], ttl_max: 5 };
+const HISTORIES: Mix =
+    Mix { weights: [200, 200, 240, 40, 60, 80, 20, 20, 10, 10, 120], ttl_max: 5 };
 
 const MIXES: [Mix; WORKLOADS] = [TYPICAL, TYPICAL, READS, LEASES, HISTORIES];
 
@@ -70,7 +71,15 @@ impl Workload {
         };
         let (mix, keys) = (MIXES[plan.workload], plan.keys);
         let has_quotas = plan.workload == MIX_WITH_QUOTAS && vocabulary == Vocabulary::Store;
-        Workload { vocabulary, has_quotas, mix, keys, values: 0, leases: 0, clients: BTreeMap::new() }
+        Workload {
+            vocabulary,
+            has_quotas,
+            mix,
+            keys,
+            values: 0,
+            leases: 0,
+            clients: BTreeMap::new(),
+        }
     }
 
     /// A unique value. The next number is unique, too.
@@ -94,7 +103,8 @@ impl Workload {
             return quotas::change(rng);
         }
         let value = self.value();
-        let key = if self.has_quotas && rng.below(3) == 0 { quotas::key(rng) } else { self.key(rng) };
+        let key =
+            if self.has_quotas && rng.below(3) == 0 { quotas::key(rng) } else { self.key(rng) };
         let other = (key + 1 + rng.below(self.keys.max(2) - 1)) % self.keys.max(2);
         let mut draw = rng.below(1000);
         let choice = self.mix.weights.iter().position(|weight| {
@@ -107,7 +117,8 @@ impl Workload {
             Some(0) => Ask::Get { key },
             Some(2) => Ask::Delete { key },
             Some(3) => {
-                // The last value seen is a likely expected value; without one, a guess that must fail.
+                // The last value seen is a likely expected value; without one, a guess that must
+                // fail.
                 let (key, expected) = state.last_seen.unwrap_or((key, u64::MAX >> 1));
                 Ask::Swap { key, expected, value }
             }
@@ -138,7 +149,9 @@ impl Workload {
             (Answer::Read(pair), Ask::Get { key }) => pair.map(|pair| (key, pair.value)),
             (Answer::Done, Ask::Put { key, value, .. }) => Some((key, value)),
             (Answer::Swapped(Ok(())), Ask::Swap { key, value, .. }) => Some((key, value)),
-            (Answer::Swapped(Err(pair)), Ask::Swap { key, .. }) => pair.map(|pair| (key, pair.value)),
+            (Answer::Swapped(Err(pair)), Ask::Swap { key, .. }) => {
+                pair.map(|pair| (key, pair.value))
+            }
             _ => return,
         };
     }

@@ -10,15 +10,20 @@ const MESSAGE_CHARS_MAX: usize = 600;
 impl From<object_store::Error> for Error {
     fn from(error: object_store::Error) -> Error {
         let mut text = error.to_string();
-        let causes = || std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
-        if let Some(cause) = causes().last().map(ToString::to_string).filter(|cause| !text.contains(cause)) {
+        let causes =
+            || std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
+        if let Some(cause) =
+            causes().last().map(ToString::to_string).filter(|cause| !text.contains(cause))
+        {
             text = format!("{text}: {cause}");
         }
         let text = redact(&text);
         // The crate does not export the type that has the status.
-        let status =
-            text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
-        let transport = causes().find_map(|cause| cause.downcast_ref::<HttpError>()).map(HttpError::kind);
+        let status = text
+            .split_once("status code: ")
+            .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+        let transport =
+            causes().find_map(|cause| cause.downcast_ref::<HttpError>()).map(HttpError::kind);
         match (status, transport) {
             // WebDAV answers 423 while another upload of the object is in progress.
             (Some(408 | 423 | 429 | 500 | 502..), _) => Error::Unavailable(text),
@@ -36,7 +41,8 @@ impl From<object_store::Error> for Error {
     }
 }
 
-/// One line without queries, which may be signed, and with only the code of a response, which may repeat the request.
+/// One line without queries, which may be signed, and with only the code of a response, which may
+/// repeat the request.
 fn redact(text: &str) -> String {
     let (request, response) = text.split_once('<').unwrap_or((text, ""));
     let code = response.split_once("<Code>").and_then(|(_, rest)| rest.split('<').next());
@@ -53,13 +59,16 @@ mod tests {
     /// Neither a refused URL nor a server's response brings a secret into a message.
     #[test]
     fn messages_have_no_secrets() {
-        for url in
-            ["s3://id:hush@bucket/x", "az://c/x?sig=hush", "ftp://a:hush@b", "file://hush/x", "memory:///"]
-        {
+        for url in [
+            "s3://id:hush@bucket/x",
+            "az://c/x?sig=hush",
+            "ftp://a:hush@b",
+            "file://hush/x",
+            "memory:///",
+        ] {
             assert!(!url.parse::<Location>().unwrap_err().contains("hush"), "{url}");
         }
-        let error =
-            "PUT https://b/x?sig=hush 403:\n<Error><Code>ExpiredToken</Code><Token-0>hush</Token-0></Error>";
+        let error = "PUT https://b/x?sig=hush 403:\n<Error><Code>ExpiredToken</Code><Token-0>hush</Token-0></Error>";
         assert_eq!(redact(error), "PUT https://b/x 403: ExpiredToken");
     }
 }

@@ -1,4 +1,5 @@
-//! Hedged uploads against a WebDAV server on loopback that accepts only one of the concurrent attempts.
+//! Hedged uploads against a WebDAV server on loopback that accepts only one of the concurrent
+//! attempts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,8 +41,10 @@ impl Server {
     /// A server, and a client of it that never retries: only its concurrent attempts can succeed.
     async fn start() -> (Server, Client) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let location: Location = format!("http://{}/bucket", listener.local_addr().unwrap()).parse().unwrap();
-        let client = Client::new(location.open().unwrap(), Arc::new(System)).retry_for(Duration::ZERO);
+        let location: Location =
+            format!("http://{}/bucket", listener.local_addr().unwrap()).parse().unwrap();
+        let client =
+            Client::new(location.open().unwrap(), Arc::new(System)).retry_for(Duration::ZERO);
         (Server { listener, has_object: false }, client)
     }
 
@@ -58,7 +61,8 @@ impl Server {
         }
     }
 
-    /// Fails an upload. After a 409 the client creates the directory and uploads again, within the same attempt.
+    /// Fails an upload. After a 409 the client creates the directory and uploads again, within the
+    /// same attempt.
     async fn fail(&self, upload: TcpStream, failure: Failure) {
         let Failure::Status(status) = failure else { return drop(upload) };
         respond(upload, status, 0).await;
@@ -164,7 +168,8 @@ async fn a_transient_error_is_reported_first() {
     join_all([[503, 403], [403, 503]].map(trial)).await;
 }
 
-/// A write-once bucket refuses the hedge of an upload whose reply was lost. The object is there, so that is a success.
+/// A write-once bucket refuses the hedge of an upload whose reply was lost. The object is there, so
+/// that is a success.
 #[tokio::test]
 async fn a_refused_hedge_finds_the_object() {
     let (mut server, client) = Server::start().await;

@@ -36,11 +36,13 @@ impl FromStr for Location {
         };
         if url.scheme() == "file" && (url.host().is_some() || url.path() == "/") {
             return Err(
-                "a file URL has three slashes and an absolute path: file:///var/backups/synod".to_owned()
+                "a file URL has three slashes and an absolute path: file:///var/backups/synod"
+                    .to_owned(),
             );
         }
         let parsed = Scheme::parse(&url).ok().filter(|(scheme, _)| *scheme != Scheme::Memory);
-        let (scheme, prefix) = parsed.ok_or_else(|| format!("unsupported scheme or path; {EXPECTED}"))?;
+        let (scheme, prefix) =
+            parsed.ok_or_else(|| format!("unsupported scheme or path; {EXPECTED}"))?;
         // Azure has the container in the place of the user.
         let has_user = !url.username().is_empty() && scheme != Scheme::MicrosoftAzure;
         if has_user || url.password().or(url.query()).or(url.fragment()).is_some() {

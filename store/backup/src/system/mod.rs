@@ -1,4 +1,5 @@
-//! The backup's host in production: the system's clocks, threads, and the providers of the `object_store` crate.
+//! The backup's host in production: the system's clocks, threads, and the providers of the
+//! `object_store` crate.
 
 #![allow(
     clippy::disallowed_methods,
@@ -69,8 +70,10 @@ impl System {
     /// # Errors
     /// If no thread can be started.
     pub fn start(name: &str, work: impl AsyncFnOnce() + Send + 'static) -> Result<(), Error> {
-        let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_thread)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(no_thread)?;
         spawn(name, move || {
             runtime.block_on(work());
             runtime.shutdown_background();
@@ -97,7 +100,10 @@ impl Uploader {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn start(backup: Arc<Backup>, source: impl Source + Send + 'static) -> Result<Uploader, Error> {
+    pub fn start(
+        backup: Arc<Backup>,
+        source: impl Source + Send + 'static,
+    ) -> Result<Uploader, Error> {
         let ((stop, stopping), (running, stopped)) = (watch::channel(false), mpsc::channel());
         System::start("backup", async move || {
             crate::upload(&backup, &source, stopping).await;

@@ -5,7 +5,9 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::http::HttpBuilder;
 use object_store::local::LocalFileSystem;
-use object_store::{Certificate, ClientOptions, ObjectStore, ObjectStoreScheme as Scheme, RetryConfig};
+use object_store::{
+    Certificate, ClientOptions, ObjectStore, ObjectStoreScheme as Scheme, RetryConfig,
+};
 use url::Url;
 
 use super::location::Location;
@@ -21,19 +23,23 @@ pub(super) fn client(location: &Location) -> Result<Box<dyn ObjectStore>, Error>
         let certificates =
             Certificate::from_pem_bundle(bundle.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bundle));
         let certificates = certificates.ok().filter(|it| !it.is_empty());
-        let certificates = certificates.ok_or_else(|| invalid("expected certificates in PEM".to_owned()))?;
+        let certificates =
+            certificates.ok_or_else(|| invalid("expected certificates in PEM".to_owned()))?;
         options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
     }
     // On a system without CAs the first attempt fails, even for plain HTTP.
-    build(location, options.clone()).or_else(|_| build(location, options.with_no_system_certificates(true)))
+    build(location, options.clone())
+        .or_else(|_| build(location, options.with_no_system_certificates(true)))
 }
 
 fn build(location: &Location, client: ClientOptions) -> Result<Box<dyn ObjectStore>, Error> {
     let (url, retry) = (&location.url, RetryConfig { max_retries: 0, ..RetryConfig::default() });
     macro_rules! cloud {
         ($builder:ident, $prefix:literal, $defaults:expr) => {{
-            let mut builder =
-                $builder::from_env().with_url(url.as_str()).with_retry(retry).with_client_options(client);
+            let mut builder = $builder::from_env()
+                .with_url(url.as_str())
+                .with_retry(retry)
+                .with_client_options(client);
             for (name, value) in options($prefix, $defaults)? {
                 if let Ok(key) = name.parse() {
                     builder = builder.with_config(key, value);
@@ -43,45 +49,63 @@ fn build(location: &Location, client: ClientOptions) -> Result<Box<dyn ObjectSto
         }};
     }
     Ok(match location.scheme {
-        Scheme::Local => Box::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true)),
+        Scheme::Local => {
+            Box::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true))
+        }
         Scheme::AmazonS3 => {
-            // Object Lock needs a checksum. The variable is that of Amazon's SDKs, for servers that refuse one.
+            // Object Lock needs a checksum. The variable is that of Amazon's SDKs, for servers that
+            // refuse one.
             let is_off = variable("AWS_REQUEST_CHECKSUM_CALCULATION")
                 .is_some_and(|it| it.eq_ignore_ascii_case("when_required"));
-            let checksum = (!is_off).then(|| ("AWS_CHECKSUM_ALGORITHM".to_owned(), "sha256".to_owned()));
+            let checksum =
+                (!is_off).then(|| ("AWS_CHECKSUM_ALGORITHM".to_owned(), "sha256".to_owned()));
             cloud!(AmazonS3Builder, "AWS_", Vec::from_iter(checksum))
         }
         Scheme::GoogleCloudStorage => cloud!(GoogleCloudStorageBuilder, "GOOGLE_", Vec::new()),
         Scheme::MicrosoftAzure => {
-            let defaults = variable("AZURE_STORAGE_CONNECTION_STRING").map(|it| connection_string(&it));
+            let defaults =
+                variable("AZURE_STORAGE_CONNECTION_STRING").map(|it| connection_string(&it));
             cloud!(MicrosoftAzureBuilder, "AZURE_", defaults.transpose()?.unwrap_or_default())
         }
         _ => {
-            let builder = HttpBuilder::new().with_url(&url[..url::Position::BeforePath]).with_retry(retry);
-            Box::new(builder.with_client_options(client.with_allow_http(url.scheme() == "http")).build()?)
+            let builder =
+                HttpBuilder::new().with_url(&url[..url::Position::BeforePath]).with_retry(retry);
+            Box::new(
+                builder
+                    .with_client_options(client.with_allow_http(url.scheme() == "http"))
+                    .build()?,
+            )
         }
     })
 }
 
 /// The environment, trimmed: a secret that was made from a file often ends with a newline.
 fn variables() -> impl Iterator<Item = (String, String)> {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_str()?.trim().to_owned())))
+    std::env::vars_os().filter_map(|(name, value)| {
+        Some((name.into_string().ok()?, value.to_str()?.trim().to_owned()))
+    })
 }
 
 fn variable(wanted: &str) -> Option<String> {
     variables().find(|(name, value)| name == wanted && !value.is_empty()).map(|(_, value)| value)
 }
 
-/// A provider's variables as options. An `http://` endpoint allows plain text, unless a variable forbids it.
+/// A provider's variables as options. An `http://` endpoint allows plain text, unless a variable
+/// forbids it.
 fn options(prefix: &str, defaults: Vec<(String, String)>) -> Result<Vec<(String, String)>, Error> {
     let mut options = Vec::new();
-    for (name, value) in defaults.into_iter().chain(variables()).filter(|(name, _)| name.starts_with(prefix))
+    for (name, value) in
+        defaults.into_iter().chain(variables()).filter(|(name, _)| name.starts_with(prefix))
     {
         if ["ENDPOINT", "ENDPOINT_URL", "ENDPOINT_URL_S3", "STORAGE_ENDPOINT"]
             .contains(&&name[prefix.len()..])
         {
-            match Url::parse(&value).ok().filter(|url| url.password().is_none()).as_ref().map(Url::scheme) {
+            match Url::parse(&value)
+                .ok()
+                .filter(|url| url.password().is_none())
+                .as_ref()
+                .map(Url::scheme)
+            {
                 Some("https") => {}
                 Some("http") => options.insert(0, ("allow_http".to_owned(), "true".to_owned())),
                 _ => {
@@ -99,14 +123,17 @@ fn options(prefix: &str, defaults: Vec<(String, String)>) -> Result<Vec<(String,
 /// The variables that an Azure connection string stands for.
 pub(crate) fn connection_string(text: &str) -> Result<Vec<(String, String)>, Error> {
     let field = |wanted: &str| {
-        let mut fields =
-            text.trim_matches(['\u{feff}', '"', '\'']).split(';').filter_map(|it| it.split_once('='));
+        let mut fields = text
+            .trim_matches(['\u{feff}', '"', '\''])
+            .split(';')
+            .filter_map(|it| it.split_once('='));
         fields
             .find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))
             .map(|(_, value)| value.trim().to_owned())
     };
-    let of_endpoint =
-        || Some(Url::parse(&field("BlobEndpoint")?).ok()?.host_str()?.split('.').next()?.to_owned());
+    let of_endpoint = || {
+        Some(Url::parse(&field("BlobEndpoint")?).ok()?.host_str()?.split('.').next()?.to_owned())
+    };
     let (key, signature) = (field("AccountKey"), field("SharedAccessSignature"));
     let Some(account) =
         field("AccountName").or_else(of_endpoint).filter(|_| key.is_some() || signature.is_some())
@@ -117,15 +144,18 @@ pub(crate) fn connection_string(text: &str) -> Result<Vec<(String, String)>, Err
                 .to_owned(),
         ));
     };
-    let endpoint =
-        field("BlobEndpoint").or(field("EndpointSuffix").map(|it| format!("https://{account}.blob.{it}")));
+    let endpoint = field("BlobEndpoint")
+        .or(field("EndpointSuffix").map(|it| format!("https://{account}.blob.{it}")));
     let all = [
         ("ACCOUNT_NAME", Some(account)),
         ("ACCOUNT_KEY", key),
         ("SAS_KEY", signature),
         ("ENDPOINT", endpoint),
     ];
-    Ok(all.into_iter().filter_map(|(name, value)| Some((format!("AZURE_STORAGE_{name}"), value?))).collect())
+    Ok(all
+        .into_iter()
+        .filter_map(|(name, value)| Some((format!("AZURE_STORAGE_{name}"), value?)))
+        .collect())
 }
 
 #[cfg(test)]
@@ -135,8 +165,9 @@ mod tests {
     /// Both forms of Azure's portal are read; an incomplete one is refused without its secret.
     #[test]
     fn connection_strings() {
-        let values =
-            |text| connection_string(text).unwrap().into_iter().map(|(_, it)| it).collect::<Vec<_>>();
+        let values = |text| {
+            connection_string(text).unwrap().into_iter().map(|(_, it)| it).collect::<Vec<_>>()
+        };
         let with_key = "\"AccountName=a; accountkey=k==;EndpointSuffix=example.net;\"";
         assert_eq!(values(with_key), ["a", "k==", "https://a.blob.example.net"]);
         let signed = "BlobEndpoint=https://a.example.net/;SharedAccessSignature=sv=1&sig=s";

@@ -50,10 +50,12 @@ impl Provider {
         Entry { name: self.name(&meta.location), bytes: meta.size, modified }
     }
 
-    /// Lists one directory at a time: file systems have no order, and WebDAV servers may refuse to list a tree.
+    /// Lists one directory at a time: file systems have no order, and WebDAV servers may refuse to
+    /// list a tree.
     async fn walk(&self, directory: &str, after: &str, page: &mut Vec<Entry>) -> Result<(), Error> {
         let listing = self.store.list_with_delimiter(Some(&self.path(directory))).await?;
-        let files = listing.objects.iter().map(|it| self.entry(it)).map(|it| (it.name.clone(), Some(it)));
+        let files =
+            listing.objects.iter().map(|it| self.entry(it)).map(|it| (it.name.clone(), Some(it)));
         let directories = listing.common_prefixes.iter().map(|it| (self.name(it) + "/", None));
         let mut children: Vec<_> =
             files.chain(directories).filter(|(name, _)| name.starts_with(directory)).collect();
@@ -79,7 +81,11 @@ impl Provider {
 fn create_durably(directory: &std::path::Path) -> io::Result<()> {
     let missing = directory.ancestors().take_while(|it| !it.is_dir()).count();
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    directory.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
+    directory
+        .ancestors()
+        .skip(1)
+        .take(missing)
+        .try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
 fn or_missing<T>(name: &str, outcome: object_store::Result<T>) -> Result<T, Error> {
@@ -92,11 +98,13 @@ fn or_missing<T>(name: &str, outcome: object_store::Result<T>) -> Result<T, Erro
 impl Storage for Provider {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Response<'a, ()> {
         Box::pin(async move {
-            if let Some((root, (cluster, _))) = self.location.directory().zip(name.split_once('/')) {
+            if let Some((root, (cluster, _))) = self.location.directory().zip(name.split_once('/'))
+            {
                 let directory = root.join(cluster);
                 let create = move || {
-                    create_durably(&directory)
-                        .map_err(|why| Error::Bucket(format!("cannot create {}: {why}", directory.display())))
+                    create_durably(&directory).map_err(|why| {
+                        Error::Bucket(format!("cannot create {}: {why}", directory.display()))
+                    })
                 };
                 // A network file system may hang.
                 tokio::task::spawn_blocking(create).await.map_err(|_| Error::Panicked)??;
@@ -108,14 +116,17 @@ impl Storage for Provider {
 
     fn get<'a>(&'a self, name: &'a str, offset: u64) -> Response<'a, Download> {
         Box::pin(async move {
-            let options = GetOptions::new().with_range((offset > 0).then_some(GetRange::Offset(offset)));
+            let options =
+                GetOptions::new().with_range((offset > 0).then_some(GetRange::Offset(offset)));
             let found = or_missing(name, self.store.get_opts(&self.path(name), options).await)?;
             if !(1..=OBJECT_BYTES_MAX).contains(&found.meta.size) {
                 return Err(Error::damaged(name, format!("it has {} bytes", found.meta.size)));
             }
             Ok(match found.payload {
                 // The stream of a file changes threads for every 8 KiB.
-                GetResultPayload::File(..) => stream::once(ready(Ok(found.bytes().await?))).boxed_local(),
+                GetResultPayload::File(..) => {
+                    stream::once(ready(Ok(found.bytes().await?))).boxed_local()
+                }
                 GetResultPayload::Stream(chunks) => chunks.err_into().boxed_local(),
             })
         })
@@ -133,7 +144,9 @@ impl Storage for Provider {
             }
             let listing = match after.is_empty() {
                 true => self.store.list(Some(&self.path(directory))),
-                false => self.store.list_with_offset(Some(&self.path(directory)), &self.path(after)),
+                false => {
+                    self.store.list_with_offset(Some(&self.path(directory)), &self.path(after))
+                }
             };
             // Some servers ignore the offset.
             let is_wanted = |it: &Entry| ready(*it.name > *after && it.name.starts_with(directory));

@@ -77,8 +77,9 @@ async fn messages_of_any_size_arrive() {
 #[tokio::test]
 async fn a_status_is_reported() {
     let mut client = connect(false, async |_, mut respond| {
-        let head =
-            Response::builder().header("grpc-status", 14).header("grpc-message", "etcdserver:%20no leader");
+        let head = Response::builder()
+            .header("grpc-status", 14)
+            .header("grpc-message", "etcdserver:%20no leader");
         respond.send_response(head.body(()).expect("valid headers"), true).expect("an open stream");
     })
     .await;
@@ -111,7 +112,8 @@ async fn a_missing_status_is_an_error() {
     }
 }
 
-/// Further requests are sent during a stream, and the connection is usable after the caller has left it.
+/// Further requests are sent during a stream, and the connection is usable after the caller has
+/// left it.
 #[tokio::test]
 async fn a_stream_goes_both_ways() {
     let mut client = connect(false, echo).await;
@@ -158,7 +160,8 @@ async fn a_server_that_does_not_read_is_given_up() {
         sender.send(request.clone()).expect("a receiver");
     }
     let on = |_: pb::PutRequest| ControlFlow::Continue(());
-    let error = client.converse(Method::Watch, &put(0), &mut more, on).await.expect_err("an overflow");
+    let error =
+        client.converse(Method::Watch, &put(0), &mut more, on).await.expect_err("an overflow");
     assert_eq!(error.to_string(), "the server does not read its requests");
 }
 
@@ -187,12 +190,14 @@ async fn many_small_messages_arrive() {
 async fn a_stopping_server_ends_streams() {
     assert_eq!(call(&mut connect(true, echo).await, 1).await.expect("an echo"), put(1));
     let (mut client, request) = (connect(true, echo).await, put(0));
-    let watch = client.stream(Method::Watch, &request, |_: pb::PutRequest| ControlFlow::Continue(()));
+    let watch =
+        client.stream(Method::Watch, &request, |_: pb::PutRequest| ControlFlow::Continue(()));
     let ended = timeout(Duration::from_secs(60), watch).await.expect("the stream ends");
     assert!(matches!(ended, Err(CallError::Lost(_))), "{ended:?}");
 }
 
-/// A closed connection fails this call and the next; a frozen server is detected by its unanswered ping.
+/// A closed connection fails this call and the next; a frozen server is detected by its unanswered
+/// ping.
 #[tokio::test]
 async fn dead_servers_are_detected() {
     set_keep_alive(Duration::from_secs(2), Duration::from_secs(6));

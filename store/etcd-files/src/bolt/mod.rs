@@ -1,9 +1,11 @@
 //! The storage file of etcd: bbolt's pages.
 //!
-//! A file is a row of pages of one size, 4096 bytes nearly always. The first two are meta pages; the one that was written last and is whole
-//! tells where the root is. From there on everything is B+ trees: branch pages name the first key of each page below, leaf pages hold
-//! entries. The root's entries are buckets, and a bucket is a tree of its own, or, when it is small, a leaf page within its entry. A page
-//! that holds more than fits takes the following ones as well. Pages that nothing uses are listed in the freelist.
+//! A file is a row of pages of one size, 4096 bytes nearly always. The first two are meta pages;
+//! the one that was written last and is whole tells where the root is. From there on everything is
+//! B+ trees: branch pages name the first key of each page below, leaf pages hold entries. The
+//! root's entries are buckets, and a bucket is a tree of its own, or, when it is small, a leaf page
+//! within its entry. A page that holds more than fits takes the following ones as well. Pages that
+//! nothing uses are listed in the freelist.
 //!
 //! ```text
 //! page: id 8 · kind 2 · count 2 · further pages 4 · elements · their keys and values
@@ -11,7 +13,8 @@
 //! bucket: root page 8 (0: it follows here) · sequence 8
 //! meta: magic 4 · version 4 · page size 4 · flags 4 · root bucket 16 · freelist 8 · pages in use 8 · transaction 8 · FNV-1a 8
 //! ```
-//! Numbers are little-endian, as the machines that etcd runs on write them. A place counts from the element's own first byte.
+//! Numbers are little-endian, as the machines that etcd runs on write them. A place counts from the
+//! element's own first byte.
 
 mod read;
 mod write;
@@ -84,7 +87,9 @@ impl Meta {
         bytes[..4].copy_from_slice(&MAGIC.to_le_bytes());
         bytes[4..8].copy_from_slice(&VERSION.to_le_bytes());
         bytes[8..12].copy_from_slice(&self.page_bytes.to_le_bytes());
-        for (at, number) in [(16, self.root), (32, self.freelist), (40, self.pages), (48, self.transaction)] {
+        for (at, number) in
+            [(16, self.root), (32, self.freelist), (40, self.pages), (48, self.transaction)]
+        {
             bytes[at..at + 8].copy_from_slice(&number.to_le_bytes());
         }
         let sum = fnv(&bytes[..META_BYTES - 8]);
@@ -95,9 +100,9 @@ impl Meta {
 
 /// FNV-1a, 64 bits.
 fn fnv(bytes: &[u8]) -> u64 {
-    bytes
-        .iter()
-        .fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
+        (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
+    })
 }
 
 /// The first bytes of a page.
@@ -105,8 +110,10 @@ fn header(id: u64, kind: u16, count: usize, further: usize) -> [u8; HEADER_BYTES
     let mut bytes = [0; HEADER_BYTES];
     bytes[..8].copy_from_slice(&id.to_le_bytes());
     bytes[8..10].copy_from_slice(&kind.to_le_bytes());
-    bytes[10..12].copy_from_slice(&u16::try_from(count).expect("a page's elements are few").to_le_bytes());
-    bytes[12..].copy_from_slice(&u32::try_from(further).expect("a run of pages is short").to_le_bytes());
+    bytes[10..12]
+        .copy_from_slice(&u16::try_from(count).expect("a page's elements are few").to_le_bytes());
+    bytes[12..]
+        .copy_from_slice(&u32::try_from(further).expect("a run of pages is short").to_le_bytes());
     bytes
 }
 

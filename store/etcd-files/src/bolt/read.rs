@@ -1,9 +1,10 @@
 //! Reading a storage file that nothing is known about.
 //!
-//! [`Db::walk`] goes through all entries of all buckets once, in order, and holds one page of each level at a time. No number in the file is
-//! believed: places and lengths must lie within their page, pages within the file, keys must ascend, and each page may be reached once, so
-//! that no file makes the walk longer than itself. At the end every page must have been met or be listed as free, which is what bbolt's own
-//! check asks for.
+//! [`Db::walk`] goes through all entries of all buckets once, in order, and holds one page of each
+//! level at a time. No number in the file is believed: places and lengths must lie within their
+//! page, pages within the file, keys must ascend, and each page may be reached once, so that no
+//! file makes the walk longer than itself. At the end every page must have been met or be listed as
+//! free, which is what bbolt's own check asks for.
 
 use std::sync::Arc;
 
@@ -22,8 +23,8 @@ const PAGE_BYTES: std::ops::RangeInclusive<u32> = 1 << 10..=16 << 20;
 /// A tree is never deeper: with two keys a page, it would be larger than any disk.
 const DEPTH_MAX: usize = 48;
 
-/// The memory for an entry and its neighbours in a page. etcd's requests are 1.5 MiB by default, and cannot
-/// be larger than 2 GiB in any case.
+/// The memory for an entry and its neighbours in a page. etcd's requests are 1.5 MiB by default,
+/// and cannot be larger than 2 GiB in any case.
 const RUN_BYTES_MAX: u64 = 1 << 30;
 
 /// A storage file.
@@ -78,18 +79,22 @@ impl Db {
         let there = length / u64::from(meta.page_bytes);
         if meta.pages > there {
             let pages = meta.pages;
-            return Err(Error::unfit(format!("the file is truncated: it has {there} of its {pages} pages")));
+            return Err(Error::unfit(format!(
+                "the file is truncated: it has {there} of its {pages} pages"
+            )));
         }
         Ok(Db { source, meta })
     }
 
-    /// The size of everything up to the last page in use: what `etcdutl snapshot status` calls the total size.
+    /// The size of everything up to the last page in use: what `etcdutl snapshot status` calls the
+    /// total size.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.meta.pages * u64::from(self.meta.page_bytes)
     }
 
-    /// Shows every entry with its bucket's name, in order, and checks the whole file on the way. A bucket that is empty is shown by no entry.
+    /// Shows every entry with its bucket's name, in order, and checks the whole file on the way. A
+    /// bucket that is empty is shown by no entry.
     ///
     /// # Errors
     /// What is damaged, with its page; or what `each` said.
@@ -276,7 +281,8 @@ impl Page {
 
     fn entry(&self, number: usize) -> Result<(Entry, u32), Error> {
         let at = HEADER_BYTES + number * ELEMENT_BYTES;
-        let [flags, place, key, value] = [0, 4, 8, 12].map(|offset| u32_at(&self.bytes, at + offset));
+        let [flags, place, key, value] =
+            [0, 4, 8, 12].map(|offset| u32_at(&self.bytes, at + offset));
         let [key, value] = self.slice(at, place, [key, value])?;
         Ok((Entry { key, value, page: self.id }, flags))
     }

@@ -1,19 +1,22 @@
 //! Writing a storage file in one go, piece by piece.
 //!
-//! The meta pages come first, and must say where the root is and how many pages there are. So everything is laid out twice: the first time
-//! only the lengths of keys and values are looked at, the second time the pages are made. Entries come in order, so pages fill up one after
-//! the other: a leaf is done when the next entry does not fit, and its first key goes into the branch above, which is done likewise. What is
-//! held is one page of each level, and the piece that is being filled.
+//! The meta pages come first, and must say where the root is and how many pages there are. So
+//! everything is laid out twice: the first time only the lengths of keys and values are looked at,
+//! the second time the pages are made. Entries come in order, so pages fill up one after the other:
+//! a leaf is done when the next entry does not fit, and its first key goes into the branch above,
+//! which is done likewise. What is held is one page of each level, and the piece that is being
+//! filled.
 //!
-//! bbolt asks that a branch has two pages below it at least, or it fails when one of them shrinks. So the last one always stays with the
-//! branch that is still being filled.
+//! bbolt asks that a branch has two pages below it at least, or it fails when one of them shrinks.
+//! So the last one always stays with the branch that is still being filled.
 
 use std::io;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    BRANCH, BUCKET_BYTES, ELEMENT_BYTES, FREELIST, HEADER_BYTES, IS_BUCKET, LEAF, META, Meta, header,
+    BRANCH, BUCKET_BYTES, ELEMENT_BYTES, FREELIST, HEADER_BYTES, IS_BUCKET, LEAF, META, Meta,
+    header,
 };
 
 /// The size of pages on nearly all machines.
@@ -67,7 +70,10 @@ impl Writer {
     /// Will write these buckets, whose names ascend.
     #[must_use]
     pub fn new(buckets: Vec<Bucket>) -> Writer {
-        assert!(buckets.is_sorted_by(|one, next| one.name < next.name), "buckets by ascending name");
+        assert!(
+            buckets.is_sorted_by(|one, next| one.name < next.name),
+            "buckets by ascending name"
+        );
         Writer {
             buckets,
             bucket: 0,
@@ -96,7 +102,8 @@ impl Writer {
         Ok(self.plan.map(|(_, pages)| pages * PAGE_BYTES as u64))
     }
 
-    /// The next piece of the file, made now; `None` when there is no more. Plans everything at once if that has not been done.
+    /// The next piece of the file, made now; `None` when there is no more. Plans everything at once
+    /// if that has not been done.
     ///
     /// # Errors
     /// If an entry cannot be read.
@@ -118,8 +125,13 @@ impl Writer {
         self.bucket = 0;
         let mut made = BytesMut::with_capacity(PIECE_BYTES * 2);
         for transaction in 0..2 {
-            let meta =
-                Meta { page_bytes: PAGE_BYTES as u32, root, freelist: FREELIST_PAGE, pages, transaction };
+            let meta = Meta {
+                page_bytes: PAGE_BYTES as u32,
+                root,
+                freelist: FREELIST_PAGE,
+                pages,
+                transaction,
+            };
             made.extend_from_slice(&header(transaction, META, 0, 0));
             made.extend_from_slice(&meta.encode());
             made.resize(made.len().next_multiple_of(PAGE_BYTES), 0);
@@ -261,7 +273,8 @@ impl Leaf {
         if self.elements.is_empty() {
             self.first.extend_from_slice(key);
         }
-        let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("an entry of more than 4 GiB");
+        let length =
+            |bytes: &[u8]| u32::try_from(bytes.len()).expect("an entry of more than 4 GiB");
         self.elements.push([flags, length(key), length(value)]);
         self.data_bytes += key.len() + value.len();
         // What lies within a bucket's entry is needed whole, to know its length.
@@ -275,9 +288,13 @@ impl Leaf {
         out.put_slice(&header(id, LEAF, self.elements.len(), further));
         let mut place = self.elements.len() * ELEMENT_BYTES;
         for [flags, key, value] in &self.elements {
-            // Only one element fits into a page with a value that large, so the place is always small.
-            let place_here = u32::try_from(place).expect("what lies before an element fits its page");
-            [*flags, place_here, *key, *value].into_iter().for_each(|number| out.put_u32_le(number));
+            // Only one element fits into a page with a value that large, so the place is always
+            // small.
+            let place_here =
+                u32::try_from(place).expect("what lies before an element fits its page");
+            [*flags, place_here, *key, *value]
+                .into_iter()
+                .for_each(|number| out.put_u32_le(number));
             place = place + *key as usize + *value as usize - ELEMENT_BYTES;
         }
         out.put_slice(&self.data);

@@ -1,4 +1,5 @@
-//! What several of these tests need: what etcd told of its own files, and stores with all kinds of content.
+//! What several of these tests need: what etcd told of its own files, and stores with all kinds of
+//! content.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -60,7 +61,8 @@ pub(crate) fn store(seed: u64, writes: u64) -> Store {
     for _ in 0..writes {
         let key: Bytes = format!("key/{}", rng.below(writes.max(1))).into();
         if rng.chance(0.1) {
-            let range_end = if rng.chance(0.5) { Bytes::new() } else { [&key[..], b"~"].concat().into() };
+            let range_end =
+                if rng.chance(0.5) { Bytes::new() } else { [&key[..], b"~"].concat().into() };
             apply(&mut store, &Op::DeleteRange(DeleteRange { key, range_end, prev_kv: false }));
             continue;
         }
@@ -78,7 +80,8 @@ pub(crate) fn store(seed: u64, writes: u64) -> Store {
 
 /// The file that `etcdctl snapshot save` would leave of a store.
 pub(crate) fn saved(store: &mut Store) -> Vec<u8> {
-    let image = Image::new(store.freeze_view(), Contents { index: 9, term: 3, ..Contents::of(store) });
+    let image =
+        Image::new(store.freeze_view(), Contents { index: 9, term: 3, ..Contents::of(store) });
     image.saved().flat_map(Result::unwrap).collect()
 }
 

@@ -1,4 +1,5 @@
-//! Files that are damaged, cut off or made to mislead: an error that says where, in no more time and memory than the file is worth.
+//! Files that are damaged, cut off or made to mislead: an error that says where, in no more time
+//! and memory than the file is worth.
 
 use std::path::Path;
 
@@ -35,7 +36,8 @@ fn random_damage_is_survived() {
             // Most of what can mislead stands at the beginning of a page.
             let page = rng.below((bytes.len() / PAGE) as u64) as usize * PAGE;
             let within = if rng.chance(0.7) { rng.below(200) } else { rng.below(PAGE as u64) };
-            bytes[page + within as usize] = if rng.chance(0.5) { rng.below(256) as u8 } else { 0xff };
+            bytes[page + within as usize] =
+                if rng.chance(0.5) { rng.below(256) as u8 } else { 0xff };
         }
         refused += usize::from(read(&bytes).is_err());
     }
@@ -51,8 +53,10 @@ fn pages_that_mislead_are_named() {
     let good = saved(&mut store(8, 3000));
     read(&good).expect("it is sound");
     let kind = |bytes: &[u8], page: usize| bytes[page * PAGE + 8];
-    let branch = (3..good.len() / PAGE).find(|page| kind(&good, *page) == 1).expect("there is a branch");
-    let leaf = (3..good.len() / PAGE).find(|page| kind(&good, *page) == 2).expect("there is a leaf");
+    let branch =
+        (3..good.len() / PAGE).find(|page| kind(&good, *page) == 1).expect("there is a branch");
+    let leaf =
+        (3..good.len() / PAGE).find(|page| kind(&good, *page) == 2).expect("there is a leaf");
     let edit = |page: usize, at: usize, new: &[u8]| {
         let mut bytes = good.clone();
         bytes[page * PAGE + at..page * PAGE + at + new.len()].copy_from_slice(new);
@@ -89,7 +93,8 @@ fn one_meta_page_is_enough() {
         broken.iter().for_each(|page| bytes[page * PAGE + 30] ^= 1);
         assert_eq!(read(&bytes).is_ok(), broken.len() == 1, "{broken:?}");
     }
-    let other = read(&Bytes::from(vec![b'x'; 10_000])).expect_err("it is something else").to_string();
+    let other =
+        read(&Bytes::from(vec![b'x'; 10_000])).expect_err("it is something else").to_string();
     assert!(other.contains("not an etcd storage file"), "{other}");
 }
 
@@ -105,7 +110,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A log that ends anywhere is read up to there, as after a crash. A bit that is wrong in what was written whole is damage, with file and place.
+/// A log that ends anywhere is read up to there, as after a crash. A bit that is wrong in what was
+/// written whole is damage, with file and place.
 #[test]
 fn a_log_may_end_early_and_not_lie() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -117,7 +123,8 @@ fn a_log_may_end_early_and_not_lie() {
     let mut replayed = 0;
     for length in (whole.len() / 3..whole.len()).step_by(301) {
         std::fs::write(&log, &whole[..length]).expect("it can be written");
-        let holding = found.read(Until::Committed).unwrap_or_else(|error| panic!("{length} bytes: {error}"));
+        let holding =
+            found.read(Until::Committed).unwrap_or_else(|error| panic!("{length} bytes: {error}"));
         assert!(holding.replayed >= replayed, "more log, more entries");
         replayed = holding.replayed;
     }
@@ -129,7 +136,8 @@ fn a_log_may_end_early_and_not_lie() {
         bytes[at] ^= 1 << rng.below(8);
         std::fs::write(&log, &bytes).expect("it can be written");
         match found.read(Until::Committed) {
-            // A length that was made to reach beyond the end, or to be zero, looks like one; padding means nothing.
+            // A length that was made to reach beyond the end, or to be zero, looks like one;
+            // padding means nothing.
             Ok(holding) => assert!(holding.replayed <= 80),
             Err(error) => {
                 let text = error.to_string();

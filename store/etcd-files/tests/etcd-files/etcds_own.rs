@@ -24,15 +24,17 @@ fn comparable(mut contents: Contents, version: &str) -> Contents {
     Contents { storage_version: String::new(), term: 0, ..contents }
 }
 
-/// The folder of a member that crashed long after it had last written its storage file holds, with its log, what the member told last: keys
-/// with all their versions, leases, users, roles and members. A snapshot of that moment holds the same.
+/// The folder of a member that crashed long after it had last written its storage file holds, with
+/// its log, what the member told last: keys with all their versions, leases, users, roles and
+/// members. A snapshot of that moment holds the same.
 #[test]
 fn a_crashed_member_and_its_snapshot_hold_what_it_told() {
     for version in VERSIONS {
         let folder = fixtures().join(version);
         let told = told(&folder);
         let found = MemberDirectory::find(&folder).expect("it is recognised");
-        let holding = found.read(Until::Committed).unwrap_or_else(|error| panic!("{version}: {error}"));
+        let holding =
+            found.read(Until::Committed).unwrap_or_else(|error| panic!("{version}: {error}"));
         assert!(holding.replayed > 50, "{version}: the log was needed: {}", holding.replayed);
         assert_eq!(format!("{:x}", holding.member), told["members"]);
         check(&holding.store, &holding.contents, &told, version);
@@ -41,7 +43,8 @@ fn a_crashed_member_and_its_snapshot_hold_what_it_told() {
             continue;
         }
         let db = image::open(&folder.join("saved.db"), Hash::Checked).expect("it is whole");
-        let (store, contents) = image::read(&db).unwrap_or_else(|error| panic!("{version}: {error}"));
+        let (store, contents) =
+            image::read(&db).unwrap_or_else(|error| panic!("{version}: {error}"));
         check(&store, &contents, &told, version);
         let [saved, held] = [store, holding.store].map(|mut store| {
             // The contents are compared below: see `comparable`.
@@ -49,7 +52,11 @@ fn a_crashed_member_and_its_snapshot_hold_what_it_told() {
             store.digest()
         });
         assert_eq!(saved, held, "{version}: the same versions, leases and alarms");
-        assert_eq!(comparable(contents, version), comparable(holding.contents, version), "{version}");
+        assert_eq!(
+            comparable(contents, version),
+            comparable(holding.contents, version),
+            "{version}"
+        );
     }
 }
 
@@ -66,7 +73,8 @@ fn the_status_is_etcdutls() {
     assert_eq!(status.total_size.to_string(), told["totalSize"]);
 }
 
-/// A new cluster can begin with what was read, above all revisions that clients of the old one may have seen.
+/// A new cluster can begin with what was read, above all revisions that clients of the old one may
+/// have seen.
 #[test]
 fn a_cluster_begins_with_what_was_read() {
     let db = image::open(&fixtures().join("3.7/saved.db"), Hash::Checked).expect("it is whole");

@@ -1,7 +1,7 @@
 //! Against a real etcd: it goes on with what was written here, and what it writes is read.
 //!
-//! `SYNOD_ETCD=DIR cargo test -p synod-etcd-files real:: -- --ignored`, where DIR has etcd and etcdctl, and etcdutl
-//! from 3.5 on.
+//! `SYNOD_ETCD=DIR cargo test -p synod-etcd-files real:: -- --ignored`, where DIR has etcd and
+//! etcdctl, and etcdutl from 3.5 on.
 
 #![allow(clippy::disallowed_methods, reason = "a real etcd needs ports, and time to start")]
 
@@ -21,7 +21,8 @@ use crate::common::{apply, check, fixtures, store, told};
 
 fn tools() -> PathBuf {
     PathBuf::from(
-        std::env::var_os("SYNOD_ETCD").expect("SYNOD_ETCD names the folder with etcd, etcdctl and etcdutl"),
+        std::env::var_os("SYNOD_ETCD")
+            .expect("SYNOD_ETCD names the folder with etcd, etcdctl and etcdutl"),
     )
 }
 
@@ -36,8 +37,13 @@ fn ports() -> u16 {
 
 /// Runs a tool; what it printed.
 fn run(tool: &str, words: &[&str]) -> String {
-    let out = Command::new(tools().join(tool)).args(words).env("ETCDCTL_API", "3").output().expect("it runs");
-    let (said, wrong) = (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+    let out = Command::new(tools().join(tool))
+        .args(words)
+        .env("ETCDCTL_API", "3")
+        .output()
+        .expect("it runs");
+    let (said, wrong) =
+        (String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
     assert!(out.status.success(), "{tool} {words:?}: {said}{wrong}");
     said.trim_end().to_owned()
 }
@@ -59,16 +65,19 @@ impl Etcd {
         etcd
     }
 
-    /// Starts the cluster's first member, or whose data they are; the cluster may need more to answer.
+    /// Starts the cluster's first member, or whose data they are; the cluster may need more to
+    /// answer.
     fn begin(data: &Path, port: u16, cluster: &str) -> Etcd {
-        let (client, peer) = (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{}", port + 1));
+        let (client, peer) =
+            (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{}", port + 1));
         let me = cluster.split(',').find_map(|member| member.strip_suffix(&format!("={peer}")));
         let mut command = Command::new(tools().join("etcd"));
         command.arg("--data-dir").arg(data).args(["--initial-cluster", cluster]);
         command.args(["--name", me.expect("it is one of them")]);
         command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
         command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-        let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("etcd starts");
+        let process =
+            command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("etcd starts");
         Etcd { process, endpoint: format!("--endpoints=127.0.0.1:{port}") }
     }
 
@@ -98,12 +107,14 @@ impl Drop for Etcd {
 }
 
 fn number(json: &str, field: &str) -> String {
-    let rest = json.split_once(&format!("\"{field}\":")).unwrap_or_else(|| panic!("{field}: {json}")).1;
+    let rest =
+        json.split_once(&format!("\"{field}\":")).unwrap_or_else(|| panic!("{field}: {json}")).1;
     rest.chars().take_while(|it| it.is_ascii_digit() || *it == '-').collect()
 }
 
-/// etcd's tools take a snapshot that was written here, and an etcd that begins with it has every version, every lease and every user; it can
-/// be written to until its pages are merged, compacted and defragmented, and the file stays sound.
+/// etcd's tools take a snapshot that was written here, and an etcd that begins with it has every
+/// version, every lease and every user; it can be written to until its pages are merged, compacted
+/// and defragmented, and the file stays sound.
 #[test]
 #[ignore = "long run: just prove"]
 fn a_real_etcd_goes_on_with_what_was_written() {
@@ -127,10 +138,12 @@ fn a_real_etcd_goes_on_with_what_was_written() {
     };
     let contents = Contents { auth, index: 100, term: 2, ..Contents::of(&store) };
     let mut saved = Image::new(store.freeze_view(), contents).saved();
-    std::io::copy(&mut saved, &mut std::fs::File::create(&file).expect("a file")).expect("it is written");
+    std::io::copy(&mut saved, &mut std::fs::File::create(&file).expect("a file"))
+        .expect("it is written");
 
     let (path, data_dir) = (file.to_str().expect("UTF-8"), data.to_str().expect("UTF-8"));
-    let ours = image::status(&image::open(&file, Hash::Checked).expect("it is whole")).expect("it is sound");
+    let ours = image::status(&image::open(&file, Hash::Checked).expect("it is whole"))
+        .expect("it is sound");
     let theirs = run(offline(), &["snapshot", "status", path, "-w", "json"]);
     assert_eq!(number(&theirs, "hash"), ours.hash.to_string());
     assert_eq!(number(&theirs, "revision"), ours.revision.to_string());
@@ -140,7 +153,10 @@ fn a_real_etcd_goes_on_with_what_was_written() {
     let peer = format!("http://127.0.0.1:{}", port + 1);
     let cluster = format!("--initial-cluster=one={peer}");
     let urls = format!("--initial-advertise-peer-urls={peer}");
-    run(offline(), &["snapshot", "restore", path, "--data-dir", data_dir, "--name", "one", &cluster, &urls]);
+    run(
+        offline(),
+        &["snapshot", "restore", path, "--data-dir", data_dir, "--name", "one", &cluster, &urls],
+    );
     let etcd = Etcd::start(&data, port);
     let hash = store.view().hash_kv(0).expect("the present can be read");
     let theirs = etcd.ctl(&["endpoint", "hashkv", "-w", "json"]);
@@ -148,10 +164,15 @@ fn a_real_etcd_goes_on_with_what_was_written() {
     assert_eq!(number(&theirs, "compact_revision"), hash.compact_revision.to_string());
     // An old revision is read as it was.
     let old = store.compacted().max(1) + 100;
-    let all =
-        RangeRequest { key: "\0".into(), range_end: "\0".into(), revision: old, ..RangeRequest::default() };
+    let all = RangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        revision: old,
+        ..RangeRequest::default()
+    };
     let keys = store.range(&all).expect("it is kept").kvs;
-    let keys: Vec<_> = keys.iter().map(|pair| String::from_utf8_lossy(pair.key).into_owned()).collect();
+    let keys: Vec<_> =
+        keys.iter().map(|pair| String::from_utf8_lossy(pair.key).into_owned()).collect();
     let theirs = etcd.ctl(&["get", "", "--from-key", "--keys-only", "--rev", &old.to_string()]);
     assert_eq!(theirs.lines().filter(|line| !line.is_empty()).collect::<Vec<_>>(), keys);
     assert_eq!(etcd.ctl(&["lease", "list"]).lines().count(), 3, "two leases and a headline");
@@ -201,8 +222,8 @@ fn what_a_real_etcd_leaves_is_read() {
     assert_eq!(store.digest(), holding.store.digest());
 }
 
-/// Three members that crash at the same moment: together their folders hold every write that was acknowledged, each what its index says, and
-/// none anything else.
+/// Three members that crash at the same moment: together their folders hold every write that was
+/// acknowledged, each what its index says, and none anything else.
 #[test]
 #[ignore = "long run: just prove"]
 fn members_that_crash_together_agree() {
@@ -211,7 +232,8 @@ fn members_that_crash_together_agree() {
     let members = ports.iter().map(|port| format!("m{port}=http://127.0.0.1:{}", port + 1));
     let cluster = members.collect::<Vec<_>>().join(",");
     let data = |port: &u16| dir.path().join(port.to_string());
-    let mut etcds: Vec<Etcd> = ports.iter().map(|port| Etcd::begin(&data(port), *port, &cluster)).collect();
+    let mut etcds: Vec<Etcd> =
+        ports.iter().map(|port| Etcd::begin(&data(port), *port, &cluster)).collect();
     etcds.iter().for_each(Etcd::wait);
     for write in 0..150 {
         etcds[write % 3].ctl(&["put", &format!("k{}", write % 40), &write.to_string()]);
@@ -226,11 +248,16 @@ fn members_that_crash_together_agree() {
         assert_eq!(holding.contents.members.len(), 3);
         (holding.contents.index, holding.store.revision(), holding.store.digest())
     };
-    let mut states: Vec<_> =
-        ports.iter().flat_map(|port| [read(port, Until::Committed), read(port, Until::End)]).collect();
+    let mut states: Vec<_> = ports
+        .iter()
+        .flat_map(|port| [read(port, Until::Committed), read(port, Until::End)])
+        .collect();
     states.sort_unstable();
     assert_eq!(states.last().expect("there are six").1, 151, "every write: {states:?}");
     for pair in states.windows(2) {
-        assert!(pair[0].0 < pair[1].0 || pair[0] == pair[1], "the same index, the same state: {states:?}");
+        assert!(
+            pair[0].0 < pair[1].0 || pair[0] == pair[1],
+            "the same index, the same state: {states:?}"
+        );
     }
 }

@@ -15,8 +15,9 @@ fn bytes_of(store: &Store) -> Vec<u8> {
     store.freeze().into_bytes()
 }
 
-/// From nothing to trees of three levels, with values beyond a page, tombstones and compaction: the store that is read is the same, to the
-/// byte, and the whole file passes the check that bbolt makes.
+/// From nothing to trees of three levels, with values beyond a page, tombstones and compaction: the
+/// store that is read is the same, to the byte, and the whole file passes the check that bbolt
+/// makes.
 #[test]
 fn stores_of_any_size_come_back() {
     for (seed, writes) in [0, 1, 2, 10, 40, 200, 3000, 30_000].into_iter().enumerate() {
@@ -24,7 +25,8 @@ fn stores_of_any_size_come_back() {
         let file = in_memory(&saved(&mut store));
         let db = image::open_source(file.source, file.bytes, Hash::Checked).expect("it is whole");
         let status = image::status(&db).unwrap_or_else(|error| panic!("{writes} writes: {error}"));
-        let (again, contents) = image::read(&db).unwrap_or_else(|error| panic!("{writes} writes: {error}"));
+        let (again, contents) =
+            image::read(&db).unwrap_or_else(|error| panic!("{writes} writes: {error}"));
         assert_eq!((contents.index, contents.term), (9, 3));
         assert_eq!(contents.revision, store.revision(), "{writes} writes");
         assert!(bytes_of(&again) == bytes_of(&store), "{writes} writes: the same store");
@@ -48,7 +50,10 @@ fn users_members_and_alarms_come_back() {
         &Op::Alarm(AlarmAction::Activate(Alarm { member: u64::MAX, kind: AlarmKind::Corrupt })),
     );
     let name = |name: &str| bytes::Bytes::copy_from_slice(name.as_bytes());
-    let user = User { name: name("änne"), password: name("$2a$"), roles: vec!["r".into()], options: None };
+    let user =
+        User {
+            name: name("änne"), password: name("$2a$"), roles: vec!["r".into()], options: None
+        };
     let permission = Permission { perm_type: 2, key: name("a"), range_end: name("\0") };
     let role = Role { name: name("r"), key_permission: vec![permission; 200] };
     let member = |id, is_learner| synod_api::etcdserverpb::Member {
@@ -72,19 +77,23 @@ fn users_members_and_alarms_come_back() {
         storage_version: "3.6.0".into(),
         ..Contents::of(&store)
     };
-    let bytes: Vec<u8> =
-        Image::new(store.freeze_view(), contents.clone()).saved().flat_map(Result::unwrap).collect();
+    let bytes: Vec<u8> = Image::new(store.freeze_view(), contents.clone())
+        .saved()
+        .flat_map(Result::unwrap)
+        .collect();
     let file = in_memory(&bytes);
     let db = image::open_source(file.source, file.bytes, Hash::Checked).expect("it is whole");
     assert_eq!(image::read(&db).expect("it is sound").1, contents);
 }
 
-/// The length is known before the first byte, planning can be done in steps, and reading in odd amounts gives the same file.
+/// The length is known before the first byte, planning can be done in steps, and reading in odd
+/// amounts gives the same file.
 #[test]
 fn a_file_is_made_as_it_is_asked_for() {
     let mut store = store(5, 5000);
     let whole = saved(&mut store);
-    let image = Image::new(store.freeze_view(), Contents { index: 9, term: 3, ..Contents::of(&store) });
+    let image =
+        Image::new(store.freeze_view(), Contents { index: 9, term: 3, ..Contents::of(&store) });
     let mut planned = image.saved();
     let mut steps = 0;
     let length = loop {
@@ -114,7 +123,9 @@ fn the_hash_is_checked() {
     let mut bytes = saved(&mut store(1, 100));
     let open = |bytes: &[u8], hash| {
         let file = in_memory(bytes);
-        image::open_source(file.source, file.bytes, hash).map(drop).map_err(|error| error.to_string())
+        image::open_source(file.source, file.bytes, hash)
+            .map(drop)
+            .map_err(|error| error.to_string())
     };
     open(&bytes, Hash::Checked).expect("it is right");
     let length = bytes.len();
@@ -125,7 +136,7 @@ fn the_hash_is_checked() {
     let damaged = open(&bytes, Hash::Checked).expect_err("a bit is wrong");
     assert!(damaged.contains("sha256"), "{damaged}");
     open(&bytes, Hash::Skipped).expect("it is not looked at");
-    let cut =
-        open(&bytes[..length / 2 / 4096 * 4096 + 32], Hash::Checked).expect_err("half of it is missing");
+    let cut = open(&bytes[..length / 2 / 4096 * 4096 + 32], Hash::Checked)
+        .expect_err("half of it is missing");
     assert!(cut.contains("truncated"), "{cut}");
 }

@@ -1,4 +1,5 @@
-//! JSON Web Tokens (RFC 7519), with the claims that etcd uses: the user's name, the auth revision, and the time of validity.
+//! JSON Web Tokens (RFC 7519), with the claims that etcd uses: the user's name, the auth revision,
+//! and the time of validity.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +23,8 @@ const TTL_DEFAULT: Duration = Duration::from_secs(300);
 /// Verified tokens that are remembered; with more, all are verified again.
 const VERIFIED_MAX: usize = 4096;
 
-const FORM: &str = "expected simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION";
+const FORM: &str =
+    "expected simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION";
 
 /// Signs and verifies tokens.
 pub struct Jwt {
@@ -32,15 +34,16 @@ pub struct Jwt {
     signer: Option<Signer>,
     verifier: Verifier,
     ttl: Duration,
-    /// The claims of verified tokens, by SHA-256: a client sends its token with each call, and a signature takes longer
-    /// to verify than the call itself.
+    /// The claims of verified tokens, by SHA-256: a client sends its token with each call, and a
+    /// signature takes longer to verify than the call itself.
     verified: Mutex<BTreeMap<[u8; 32], Claims>>,
 }
 
 /// The content of a token.
 struct Claims {
     caller: Caller,
-    /// The seconds in which it is valid. It is void from the second of its expiry on (RFC 7519, 4.1.4).
+    /// The seconds in which it is valid. It is void from the second of its expiry on (RFC 7519,
+    /// 4.1.4).
     validity: Range<f64>,
 }
 
@@ -99,8 +102,9 @@ impl Jwt {
         if ttl < Duration::from_secs(1) {
             return Err(wrong("ttl is shorter than a second".to_owned()));
         }
-        let unusable =
-            |name: &str, why: String| ConfigError::new(format!("--auth-token=jwt: cannot use {name}={why}"));
+        let unusable = |name: &str, why: String| {
+            ConfigError::new(format!("--auth-token=jwt: cannot use {name}={why}"))
+        };
         let [private, public] =
             [private, public].map(|path| path.filter(|path| !path.is_empty()).map(Path::new));
         let signer = private
@@ -112,15 +116,20 @@ impl Jwt {
             (Some(path), _) if !is_shared => {
                 algorithm.verifier(path).map_err(|why| unusable("pub-key", why))?
             }
-            // Both ends of an HMAC have the same secret, and other private keys contain the public one.
-            (_, Some(signer)) => {
-                algorithm.verifier_of(signer).ok_or_else(|| wrong(format!("{method} needs pub-key, too")))?
+            // Both ends of an HMAC have the same secret, and other private keys contain the public
+            // one.
+            (_, Some(signer)) => algorithm
+                .verifier_of(signer)
+                .ok_or_else(|| wrong(format!("{method} needs pub-key, too")))?,
+            _ if is_shared => {
+                return Err(wrong(format!("{method} needs priv-key, the shared secret")));
             }
-            _ if is_shared => return Err(wrong(format!("{method} needs priv-key, the shared secret"))),
             _ => return Err(wrong(format!("{method} needs priv-key, or pub-key to verify only"))),
         };
         if let Some(signer) = &signer
-            && !signer.sign(b"probe").is_some_and(|signature| verifier.accepts(b"probe", &signature))
+            && !signer
+                .sign(b"probe")
+                .is_some_and(|signature| verifier.accepts(b"probe", &signature))
         {
             return Err(wrong("priv-key and pub-key do not match".to_owned()));
         }
@@ -131,17 +140,21 @@ impl Jwt {
     #[must_use]
     pub fn sign(&self, caller: &Caller) -> Option<String> {
         let expiry = now().saturating_add(self.ttl).as_secs();
-        self.sign_claims(&json!({ "username": caller.name, "revision": caller.revision, "exp": expiry }))
+        self.sign_claims(
+            &json!({ "username": caller.name, "revision": caller.revision, "exp": expiry }),
+        )
     }
 
     fn sign_claims(&self, claims: &Value) -> Option<String> {
         let header = json!({ "alg": self.method, "typ": "JWT" });
-        let message = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let message =
+            [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let signature = self.signer.as_ref()?.sign(message.as_bytes())?;
         Some(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// The user of a valid token. As in etcd, `exp` and `nbf` are optional, and claims such as `aud` are ignored.
+    /// The user of a valid token. As in etcd, `exp` and `nbf` are optional, and claims such as
+    /// `aud` are ignored.
     #[must_use]
     pub fn verify(&self, token: &str) -> Option<Caller> {
         self.verify_at(token, now())
@@ -169,8 +182,9 @@ impl Jwt {
         }
         let (header, claims) = message.split_once('.')?;
         let (header, claims) = (decode(header)?, decode(claims)?);
-        let time =
-            |name: &str, absent: f64| claims.get(name).map_or(Some(absent), Value::as_f64).map(f64::floor);
+        let time = |name: &str, absent: f64| {
+            claims.get(name).map_or(Some(absent), Value::as_f64).map(f64::floor)
+        };
         let validity = time("nbf", f64::MIN)?..time("exp", f64::MAX)?;
         let revision = claims["revision"].as_f64().filter(|revision| *revision >= 0.0)? as u64;
         // A caller without a name is a member.
@@ -188,7 +202,8 @@ mod tests {
         Caller { name: "anna".to_owned(), revision: 7 }
     }
 
-    /// Tokens of every kind of key are valid where they were made for, and nowhere else, and not after their time.
+    /// Tokens of every kind of key are valid where they were made for, and nowhere else, and not
+    /// after their time.
     #[test]
     fn tokens_are_signed() {
         let folder = tempfile::tempdir().expect("a folder");
@@ -201,7 +216,8 @@ mod tests {
         let secret = file("secret", "shared by both ends");
         for method in ["HS256", "HS384", "HS512"] {
             all.push(
-                Jwt::from_options(&format!("sign-method={method},priv-key={secret}")).expect("a secret"),
+                Jwt::from_options(&format!("sign-method={method},priv-key={secret}"))
+                    .expect("a secret"),
             );
         }
         let kinds: [(&[&str], &rcgen::SignatureAlgorithm); 5] = [
@@ -213,12 +229,16 @@ mod tests {
         ];
         for (methods, kind) in kinds {
             let pair = rcgen::KeyPair::generate_for(kind).expect("a key");
-            let (private, public) = (file("a", &pair.serialize_pem()), file("b", &pair.public_key_pem()));
+            let (private, public) =
+                (file("a", &pair.serialize_pem()), file("b", &pair.public_key_pem()));
             for method in methods {
-                let options = format!("pub-key={public},priv-key={private},sign-method={method},ttl=1h");
-                all.push(Jwt::from_options(&options).unwrap_or_else(|error| panic!("{method}: {error}")));
-                let verifier =
-                    Jwt::from_options(&format!("pub-key={public},sign-method={method}")).expect("a key");
+                let options =
+                    format!("pub-key={public},priv-key={private},sign-method={method},ttl=1h");
+                all.push(
+                    Jwt::from_options(&options).unwrap_or_else(|error| panic!("{method}: {error}")),
+                );
+                let verifier = Jwt::from_options(&format!("pub-key={public},sign-method={method}"))
+                    .expect("a key");
                 let token = all.last().and_then(|jwt| jwt.sign(&caller())).expect("signed");
                 assert_eq!(verifier.verify(&token), Some(caller()), "{method}");
                 assert_eq!(verifier.sign(&caller()), None, "it has no private key");
@@ -232,7 +252,11 @@ mod tests {
                 let expected = (place == other).then(caller);
                 assert_eq!(verifier.verify(&token), expected, "{jwt:?} for {verifier:?}");
             }
-            assert_eq!(jwt.verify_at(&token, now() + jwt.ttl), None, "a remembered token expires too");
+            assert_eq!(
+                jwt.verify_at(&token, now() + jwt.ttl),
+                None,
+                "a remembered token expires too"
+            );
             assert_eq!(jwt.verify(&token[..token.len() - 4]), None, "cut short");
             assert_eq!(
                 jwt.sign(&Caller::member()).and_then(|token| jwt.verify(&token)),
@@ -244,12 +268,14 @@ mod tests {
         assert_eq!(expired.verify(&expired.sign(&caller()).expect("signed")), None);
     }
 
-    /// Tokens of other issuers need `username` and `revision` alone; `exp` and `nbf` count if they are there.
+    /// Tokens of other issuers need `username` and `revision` alone; `exp` and `nbf` count if they
+    /// are there.
     #[test]
     fn claims_are_judged_as_in_etcd() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, "secret").expect("written");
-        let jwt = Jwt::from_options(&format!("sign-method=HS256,priv-key={}", file.path().display()));
+        let jwt =
+            Jwt::from_options(&format!("sign-method=HS256,priv-key={}", file.path().display()));
         let (jwt, now) = (jwt.expect("a secret"), now().as_secs());
         for (name, value, is_valid) in [
             ("aud", json!("etcd"), true),
@@ -276,7 +302,11 @@ mod tests {
         }
         let renamed = Jwt { method: "none".to_owned(), ..jwt };
         let token = renamed.sign(&caller()).expect("signed");
-        assert_eq!(Jwt { method: "HS256".to_owned(), ..renamed }.verify(&token), None, "another `alg`");
+        assert_eq!(
+            Jwt { method: "HS256".to_owned(), ..renamed }.verify(&token),
+            None,
+            "another `alg`"
+        );
     }
 
     /// An elliptic key may be in SEC 1, and a certificate may stand for the public key.
@@ -288,18 +318,23 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let [private, public] = ["key", "certificate"].map(|name| directory.path().join(name));
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
-        let pair =
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.serialized_der()).expect("a key");
+        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.serialized_der())
+            .expect("a key");
         let sec1: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().expect("encoded");
         let sec1 = base64::engine::general_purpose::STANDARD.encode(sec1.as_ref());
-        let text = format!("-----BEGIN EC PRIVATE KEY-----\n{sec1}\n-----END EC PRIVATE KEY-----\n");
+        let text =
+            format!("-----BEGIN EC PRIVATE KEY-----\n{sec1}\n-----END EC PRIVATE KEY-----\n");
         std::fs::write(&private, text).expect("written");
-        std::fs::write(&public, rcgen::CertificateParams::default().self_signed(&key).expect("signed").pem())
-            .expect("written");
+        std::fs::write(
+            &public,
+            rcgen::CertificateParams::default().self_signed(&key).expect("signed").pem(),
+        )
+        .expect("written");
         let keys = format!("priv-key={},pub-key={}", private.display(), public.display());
         let jwt = Jwt::from_options(&format!("sign-method=ES256,{keys}")).expect("both forms");
         assert_eq!(jwt.verify(&jwt.sign(&caller()).expect("signed")), Some(caller()));
-        let wrong = Jwt::from_options(&format!("sign-method=ES384,{keys}")).expect_err("another curve");
+        let wrong =
+            Jwt::from_options(&format!("sign-method=ES384,{keys}")).expect_err("another curve");
         assert!(wrong.to_string().contains("the curve P-384"), "{wrong}");
     }
 

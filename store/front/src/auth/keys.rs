@@ -4,8 +4,8 @@ use std::path::Path;
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
-    self as algorithms, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair, ParsedPublicKey,
-    RsaEncoding, RsaKeyPair, RsaParameters, VerificationAlgorithm,
+    self as algorithms, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair,
+    ParsedPublicKey, RsaEncoding, RsaKeyPair, RsaParameters, VerificationAlgorithm,
 };
 use aws_lc_rs::{hmac, rsa};
 use synod_tls::pem;
@@ -62,7 +62,8 @@ impl Method {
         let private = || pem::private_key(path).map_err(|error| error.to_string());
         let signer = match self {
             Method::Hmac(algorithm) => {
-                let secret = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+                let secret =
+                    std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
                 if secret.is_empty() {
                     return Err(format!("{}: the shared secret is empty", path.display()));
                 }
@@ -75,11 +76,11 @@ impl Method {
                 pair.map(|pair| Signer::Rsa(pair, padding))
             }
             Method::Ecdsa(algorithm, _) => {
-                EcdsaKeyPair::from_private_key_der(algorithm, private()?.secret_der()).map(Signer::Ecdsa)
+                EcdsaKeyPair::from_private_key_der(algorithm, private()?.secret_der())
+                    .map(Signer::Ecdsa)
             }
-            Method::Ed25519 => {
-                Ed25519KeyPair::from_pkcs8_maybe_unchecked(private()?.secret_der()).map(Signer::Ed25519)
-            }
+            Method::Ed25519 => Ed25519KeyPair::from_pkcs8_maybe_unchecked(private()?.secret_der())
+                .map(Signer::Ed25519),
         };
         signer.map_err(|_| self.misfit(path))
     }
@@ -104,9 +105,11 @@ impl Method {
         let algorithm: &'static dyn VerificationAlgorithm = match self {
             Method::Hmac(_) => return None,
             Method::Rsa(_, parameters) => {
-                // The library checks the size only when it verifies, which would refuse every token without a word.
+                // The library checks the size only when it verifies, which would refuse every token
+                // without a word.
                 let bits =
-                    RsaParameters::public_modulus_len(rsa::PublicKey::from_der(key).ok()?.as_ref()).ok()?;
+                    RsaParameters::public_modulus_len(rsa::PublicKey::from_der(key).ok()?.as_ref())
+                        .ok()?;
                 (parameters.min_modulus_len()..=parameters.max_modulus_len())
                     .contains(&bits)
                     .then_some(parameters)?

@@ -1,6 +1,7 @@
 //! Authentication: passwords, and the tokens that clients get for them.
 //!
-//! Users, roles and permissions are in the store ([`synod_kv::auth`]); the service `caller` checks them for each call.
+//! Users, roles and permissions are in the store ([`synod_kv::auth`]); the service `caller` checks
+//! them for each call.
 
 mod jwt;
 mod keys;
@@ -15,7 +16,8 @@ pub(crate) use self::password::{hash, is_bcrypt, verify};
 /// The default cost of bcrypt, as in etcd.
 pub const BCRYPT_COST: u32 = 10;
 
-/// How users authenticate (`--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`, `--client-cert-auth`).
+/// How users authenticate (`--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`,
+/// `--client-cert-auth`).
 #[derive(Clone, Debug)]
 pub struct AuthOptions {
     /// The kind of tokens.

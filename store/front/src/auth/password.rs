@@ -1,5 +1,5 @@
-//! Password hashes (bcrypt, Provos and Mazières, USENIX 1999). Hashing takes tens of milliseconds on purpose, so it
-//! runs on background threads, a few at a time.
+//! Password hashes (bcrypt, Provos and Mazières, USENIX 1999). Hashing takes tens of milliseconds
+//! on purpose, so it runs on background threads, a few at a time.
 
 use std::str::FromStr;
 
@@ -18,7 +18,9 @@ const PASSWORD_BYTES_MAX: usize = 72;
 
 static TURNS: Semaphore = Semaphore::const_new(HASHES_AT_ONCE_MAX);
 
-async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+async fn in_turn<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
     let turn = TURNS.acquire().await;
     // The thread keeps the turn: its work continues when the client gives up.
     run_long(move || {
@@ -34,17 +36,25 @@ async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
 /// INVALID_ARGUMENT if the password is too long.
 pub(crate) async fn hash(password: String, cost: u32) -> Result<Bytes, Status> {
     if password.len() > PASSWORD_BYTES_MAX {
-        let sentence =
-            format!("synod: the password has {} bytes; the limit is {PASSWORD_BYTES_MAX}", password.len());
+        let sentence = format!(
+            "synod: the password has {} bytes; the limit is {PASSWORD_BYTES_MAX}",
+            password.len()
+        );
         return Err(Status::new(Code::InvalidArgument, sentence));
     }
     let hashed = in_turn(move || bcrypt::hash(password, cost)).await?;
-    hashed.map(Bytes::from).map_err(|error| Status::new(Code::Internal, format!("synod: bcrypt: {error}")))
+    hashed
+        .map(Bytes::from)
+        .map_err(|error| Status::new(Code::Internal, format!("synod: bcrypt: {error}")))
 }
 
-/// Whether a password matches its hash. Without a hash it takes as long and does not match, so the time does not tell
-/// which users exist.
-pub(crate) async fn verify(password: String, hash: Option<Bytes>, cost: u32) -> Result<bool, Status> {
+/// Whether a password matches its hash. Without a hash it takes as long and does not match, so the
+/// time does not tell which users exist.
+pub(crate) async fn verify(
+    password: String,
+    hash: Option<Bytes>,
+    cost: u32,
+) -> Result<bool, Status> {
     let hash = hash.filter(|hash| !hash.is_empty());
     in_turn(move || match hash.as_deref().and_then(|hash| std::str::from_utf8(hash).ok()) {
         Some(hash) => bcrypt::verify(password, hash).unwrap_or(false),
@@ -87,7 +97,8 @@ mod tests {
     /// Stored users may have such a hash, and newer releases of the `bcrypt` crate refuse it.
     #[tokio::test]
     async fn a_cost_of_one_digit_is_accepted() {
-        let hashed = bcrypt::hash("right", 4).expect("it is short enough").replacen("$04$", "$4$", 1);
+        let hashed =
+            bcrypt::hash("right", 4).expect("it is short enough").replacen("$04$", "$4$", 1);
         assert!(hashed.contains("$4$") && is_bcrypt(hashed.as_bytes()));
         assert_eq!(verify("right".to_owned(), Some(hashed.into()), 4).await, Ok(true));
     }

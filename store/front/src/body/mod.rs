@@ -1,7 +1,8 @@
 //! The body of a response: empty, plain bytes, one gRPC message, or a stream of messages.
 //!
-//! The body owns a stream's handler and polls it. This gives backpressure and cancellation without a task: the handler
-//! runs only while the client reads, and is dropped with the body when the client disconnects.
+//! The body owns a stream's handler and polls it. This gives backpressure and cancellation without
+//! a task: the handler runs only while the client reads, and is dropped with the body when the
+//! client disconnects.
 
 mod pieces;
 
@@ -53,7 +54,8 @@ enum Kind {
     Full(Bytes),
     /// One gRPC message and the trailers of success.
     Unary(Bytes),
-    /// One gRPC message that is encoded piece by piece, with the bytes that it still lacks; then trailers.
+    /// One gRPC message that is encoded piece by piece, with the bytes that it still lacks; then
+    /// trailers.
     Pieces(Option<Bytes>, BackgroundPieces, usize),
     /// Plain bytes that are produced piece by piece, without trailers.
     Plain(BackgroundPieces),
@@ -66,8 +68,13 @@ pub(crate) type FrameQueue = VecDeque<Frame<Bytes>>;
 
 /// How the messages of a stream are encoded: as gRPC or as JSON.
 pub trait Form: Send {
-    /// Encodes a message. A large one is encoded in the background, and its bytes arrive by the returned channel.
-    fn message(&mut self, payload: Payload, frames: &mut FrameQueue) -> Option<oneshot::Receiver<Bytes>>;
+    /// Encodes a message. A large one is encoded in the background, and its bytes arrive by the
+    /// returned channel.
+    fn message(
+        &mut self,
+        payload: Payload,
+        frames: &mut FrameQueue,
+    ) -> Option<oneshot::Receiver<Bytes>>;
     /// Encodes the end of the stream, with its status.
     fn end(&mut self, result: &Result<(), Status>, frames: &mut FrameQueue);
 }
@@ -109,7 +116,11 @@ impl Body {
             Payload::Pieces(Pieces { length, pieces, is_from_disk }) => {
                 let mut prefix = BytesMut::new();
                 put_prefix(&mut prefix, length);
-                Kind::Pieces(Some(prefix.freeze()), BackgroundPieces::new(pieces, is_from_disk), length)
+                Kind::Pieces(
+                    Some(prefix.freeze()),
+                    BackgroundPieces::new(pieces, is_from_disk),
+                    length,
+                )
             }
         };
         kind.into()
@@ -117,7 +128,10 @@ impl Body {
 
     /// Plain bytes, produced piece by piece.
     #[must_use]
-    pub fn pieces(pieces: impl Iterator<Item = Bytes> + Send + 'static, is_from_disk: bool) -> Body {
+    pub fn pieces(
+        pieces: impl Iterator<Item = Bytes> + Send + 'static,
+        is_from_disk: bool,
+    ) -> Body {
         Kind::Plain(BackgroundPieces::new(Box::new(pieces), is_from_disk)).into()
     }
 
@@ -140,7 +154,8 @@ impl Body {
         let is_endless = method.is_endless();
         let tally = Some(tally);
         let (handler, rendering, ended) = (Some(handler), None, None);
-        let streaming = Streaming { handler, outbox, form, rendering, ended, frames, tally, is_endless };
+        let streaming =
+            Streaming { handler, outbox, form, rendering, ended, frames, tally, is_endless };
         Kind::Streaming(Box::new(streaming)).into()
     }
 
@@ -169,7 +184,9 @@ impl HttpBody for Body {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let frame = match &mut self.kind {
-            Kind::Streaming(streaming) => return streaming.poll(context).map(|frame| frame.map(Ok)),
+            Kind::Streaming(streaming) => {
+                return streaming.poll(context).map(|frame| frame.map(Ok));
+            }
             Kind::Done => None,
             Kind::Full(bytes) => {
                 let bytes = std::mem::take(bytes);
@@ -184,13 +201,16 @@ impl HttpBody for Body {
             Kind::Pieces(prefix, pieces, lacking) => {
                 let piece = match prefix.take() {
                     Some(prefix) => Some(prefix),
-                    None => ready!(pieces.poll_next(context)).inspect(|piece| *lacking -= piece.len()),
+                    None => {
+                        ready!(pieces.poll_next(context)).inspect(|piece| *lacking -= piece.len())
+                    }
                 };
                 let is_whole = *lacking == 0;
                 if piece.is_none() {
                     self.kind = Kind::Done;
                 }
-                let end = || if is_whole { success() } else { failure(&OpError::Unreadable.into()) };
+                let end =
+                    || if is_whole { success() } else { failure(&OpError::Unreadable.into()) };
                 Some(piece.map_or_else(|| Frame::trailers(end()), Frame::data))
             }
             Kind::Plain(pieces) => {
@@ -229,13 +249,17 @@ impl Streaming {
             }
             if let Some(rendering) = &mut self.rendering {
                 let rendered = ready!(Pin::new(rendering).poll(context));
-                self.frames.push_back(Frame::data(rendered.expect("dressing a message does not fail")));
+                self.frames
+                    .push_back(Frame::data(rendered.expect("dressing a message does not fail")));
                 self.rendering = None;
                 continue;
             }
             if let Some(payload) = self.outbox.take() {
                 if let Some(tally) = &self.tally {
-                    tally.record.origin.add(Load { sent_bytes: payload.len() as u64, ..Load::default() });
+                    tally
+                        .record
+                        .origin
+                        .add(Load { sent_bytes: payload.len() as u64, ..Load::default() });
                 }
                 self.rendering = self.form.message(payload, &mut self.frames);
                 continue;
@@ -278,7 +302,8 @@ pub fn failure(status: &Status) -> HeaderMap {
     trailers
 }
 
-/// Percent-encodes a status message as gRPC requires: everything but printable ASCII, and the percent sign.
+/// Percent-encodes a status message as gRPC requires: everything but printable ASCII, and the
+/// percent sign.
 pub(crate) fn percent_encoded(message: &str) -> Cow<'_, [u8]> {
     let plain = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'%';
     if message.bytes().all(plain) {
@@ -311,7 +336,11 @@ impl GrpcForm {
 }
 
 impl Form for GrpcForm {
-    fn message(&mut self, payload: Payload, frames: &mut FrameQueue) -> Option<oneshot::Receiver<Bytes>> {
+    fn message(
+        &mut self,
+        payload: Payload,
+        frames: &mut FrameQueue,
+    ) -> Option<oneshot::Receiver<Bytes>> {
         frames.extend(payload.framed().map(Frame::data));
         None
     }
@@ -332,7 +361,8 @@ impl Form for GrpcForm {
 mod tests {
     use super::*;
 
-    /// Status messages with line breaks, percent signs and non-ASCII characters are valid header values.
+    /// Status messages with line breaks, percent signs and non-ASCII characters are valid header
+    /// values.
     #[test]
     fn messages_are_percent_encoded() {
         assert_eq!(*percent_encoded("etcdserver: no leader"), *b"etcdserver: no leader");

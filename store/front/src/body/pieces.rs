@@ -1,8 +1,9 @@
-//! A response body that is produced while it is sent: a background thread makes the next batch of pieces while the last
-//! one is taken.
+//! A response body that is produced while it is sent: a background thread makes the next batch of
+//! pieces while the last one is taken.
 //!
-//! A response of any size thus costs the event loop only the write, and memory for two batches. Batches start small and
-//! grow as they are taken: a client that does not read holds little, and a fast one needs few changes of thread.
+//! A response of any size thus costs the event loop only the write, and memory for two batches.
+//! Batches start small and grow as they are taken: a client that does not read holds little, and a
+//! fast one needs few changes of thread.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -91,7 +92,8 @@ impl BackgroundPieces {
     }
 }
 
-/// The source is dropped in the background: it may hold the last reference to a large amount of memory.
+/// The source is dropped in the background: it may hold the last reference to a large amount of
+/// memory.
 impl Drop for BackgroundPieces {
     fn drop(&mut self) {
         match std::mem::replace(&mut self.source, SourceState::Over) {

@@ -1,8 +1,9 @@
 //! Memory budgets for slow clients, shared by all connections.
 //!
-//! A client may open many streams and withhold the last byte of each request, or ask for large responses and read none.
-//! Incomplete requests and unsent responses therefore count against a budget, and are refused beyond it. Requests that
-//! arrive complete and responses that are sent at once, the usual case, are not counted.
+//! A client may open many streams and withhold the last byte of each request, or ask for large
+//! responses and read none. Incomplete requests and unsent responses therefore count against a
+//! budget, and are refused beyond it. Requests that arrive complete and responses that are sent at
+//! once, the usual case, are not counted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -41,7 +42,8 @@ impl MemoryBudget {
         MemoryBudget { held: AtomicUsize::new(0), bytes_max, whole: None }
     }
 
-    /// The part of one connection. It may hold four times what is still free, so a flood always leaves room for others.
+    /// The part of one connection. It may hold four times what is still free, so a flood always
+    /// leaves room for others.
     pub(crate) fn part(self: &Arc<Self>) -> Arc<MemoryBudget> {
         Arc::new(MemoryBudget { whole: Some(self.clone()), ..MemoryBudget::new(self.bytes_max) })
     }
@@ -51,7 +53,8 @@ impl MemoryBudget {
         let fits = match &self.whole {
             None => held + bytes <= self.bytes_max,
             Some(whole) => {
-                held / 4 <= whole.bytes_max.saturating_sub(whole.held.load(Relaxed)) && whole.take(bytes)
+                held / 4 <= whole.bytes_max.saturating_sub(whole.held.load(Relaxed))
+                    && whole.take(bytes)
             }
         };
         if !fits {

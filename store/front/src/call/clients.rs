@@ -1,7 +1,8 @@
 //! The recent load of each client, for `synod top` and the dashboard.
 //!
-//! Each user of a connection has an account, so a call is counted without a lookup. A closed account is added to the
-//! sum of its user and host, which shows a client that connects for every request.
+//! Each user of a connection has an account, so a call is counted without a lookup. A closed
+//! account is added to the sum of its user and host, which shows a client that connects for every
+//! request.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +23,8 @@ const CLIENT_ROWS_MAX: usize = 20;
 /// Connections of one user and host with a row of their own in that list; further ones share a row.
 const HOST_ROWS_MAX: usize = 4;
 
-/// Pairs of user and host whose closed connections are counted apart; further ones share the address `other`.
+/// Pairs of user and host whose closed connections are counted apart; further ones share the
+/// address `other`.
 const CLOSED_CLIENTS_MAX: usize = 1024;
 
 /// Bytes of a user's name in the list of clients and in the request log; a longer one is cut.
@@ -106,13 +108,18 @@ pub(crate) struct Account {
 
 impl ClientTable {
     pub(crate) fn new() -> Arc<ClientTable> {
-        let table =
-            Table { open: BTreeMap::new(), closed: BTreeMap::new(), opened: 0, starts: [Instant::now(); 2] };
+        let table = Table {
+            open: BTreeMap::new(),
+            closed: BTreeMap::new(),
+            opened: 0,
+            starts: [Instant::now(); 2],
+        };
         Arc::new(ClientTable(Mutex::new(table)))
     }
 
     pub(crate) fn open(self: &Arc<Self>, user: &str, address: Arc<str>) -> Account {
-        let name = ClientName { user: user[..user.floor_char_boundary(USER_BYTES_MAX)].into(), address };
+        let name =
+            ClientName { user: user[..user.floor_char_boundary(USER_BYTES_MAX)].into(), address };
         let load = Arc::<Mutex<RecentLoad>>::default();
         let mut table = self.0.lock();
         table.opened += 1;
@@ -196,7 +203,8 @@ impl Drop for Account {
 mod tests {
     use super::*;
 
-    /// Many small connections of a host add up, closed ones take bounded memory, and all is forgotten in two intervals.
+    /// Many small connections of a host add up, closed ones take bounded memory, and all is
+    /// forgotten in two intervals.
     #[test]
     fn clients_add_up_in_bounded_memory() {
         let table = ClientTable::new();
@@ -210,7 +218,8 @@ mod tests {
         (0..CLOSED_CLIENTS_MAX + 10).for_each(|host| drop(call(format!("{host}:1"), 1)));
         table.rotate();
         let (rows, _) = table.busiest();
-        let top: Vec<_> = rows[..3].iter().map(|(name, load)| (&*name.address, load.calls)).collect();
+        let top: Vec<_> =
+            rows[..3].iter().map(|(name, load)| (&*name.address, load.calls)).collect();
         assert_eq!(top, [("[::1]", 96), ("single:1", 50), ("other", 10)]);
         table.rotate();
         assert!(table.busiest().0.is_empty() && table.0.lock().closed.is_empty());

@@ -1,13 +1,13 @@
 //! A connection's queue of completions: watch streams with events, and outcomes of proposals.
 //!
-//! Ten thousand watchers of one key are ten thousand streams on a few connections, and waking the handler of each costs
-//! several times as much as the event itself. Instead, the streams that have events are queued here, the connection's
-//! task is woken once, and reads the events from the hub itself. The handlers wake only for new requests of their
-//! clients.
+//! Ten thousand watchers of one key are ten thousand streams on a few connections, and waking the
+//! handler of each costs several times as much as the event itself. Instead, the streams that have
+//! events are queued here, the connection's task is woken once, and reads the events from the hub
+//! itself. The handlers wake only for new requests of their clients.
 //!
-//! Writes take the same way, because a future, a channel and a wake-up for each are a fifth of a leader's work per put:
-//! the command waits at the node with the id of its call, and its outcome returns through this queue
-//! (`docs/reference/decisions.md`).
+//! Writes take the same way, because a future, a channel and a wake-up for each are a fifth of a
+//! leader's work per put: the command waits at the node with the id of its call, and its outcome
+//! returns through this queue (`docs/reference/decisions.md`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -43,7 +43,8 @@ pub struct ConnectionCall {
     pub call: u32,
 }
 
-/// A call that waits for its command. It completes exactly once, with [`Failure::Stopped`] if it is dropped.
+/// A call that waits for its command. It completes exactly once, with [`Failure::Stopped`] if it is
+/// dropped.
 pub struct PendingCall {
     /// `None` once the call has completed.
     place: Option<ConnectionCall>,
@@ -114,11 +115,16 @@ impl Completions {
         first
     }
 
-    /// Moves the completed calls to the end of `out`, and registers `connection` to be woken for the next one.
+    /// Moves the completed calls to the end of `out`, and registers `connection` to be woken for
+    /// the next one.
     pub fn take_completed(&self, out: &mut VecDeque<CompletedCall>, connection: &Waker) {
         self.connection.register(connection);
         let mut completed = self.completed.lock();
-        if out.is_empty() { std::mem::swap(&mut *completed, out) } else { out.append(&mut completed) }
+        if out.is_empty() {
+            std::mem::swap(&mut *completed, out)
+        } else {
+            out.append(&mut completed)
+        }
     }
 
     /// Frees memory that an idle connection does not need.
@@ -133,7 +139,8 @@ impl Completions {
         self.completed.lock().clear();
     }
 
-    /// Moves the ready watch streams into `out`, and registers `connection` to be woken for the next one.
+    /// Moves the ready watch streams into `out`, and registers `connection` to be woken for the
+    /// next one.
     pub fn take(&self, out: &mut impl Extend<ReadyStream>, connection: &Waker) {
         self.connection.register(connection);
         out.extend(self.ready.lock().drain(..));
@@ -170,12 +177,16 @@ mod tests {
         assert_eq!(count.0.load(Ordering::Relaxed), 2);
     }
 
-    /// Each call completes once, also when its command is dropped; a closed connection gets nothing.
+    /// Each call completes once, also when its command is dropped; a closed connection gets
+    /// nothing.
     #[test]
     fn a_call_completes_once() {
-        let (completions, count) = (Arc::new(Completions::default()), Arc::new(Count(AtomicUsize::new(0))));
+        let (completions, count) =
+            (Arc::new(Completions::default()), Arc::new(Count(AtomicUsize::new(0))));
         let waker = Waker::from(count.clone());
-        let open = |call| PendingCall::new(ConnectionCall { completions: completions.clone(), call }, None);
+        let open = |call| {
+            PendingCall::new(ConnectionCall { completions: completions.clone(), call }, None)
+        };
         let mut out = VecDeque::new();
         completions.take_completed(&mut out, &waker);
         let (answered, forgotten) = (open(1), open(3));
@@ -183,7 +194,8 @@ mod tests {
         drop(forgotten);
         assert_eq!(count.0.load(Ordering::Relaxed), 1, "woken once for both");
         completions.take_completed(&mut out, &waker);
-        let told: Vec<_> = out.drain(..).map(|completed| (completed.call, completed.outcome)).collect();
+        let told: Vec<_> =
+            out.drain(..).map(|completed| (completed.call, completed.outcome)).collect();
         assert_eq!(told, [(1, Err(Failure::Busy)), (3, Err(Failure::Stopped))]);
         let late = open(5);
         assert!(!late.is_gone());

@@ -1,7 +1,7 @@
 //! Call metadata: gRPC metadata, or HTTP headers at the JSON gateway.
 //!
-//! `synod-consistency`, `synod-session` and `synod-max-staleness` are extensions. A call with any of them gets a
-//! session token in its response; a stock etcd client sends none and pays nothing.
+//! `synod-consistency`, `synod-session` and `synod-max-staleness` are extensions. A call with any
+//! of them gets a session token in its response; a stock etcd client sends none and pays nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,8 @@ pub struct Extensions {
     pub consistency: Option<Level>,
     /// `synod-session`: the client's session tokens.
     pub session: Vec<Token>,
-    /// `synod-session-name`: what the client calls its session. Only the history of `synod demo` uses it.
+    /// `synod-session-name`: what the client calls its session. Only the history of `synod demo`
+    /// uses it.
     pub session_name: Option<Box<HeaderValue>>,
     /// `synod-max-staleness`.
     pub staleness_max: Option<Duration>,
@@ -80,7 +81,9 @@ impl Metadata {
             let ours = name.starts_with("synod-");
             match name {
                 "hasleader" => metadata.leader_required = value == "true",
-                "token" | "authorization" if name == "token" || metadata.credentials.token.is_none() => {
+                "token" | "authorization"
+                    if name == "token" || metadata.credentials.token.is_none() =>
+                {
                     let mut token = value.clone();
                     token.set_sensitive(true);
                     metadata.credentials.token = Some(token);
@@ -92,13 +95,18 @@ impl Metadata {
                         .map_err(|_| status::invalid_client_api_version())?;
                     let cut = version.floor_char_boundary(CLIENT_VERSION_MAX);
                     metadata.client_version.length = cut;
-                    metadata.client_version.bytes[..cut].copy_from_slice(&version.as_bytes()[..cut]);
+                    metadata.client_version.bytes[..cut]
+                        .copy_from_slice(&version.as_bytes()[..cut]);
                 }
                 "synod-consistency" => {
                     metadata.extensions.consistency = Some(parse_consistency(value.as_bytes())?)
                 }
-                session::HEADER => session::read(value.as_bytes(), &mut metadata.extensions.session)?,
-                session::NAME_HEADER => metadata.extensions.session_name = Some(Box::new(value.clone())),
+                session::HEADER => {
+                    session::read(value.as_bytes(), &mut metadata.extensions.session)?
+                }
+                session::NAME_HEADER => {
+                    metadata.extensions.session_name = Some(Box::new(value.clone()))
+                }
                 "synod-max-staleness" => {
                     metadata.extensions.staleness_max = Some(parse_staleness(value.as_bytes())?)
                 }
@@ -111,12 +119,14 @@ impl Metadata {
 
     /// The same for a gRPC call on this connection.
     pub(crate) fn over_grpc(mut self, remote: Option<&Arc<Remote>>) -> Metadata {
-        self.credentials.certificate_name = remote.and_then(|remote| remote.certificate_name.clone());
+        self.credentials.certificate_name =
+            remote.and_then(|remote| remote.certificate_name.clone());
         self.origin = Origin::new(remote);
         self
     }
 
-    /// The consistency level of a read; `serializable` is etcd's request field for a possibly stale read.
+    /// The consistency level of a read; `serializable` is etcd's request field for a possibly stale
+    /// read.
     #[must_use]
     pub fn level(&self, serializable: bool) -> Level {
         match self.extensions.consistency {
@@ -131,7 +141,11 @@ impl Metadata {
     #[must_use]
     pub fn client_version(&self) -> Option<&str> {
         let version = &self.client_version;
-        if version.length == 0 { None } else { std::str::from_utf8(&version.bytes[..version.length]).ok() }
+        if version.length == 0 {
+            None
+        } else {
+            std::str::from_utf8(&version.bytes[..version.length]).ok()
+        }
     }
 }
 
@@ -210,7 +224,8 @@ mod tests {
         }
     }
 
-    /// Levels, tokens and durations are parsed or refused, never ignored; only calls with one get a token.
+    /// Levels, tokens and durations are parsed or refused, never ignored; only calls with one get a
+    /// token.
     #[test]
     fn levels_are_honoured_or_refused() {
         let level = |text: &str| read("synod-consistency", text.as_bytes());
@@ -232,7 +247,10 @@ mod tests {
             let wrong = read("synod-max-staleness", bad.as_bytes()).unwrap_err();
             assert_eq!(wrong.code, Code::InvalidArgument, "{bad}");
         }
-        assert_eq!(read("client-api-version", b"\xff").unwrap_err(), status::invalid_client_api_version());
+        assert_eq!(
+            read("client-api-version", b"\xff").unwrap_err(),
+            status::invalid_client_api_version()
+        );
         let stock = read("hasleader", b"true").unwrap();
         assert!(stock.leader_required && !stock.extensions.wants_token);
         assert_eq!((stock.level(false), stock.level(true)), (Level::Linearizable, Level::Eventual));

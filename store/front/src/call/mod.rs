@@ -1,4 +1,5 @@
-//! The parts of a call over any transport: metadata, messages, streams, its client, and completions.
+//! The parts of a call over any transport: metadata, messages, streams, its client, and
+//! completions.
 
 pub mod budget;
 pub(crate) mod clients;

@@ -26,7 +26,8 @@ impl Remote {
         address: &str,
         certificate_name: Option<String>,
     ) -> Arc<Remote> {
-        let default = Arc::new(clients.open(certificate_name.as_deref().unwrap_or_default(), address.into()));
+        let default =
+            Arc::new(clients.open(certificate_name.as_deref().unwrap_or_default(), address.into()));
         Arc::new(Remote { certificate_name, default, users: Mutex::default() })
     }
 
@@ -37,7 +38,8 @@ impl Remote {
 
     fn account_of(&self, user: &str) -> Arc<Account> {
         let mut users = self.users.lock();
-        if let Some(known) = users.iter().chain([&self.default]).find(|account| account.is_of(user)) {
+        if let Some(known) = users.iter().chain([&self.default]).find(|account| account.is_of(user))
+        {
             return known.clone();
         }
         if users.len() == CONNECTION_USERS_MAX {
@@ -49,7 +51,8 @@ impl Remote {
     }
 }
 
-/// The origin of the calls with the same credentials on a connection. The default is the member itself.
+/// The origin of the calls with the same credentials on a connection. The default is the member
+/// itself.
 #[derive(Clone, Default)]
 pub(crate) struct Origin(Option<Arc<Source>>);
 
@@ -60,7 +63,9 @@ struct Source {
 
 impl Origin {
     pub(crate) fn new(remote: Option<&Arc<Remote>>) -> Origin {
-        Origin(remote.map(|remote| Arc::new(Source { remote: remote.clone(), user: OnceLock::new() })))
+        Origin(
+            remote.map(|remote| Arc::new(Source { remote: remote.clone(), user: OnceLock::new() })),
+        )
     }
 
     /// Notes whose credentials the calls have.

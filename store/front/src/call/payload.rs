@@ -54,7 +54,8 @@ impl AsRef<[u8]> for Framed {
     }
 }
 
-/// A buffer for a prefix and a message of about `length` bytes; append the message and pass it to [`Framed::finish`].
+/// A buffer for a prefix and a message of about `length` bytes; append the message and pass it to
+/// [`Framed::finish`].
 #[must_use]
 pub fn start(length: usize) -> BytesMut {
     let mut buffer = BytesMut::with_capacity(PREFIX + length);

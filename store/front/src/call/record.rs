@@ -1,4 +1,5 @@
-//! What is known of a request for its client's account and for the log. It holds no value, password or token.
+//! What is known of a request for its client's account and for the log. It holds no value, password
+//! or token.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use smallvec::SmallVec;
@@ -16,7 +17,8 @@ const LOGGED_KEY_BYTES_MAX: usize = 256;
 pub(crate) struct Record {
     pub(crate) method: Method,
     pub(crate) origin: Origin,
-    /// A copy, because a slice would keep the connection's whole read buffer. A short key needs no allocation.
+    /// A copy, because a slice would keep the connection's whole read buffer. A short key needs no
+    /// allocation.
     key: SmallVec<[u8; 64]>,
     request_bytes: u32,
     pub(crate) response_bytes: u32,
@@ -78,7 +80,14 @@ impl Record {
             && !self.method.waits_for_others()
             && let Some(others) = SLOW.event()
         {
-            log!(warn, self, code = code.name(), took_ms, others, "request stats: it took too long");
+            log!(
+                warn,
+                self,
+                code = code.name(),
+                took_ms,
+                others,
+                "request stats: it took too long"
+            );
         }
     }
 
@@ -91,7 +100,8 @@ impl Record {
     }
 }
 
-/// A key as text, which differs for different keys: backslashes, control characters and invalid UTF-8 are escaped.
+/// A key as text, which differs for different keys: backslashes, control characters and invalid
+/// UTF-8 are escaped.
 pub(crate) fn printable(key: &[u8]) -> String {
     let mut text = String::new();
     for chunk in key.utf8_chunks() {
@@ -111,14 +121,18 @@ pub(crate) fn first_key(method: Method, message: &[u8]) -> Option<&[u8]> {
     // The field numbers that lead to a key.
     let paths: &[&[u32]] = match method {
         Method::Put | Method::Range | Method::DeleteRange | Method::RangeStream => &[&[1]],
-        Method::Lock | Method::Unlock | Method::Campaign | Method::Leader | Method::Observe => &[&[1]],
+        Method::Lock | Method::Unlock | Method::Campaign | Method::Leader | Method::Observe => {
+            &[&[1]]
+        }
         Method::Usage | Method::QuotaSet | Method::QuotaRemove => &[&[1]],
         Method::Watch | Method::Proclaim | Method::Resign => &[&[1, 1]],
         // The first put, range or deletion on success, or else the first compare.
         Method::Txn => &[&[2, 2, 1], &[2, 1, 1], &[2, 3, 1], &[1, 3]],
         _ => &[],
     };
-    paths.iter().find_map(|path| path.iter().try_fold(message, |message, number| field(message, *number)))
+    paths
+        .iter()
+        .find_map(|path| path.iter().try_fold(message, |message, number| field(message, *number)))
 }
 
 /// The first field of bytes with this number.

@@ -1,10 +1,11 @@
-//! Stateless sessions: a token holds what a client has seen, and the client passes it from replica to replica.
+//! Stateless sessions: a token holds what a client has seen, and the client passes it from replica
+//! to replica.
 //!
-//! A token contains the protocol, the cluster, the replica's position in the protocol's own terms, and the store's
-//! revision for people who decode it. A replica that receives a token answers once it has applied up to that position,
-//! which gives read-your-writes and monotonic reads across replicas. A client with several tokens sends them all; the
-//! token of the response covers them. Servers keep no session state, and tokens do not expire: positions in the log
-//! survive a restart.
+//! A token contains the protocol, the cluster, the replica's position in the protocol's own terms,
+//! and the store's revision for people who decode it. A replica that receives a token answers once
+//! it has applied up to that position, which gives read-your-writes and monotonic reads across
+//! replicas. A client with several tokens sends them all; the token of the response covers them.
+//! Servers keep no session state, and tokens do not expire: positions in the log survive a restart.
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderValue;
@@ -59,7 +60,11 @@ impl Wire for Token {
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
         let version = from.u8("token version")?;
         if version != VERSION {
-            return Err(WireError::Invalid { what: "token version", value: version.into(), allowed: "1" });
+            return Err(WireError::Invalid {
+                what: "token version",
+                value: version.into(),
+                allowed: "1",
+            });
         }
         let protocol = from.bytes("protocol")?;
         let mut cluster = [0; 8];
@@ -71,7 +76,11 @@ impl Wire for Token {
             0 => Place::Index(from.u64("index")?),
             1 => Place::Vector(Vector::decode(from)?),
             other => {
-                return Err(WireError::Invalid { what: "place", value: other.into(), allowed: "0 or 1" });
+                return Err(WireError::Invalid {
+                    what: "place",
+                    value: other.into(),
+                    allowed: "0 or 1",
+                });
             }
         };
         Ok(Token { protocol, cluster: u64::from_le_bytes(cluster), place, revision })
@@ -79,8 +88,8 @@ impl Wire for Token {
 }
 
 impl Token {
-    /// The header value: hexadecimal with a checksum, which distinguishes a damaged token from a position not reached
-    /// yet.
+    /// The header value: hexadecimal with a checksum, which distinguishes a damaged token from a
+    /// position not reached yet.
     #[must_use]
     pub fn header(&self) -> HeaderValue {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -89,7 +98,10 @@ impl Token {
         bytes.extend_from_slice(&sum.to_le_bytes());
         let mut text = BytesMut::with_capacity(bytes.len() * 2);
         for byte in bytes {
-            text.extend_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
+            text.extend_from_slice(&[
+                DIGITS[usize::from(byte >> 4)],
+                DIGITS[usize::from(byte & 15)],
+            ]);
         }
         let mut value = HeaderValue::from_maybe_shared(text.freeze())
             .unwrap_or_else(|_| unreachable!("hexadecimal digits are legal in headers"));
@@ -108,9 +120,13 @@ impl Token {
             Status::new(Code::InvalidArgument, sentence)
         };
         if text.len() > TOKEN_MAX {
-            return Err(malformed(&format!("it has {} characters, more than {TOKEN_MAX}", text.len())));
+            return Err(malformed(&format!(
+                "it has {} characters, more than {TOKEN_MAX}",
+                text.len()
+            )));
         }
-        let digit = |digit: u8| char::from(digit).to_digit(16).filter(|_| !digit.is_ascii_uppercase());
+        let digit =
+            |digit: u8| char::from(digit).to_digit(16).filter(|_| !digit.is_ascii_uppercase());
         let byte = |pair: &[u8]| match pair {
             [high, low] => Some((digit(*high)? * 16 + digit(*low)?) as u8),
             _ => None,
@@ -123,7 +139,8 @@ impl Token {
         if crc32c::crc32c(body) != u32::from_le_bytes(*sum) {
             return Err(malformed("its checksum does not match; it was truncated or modified"));
         }
-        Token::decode_all(Bytes::copy_from_slice(body)).map_err(|error| malformed(&error.to_string()))
+        Token::decode_all(Bytes::copy_from_slice(body))
+            .map_err(|error| malformed(&error.to_string()))
     }
 }
 
@@ -132,7 +149,9 @@ impl Token {
 /// # Errors
 /// INVALID_ARGUMENT, with the reason.
 pub fn read(value: &[u8], tokens: &mut Vec<Token>) -> Result<(), Status> {
-    for text in value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii).filter(|text| !text.is_empty()) {
+    for text in
+        value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii).filter(|text| !text.is_empty())
+    {
         if tokens.len() == TOKENS_MAX {
             let sentence = format!("synod: more than {TOKENS_MAX} tokens in synod-session");
             return Err(Status::new(Code::InvalidArgument, sentence));
@@ -155,7 +174,8 @@ mod tests {
     #[test]
     fn tokens_round_trip() {
         let vector = [(NodeId(3), 4), (NodeId(5), 600)];
-        let (one, other) = (token(Place::Index(900)), token(Place::Vector(vector.into_iter().collect())));
+        let (one, other) =
+            (token(Place::Index(900)), token(Place::Vector(vector.into_iter().collect())));
         let both = [one.header().as_bytes(), b" , ", other.header().as_bytes()].concat();
         let mut read_back = Vec::new();
         read(&both, &mut read_back).expect("good tokens");
@@ -184,6 +204,11 @@ mod tests {
             assert!(read(nonsense.as_bytes(), &mut Vec::new()).is_err(), "{nonsense}");
         }
         let many = vec![header.to_str().expect("text"); TOKENS_MAX + 1].join(",");
-        assert!(read(many.as_bytes(), &mut Vec::new()).expect_err("too many").message.contains("more than"));
+        assert!(
+            read(many.as_bytes(), &mut Vec::new())
+                .expect_err("too many")
+                .message
+                .contains("more than")
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! The inbox and outbox of a streaming call, over any transport.
 //!
-//! A handler takes requests from an [`Inbox`] and puts responses into an [`Outbox`]. The response's body polls the
-//! handler and drains the outbox, so the outbox needs no waker: a handler that waits for space is polled again once
-//! there is some.
+//! A handler takes requests from an [`Inbox`] and puts responses into an [`Outbox`]. The response's
+//! body polls the handler and drains the outbox, so the outbox needs no waker: a handler that waits
+//! for space is polled again once there is some.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -45,7 +45,8 @@ impl Outbox {
         poll_fn(|_| {
             let mut waiting = self.waiting.lock();
             if waiting.len() >= WAITING_MAX {
-                // The body drains the outbox before it polls the handler again, so no waker is needed.
+                // The body drains the outbox before it polls the handler again, so no waker is
+                // needed.
                 return Poll::Pending;
             }
             waiting.extend(payload.take());

@@ -1,7 +1,8 @@
-//! Wakers of watch streams: after applying, the node wakes the handlers, or connections, of streams with events.
+//! Wakers of watch streams: after applying, the node wakes the handlers, or connections, of streams
+//! with events.
 //!
-//! A wake-up is remembered until it is consumed, several merge into one, and waking never blocks: a stream whose client
-//! does not read costs the node nothing.
+//! A wake-up is remembered until it is consumed, several merge into one, and waking never blocks: a
+//! stream whose client does not read costs the node nothing.
 
 use std::sync::Arc;
 
@@ -22,8 +23,8 @@ pub struct WatchWakers {
 enum Listener {
     /// Wakes the stream's handler.
     Handler(Arc<Notify>),
-    /// Wakes the connection that carries the stream. The handler only reads requests, and waits for room for their
-    /// replies.
+    /// Wakes the connection that carries the stream. The handler only reads requests, and waits for
+    /// room for their replies.
     Connection(ConnectionCall, Arc<Notify>),
 }
 
@@ -58,20 +59,26 @@ impl WatchWakers {
 
     /// Registers a stream whose connection takes the events itself.
     #[must_use]
-    pub fn register_connection(self: &Arc<Self>, stream: StreamId, place: ConnectionCall) -> WatchWaker {
+    pub fn register_connection(
+        self: &Arc<Self>,
+        stream: StreamId,
+        place: ConnectionCall,
+    ) -> WatchWaker {
         let woken = Arc::new(Notify::new());
         self.streams.write().insert(stream, Listener::Connection(place, woken.clone()));
         WatchWaker { wakers: self.clone(), stream, woken }
     }
 
-    /// Wakes the handler of a stream whose connection takes the events, because there is room for replies again.
+    /// Wakes the handler of a stream whose connection takes the events, because there is room for
+    /// replies again.
     pub fn wake_for_room(&self, stream: StreamId) {
         if let Some(Listener::Connection(_, handler)) = self.streams.read().get(&stream) {
             handler.notify_one();
         }
     }
 
-    /// Wakes these streams and ignores those that have ended. Returns the number of connections woken.
+    /// Wakes these streams and ignores those that have ended. Returns the number of connections
+    /// woken.
     pub fn wake(&self, ready: impl IntoIterator<Item = StreamId>) -> usize {
         let streams = self.streams.read();
         let mut connections = 0;
@@ -85,8 +92,8 @@ impl WatchWakers {
 }
 
 impl WatchWaker {
-    /// Waits for a wake-up, including one since the last wait. If the connection takes the events, only
-    /// [`WatchWakers::wake_for_room`] ends the wait.
+    /// Waits for a wake-up, including one since the last wait. If the connection takes the events,
+    /// only [`WatchWakers::wake_for_room`] ends the wait.
     pub async fn woken(&self) {
         self.woken.notified().await;
     }

@@ -1,7 +1,8 @@
 //! Encodes responses from the store's types directly to protobuf.
 //!
-//! The store keeps key-value pairs in their encoded form, so a response is a header, ready bytes and a few numbers. The
-//! lengths of nested messages are computed first, and everything is written once.
+//! The store keeps key-value pairs in their encoded form, so a response is a header, ready bytes
+//! and a few numbers. The lengths of nested messages are computed first, and everything is written
+//! once.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use synod_kv::op::{DeleteReply, PutReply, RangeReply, TxnOpReply, TxnReply};
@@ -213,7 +214,8 @@ pub fn txn(header: &Header, reply: &TxnReply) -> Payload {
 }
 
 fn txn_len(header: &Header, reply: &TxnReply) -> usize {
-    let responses = reply.responses.iter().map(|response| nested_len(nested_len(response_len(response))));
+    let responses =
+        reply.responses.iter().map(|response| nested_len(nested_len(response_len(response))));
     header.len() + number_len(u64::from(reply.succeeded)) + responses.sum::<usize>()
 }
 
@@ -246,7 +248,9 @@ fn write_txn(header: &Header, reply: &TxnReply, out: &mut BytesMut) {
         match response {
             TxnOpReply::Range(range) => write_range(&Header::inner(range.revision), range, out),
             TxnOpReply::Put(put) => write_put(&Header::inner(put.revision), put, out),
-            TxnOpReply::DeleteRange(delete) => write_delete(&Header::inner(delete.revision), delete, out),
+            TxnOpReply::DeleteRange(delete) => {
+                write_delete(&Header::inner(delete.revision), delete, out)
+            }
             TxnOpReply::Txn(txn) => write_txn(&Header::default(), txn, out),
             TxnOpReply::Unread(_) => unreachable!("what was put off is read first"),
         }
@@ -278,13 +282,17 @@ const EVENTS_COPIED_MAX: usize = 8 * 1024;
 pub fn watch(header: &Header, watched: &Watched, events: Vec<Bytes>) -> Payload {
     let reason = &watched.reason;
     let mut head_len = header.len() + number_len(watched.watch_id as u64);
-    head_len +=
-        [watched.created, watched.canceled, watched.fragment].into_iter().filter(|flag| *flag).count() * 2;
+    head_len += [watched.created, watched.canceled, watched.fragment]
+        .into_iter()
+        .filter(|flag| *flag)
+        .count()
+        * 2;
     head_len += number_len(watched.compact_revision as u64);
     head_len += if reason.is_empty() { 0 } else { nested_len(reason.len()) };
     let events_len: usize = events.iter().map(Bytes::len).sum();
     let copied = events_len <= EVENTS_COPIED_MAX;
-    let mut out = if copied { start(head_len + events_len) } else { BytesMut::with_capacity(head_len) };
+    let mut out =
+        if copied { start(head_len + events_len) } else { BytesMut::with_capacity(head_len) };
     header.write(&mut out);
     put_number(&mut out, 0x10, watched.watch_id as u64);
     put_number(&mut out, 0x18, u64::from(watched.created));
@@ -299,5 +307,9 @@ pub fn watch(header: &Header, watched: &Watched, events: Vec<Bytes>) -> Payload 
         return Payload::Whole(Framed::finish(out));
     }
     let pieces = std::iter::once(out.freeze()).chain(events);
-    Payload::Pieces(Pieces { length: head_len + events_len, pieces: Box::new(pieces), is_from_disk: false })
+    Payload::Pieces(Pieces {
+        length: head_len + events_len,
+        pieces: Box::new(pieces),
+        is_from_disk: false,
+    })
 }

@@ -1,17 +1,20 @@
 //! Decodes requests from protobuf directly to the store's types.
 //!
-//! Range, Put, DeleteRange and Txn, nearly all of the traffic, have hand-written decoders, for two reasons: a put
-//! allocates no intermediate message, and the store's own limit bounds the nesting of transactions, with its own error.
-//! Byte strings are slices of the request. Other requests use the generated messages.
+//! Range, Put, DeleteRange and Txn, nearly all of the traffic, have hand-written decoders, for two
+//! reasons: a put allocates no intermediate message, and the store's own limit bounds the nesting
+//! of transactions, with its own error. Byte strings are slices of the request. Other requests use
+//! the generated messages.
 //!
-//! As protobuf requires, fields come in any order, the last value of a repeated scalar wins, and unknown fields are
-//! skipped. The one difference: of a repeated sub-message the last one wins as a whole, instead of being merged.
+//! As protobuf requires, fields come in any order, the last value of a repeated scalar wins, and
+//! unknown fields are skipped. The one difference: of a repeated sub-message the last one wins as a
+//! whole, instead of being merged.
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use synod_kv::OpError;
 use synod_kv::op::{
-    Compare, CompareResult, CompareTarget, Content, DeleteRange, Put, RangeRequest, TXN_DEPTH_MAX, Txn, TxnOp,
+    Compare, CompareResult, CompareTarget, Content, DeleteRange, Put, RangeRequest, TXN_DEPTH_MAX,
+    Txn, TxnOp,
 };
 use synod_kv::validate;
 
@@ -32,7 +35,10 @@ enum Value {
 
 /// The status for invalid protobuf, or a field of the wrong wire type.
 fn malformed(message: &'static str) -> Status {
-    Status::new(Code::Internal, format!("grpc: error unmarshalling request: {message} is malformed"))
+    Status::new(
+        Code::Internal,
+        format!("grpc: error unmarshalling request: {message} is malformed"),
+    )
 }
 
 /// Takes the next field; `None` at the end of the message.
@@ -192,7 +198,8 @@ pub fn txn(body: Bytes, ops_max: usize) -> Result<Txn, Status> {
 
 fn txn_fields(mut from: Bytes, depth: usize) -> Result<Txn, Status> {
     const NAME: &str = "TxnRequest";
-    // One level more than allowed is decoded, so that the store's validation reports the error in its own order.
+    // One level more than allowed is decoded, so that the store's validation reports the error in
+    // its own order.
     if depth > TXN_DEPTH_MAX + 1 {
         return Err(status::too_many_ops());
     }
@@ -231,7 +238,8 @@ fn compare(mut from: Bytes) -> Result<Compare, Status> {
     const NAME: &str = "Compare";
     let (mut result, mut target) = (0, 0);
     let (mut key, mut range_end) = (Bytes::new(), Bytes::new());
-    // The compared value and its field number; a value that does not fit the target counts as absent.
+    // The compared value and its field number; a value that does not fit the target counts as
+    // absent.
     let (mut number, mut number_field) = (0, 0);
     let mut value = Bytes::new();
     while let Some(field) = next(&mut from, NAME)? {

@@ -37,14 +37,18 @@ impl ClientId {
         ClientId { user: hash(user), connection: hash((user, connection)) }
     }
 
-    /// The flow of a request for this key. The key's last part names no prefix, so sibling keys share a flow.
+    /// The flow of a request for this key. The key's last part names no prefix, so sibling keys
+    /// share a flow.
     pub(crate) fn flow(self, key: &[u8]) -> Flow {
-        let mut ends = (1..key.len().min(PREFIX_BYTES_MAX)).filter(|at| matches!(key[*at], b'/' | b':'));
+        let mut ends =
+            (1..key.len().min(PREFIX_BYTES_MAX)).filter(|at| matches!(key[*at], b'/' | b':'));
         let mut levels = [self.user; 2 + PREFIX_LEVELS];
         levels[CONNECTION_LEVEL] = self.connection;
         for level in CONNECTION_LEVEL + 1..levels.len() {
-            // Requests without a key, such as lease grants, do not share the flow of keys without a prefix.
-            levels[level] = hash((levels[level - 1], key.is_empty(), ends.next().map(|end| &key[..end])));
+            // Requests without a key, such as lease grants, do not share the flow of keys without a
+            // prefix.
+            levels[level] =
+                hash((levels[level - 1], key.is_empty(), ends.next().map(|end| &key[..end])));
         }
         Flow(levels)
     }

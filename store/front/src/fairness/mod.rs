@@ -1,4 +1,5 @@
-//! Fair admission: under overload, capacity is shared between users, their connections, and the key prefixes of each.
+//! Fair admission: under overload, capacity is shared between users, their connections, and the key
+//! prefixes of each.
 //!
 //! Nothing is classified or queued while there is room, and no rate is configured.
 //!

@@ -1,7 +1,9 @@
-//! Hierarchical fair queueing (after Demers, Keshav and Shenker, 1989), with eviction from flows above their share.
+//! Hierarchical fair queueing (after Demers, Keshav and Shenker, 1989), with eviction from flows
+//! above their share.
 //!
-//! Flows form a tree. Each branch serves the child whose next item would finish first if all children were served at
-//! once, so a cheap item of an idle flow goes next. A node stays a plain queue until a second flow reaches it.
+//! Flows form a tree. Each branch serves the child whose next item would finish first if all
+//! children were served at once, so a cheap item of an idle flow goes next. A node stays a plain
+//! queue until a second flow reaches it.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -80,7 +82,8 @@ impl<T> FairQueue<T> {
         self.take_next().map(|entry| entry.item)
     }
 
-    /// Takes the newest item of a flow that, at every level, holds at least an equal share of the space.
+    /// Takes the newest item of a flow that, at every level, holds at least an equal share of the
+    /// space.
     pub(super) fn evict(&mut self) -> Option<T> {
         self.take_excess().map(|entry| entry.item)
     }
@@ -91,7 +94,9 @@ impl<T> FairQueue<T> {
         for id in &flow.0 {
             let Content::Branch(branch) = &node.content else { break };
             match branch.children.get(id) {
-                Some(child) if child.queue.space * branch.children.len() >= node.space => node = &child.queue,
+                Some(child) if child.queue.space * branch.children.len() >= node.space => {
+                    node = &child.queue
+                }
                 _ => return false,
             }
         }
@@ -105,8 +110,12 @@ impl<T> FairQueue<T> {
             Content::Leaf(own, entries) if *own == flow => entries.push_back(entry),
             Content::Leaf(own, _) => {
                 let id = own.0[level];
-                let mut branch =
-                    Branch { children: HashMap::default(), order: BTreeSet::new(), now: 0, longest: id };
+                let mut branch = Branch {
+                    children: HashMap::default(),
+                    order: BTreeSet::new(),
+                    now: 0,
+                    longest: id,
+                };
                 branch.adopt(id, std::mem::take(self));
                 branch.insert(level, flow, entry, space);
                 self.content = Content::Branch(Box::new(branch));
@@ -181,7 +190,8 @@ impl<T> Branch<T> {
         let child = self.children.get_mut(&id).expect("the order names only children");
         let entry = child.queue.take_next().expect("no child is empty");
         let ticks = u64::from(entry.work) * TICKS;
-        self.now = (self.now + ticks / waiting).clamp(child.start, child.start + ticks).max(self.now);
+        self.now =
+            (self.now + ticks / waiting).clamp(child.start, child.start + ticks).max(self.now);
         if child.queue.is_empty() {
             self.children.remove(&id);
         } else {
@@ -218,7 +228,8 @@ mod tests {
         ClientId::new(user, connection).flow(key.as_bytes())
     }
 
-    /// A quiet flow is neither evicted nor kept waiting, however the flood spreads over the levels below it.
+    /// A quiet flow is neither evicted nor kept waiting, however the flood spreads over the levels
+    /// below it.
     #[test]
     fn a_quiet_flow_passes_a_flood() {
         let floods: [fn(u64) -> Flow; 5] = [
@@ -240,7 +251,8 @@ mod tests {
         }
     }
 
-    /// Shares are of work: a small request passes a crowd of large ones, which do not starve either.
+    /// Shares are of work: a small request passes a crowd of large ones, which do not starve
+    /// either.
     #[test]
     fn shares_are_of_work() {
         let mut queue = FairQueue::default();

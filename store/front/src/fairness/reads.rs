@@ -1,4 +1,5 @@
-//! Admission of reads. They share read barriers, so they need no window, only a fair limit on their number.
+//! Admission of reads. They share read barriers, so they need no window, only a fair limit on their
+//! number.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,7 +11,8 @@ use parking_lot::Mutex;
 use super::flow::{CONNECTION_LEVEL, Flow};
 use crate::outcome::Failure;
 
-/// So many reads in flight are admitted without a look at their flow, and as many again are shared among flows.
+/// So many reads in flight are admitted without a look at their flow, and as many again are shared
+/// among flows.
 const POOL: usize = 16_384;
 
 /// Reads in flight, even within their fair shares; further ones are refused.
@@ -114,9 +116,11 @@ mod tests {
         let admit = |user, connection, key: &str| {
             reads.admit(|| ClientId::new(user, connection).flow(key.as_bytes()))
         };
-        let flood: Vec<_> = (0..).map_while(|n| admit("a", 1, &format!("/events/{n}/x")).ok()).collect();
+        let flood: Vec<_> =
+            (0..).map_while(|n| admit("a", 1, &format!("/events/{n}/x")).ok()).collect();
         assert_eq!(flood.len(), 2 * POOL);
-        for (user, connection, key) in [("b", 1, "/events/1/x"), ("a", 2, "/events/1/x"), ("a", 1, "/pods/x")]
+        for (user, connection, key) in
+            [("b", 1, "/events/1/x"), ("a", 2, "/events/1/x"), ("a", 1, "/pods/x")]
         {
             let quiet: Vec<_> = (0..100).map(|_| admit(user, connection, key)).collect();
             assert!(quiet.iter().all(Result::is_ok));

@@ -1,11 +1,13 @@
 //! The window: how much work the node gets at a time, in units of one small put or one KiB.
 //!
-//! The node serves in order of arrival, so every write waits for the whole window. The window therefore shrinks while
-//! it causes latency. It grows while latency has another cause, such as a slow disk, which needs large batches. As in
-//! TCP Vegas, the two are told apart by the latency under light load, the *base latency*.
+//! The node serves in order of arrival, so every write waits for the whole window. The window
+//! therefore shrinks while it causes latency. It grows while latency has another cause, such as a
+//! slow disk, which needs large batches. As in TCP Vegas, the two are told apart by the latency
+//! under light load, the *base latency*.
 //!
-//! Under load a write waits for two syncs: the one in progress, and its own. The target latency allows for both, and
-//! for some work in between. For example, with syncs of 200 ms the window grows until writes take about 850 ms.
+//! Under load a write waits for two syncs: the one in progress, and its own. The target latency
+//! allows for both, and for some work in between. For example, with syncs of 200 ms the window
+//! grows until writes take about 850 ms.
 
 use std::time::Duration;
 
@@ -27,14 +29,17 @@ const FAST_SYNC: Duration = Duration::from_millis(1);
 /// So much of the base latency may be the work of the smallest window on a slow CPU.
 const BASE_WORK: Duration = Duration::from_millis(25);
 
-/// Work per second that any machine is assumed to do, so that a slow disk gets its window without many round trips.
+/// Work per second that any machine is assumed to do, so that a slow disk gets its window without
+/// many round trips.
 const OPERATIONS_PER_SECOND: f64 = 10_000.0;
 const KIB_PER_SECOND: f64 = 100_000.0;
 
-/// A window that is unused, or late only once, keeps this much work for each second that a sync takes.
+/// A window that is unused, or late only once, keeps this much work for each second that a sync
+/// takes.
 const KEPT_PER_SECOND: f64 = 500_000.0;
 
-/// Round trips under heavy load after which the window closes once, to measure whether the disk is still slow.
+/// Round trips under heavy load after which the window closes once, to measure whether the disk is
+/// still slow.
 const HEAVY_ROUNDS: u32 = 32;
 
 /// What most of a write's work consists of.
@@ -58,9 +63,11 @@ pub(super) struct Sample {
 
 pub(super) struct Window {
     size: usize,
-    /// The last latencies under light load. Their minimum counts, so that a single stall changes nothing.
+    /// The last latencies under light load. Their minimum counts, so that a single stall changes
+    /// nothing.
     light: [Duration; 3],
-    /// The time of this member's syncs under light load. Under heavy load it would grow with the window.
+    /// The time of this member's syncs under light load. Under heavy load it would grow with the
+    /// window.
     sync_time: Duration,
     /// Round trips since the last one under light load.
     heavy_rounds: u32,
@@ -94,7 +101,8 @@ impl Window {
 
     /// How much longer a sync of the quorum takes than one on a fast disk.
     pub(super) fn disk_delay(&self) -> Duration {
-        // Slow disks of other members show only in the base latency, which may include two of their syncs.
+        // Slow disks of other members show only in the base latency, which may include two of their
+        // syncs.
         let of_peers = self.base().saturating_sub(BASE_WORK) / 2;
         self.sync_time.max(of_peers).saturating_sub(FAST_SYNC)
     }
@@ -129,8 +137,9 @@ impl Window {
         let disk_seconds = self.disk_delay().as_secs_f64();
         let mut size = (sample.ahead + sample.work) as f64 * headroom.clamp(0.5, 2.0);
 
-        // On a slow disk only two late writes in a row shrink the window. One may have waited for a new segment of the
-        // log, which takes several syncs. And a write that is not late may just be the first of a burst.
+        // On a slow disk only two late writes in a row shrink the window. One may have waited for a
+        // new segment of the log, which takes several syncs. And a write that is not late may just
+        // be the first of a burst.
         if !(self.is_late && was_late) {
             let kept = KEPT_PER_SECOND * disk_seconds;
             size = size.max(kept.min(self.size as f64));
@@ -194,12 +203,17 @@ mod tests {
     fn the_window_follows_the_disk() {
         let mut window = Window::default();
         let (rate, latency) = Flood { work: 1, own_sync: 0.5, quorum_sync: 0.5 }.run(&mut window);
-        assert!(rate > 30_000.0 && latency <= 1.0 + WORK_LATENCY_MAX.as_secs_f64(), "{rate} {latency}");
-        let (rate, latency) = Flood { work: 1, own_sync: 0.0005, quorum_sync: 0.0005 }.run(&mut window);
+        assert!(
+            rate > 30_000.0 && latency <= 1.0 + WORK_LATENCY_MAX.as_secs_f64(),
+            "{rate} {latency}"
+        );
+        let (rate, latency) =
+            Flood { work: 1, own_sync: 0.0005, quorum_sync: 0.0005 }.run(&mut window);
         assert!(rate > 90_000.0 && latency < 0.015, "{rate} {latency}");
     }
 
-    /// Values of 10 KB to 1.4 MB share syncs, whether this member's disk is slow or only those of its peers are.
+    /// Values of 10 KB to 1.4 MB share syncs, whether this member's disk is slow or only those of
+    /// its peers are.
     #[test]
     fn large_values_share_syncs() {
         for work in [10, 98, 1368] {
@@ -213,7 +227,8 @@ mod tests {
         }
     }
 
-    /// A client that sends its writes in bursts does not have to open the window again for each burst.
+    /// A client that sends its writes in bursts does not have to open the window again for each
+    /// burst.
     #[test]
     fn the_window_stays_open_between_bursts() {
         let mut window = Window::default();
@@ -225,7 +240,8 @@ mod tests {
         assert_eq!(window.size(), size);
     }
 
-    /// The extra syncs for a new segment of the log do not shrink the window, but lasting latency does.
+    /// The extra syncs for a new segment of the log do not shrink the window, but lasting latency
+    /// does.
     #[test]
     fn only_lasting_latency_shrinks_the_window() {
         let mut window = Window::default();
@@ -245,7 +261,11 @@ mod tests {
         let mut window = Window::default();
         for millis in [1, 1, 1, 400] {
             let sync_time = Duration::from_micros(500);
-            window.observe(&Sample { latency: Duration::from_millis(millis), sync_time, ..lone_write() });
+            window.observe(&Sample {
+                latency: Duration::from_millis(millis),
+                sync_time,
+                ..lone_write()
+            });
             assert_eq!(window.size(), WINDOW_MIN);
         }
     }

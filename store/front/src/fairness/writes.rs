@@ -1,4 +1,5 @@
-//! Admission of writes: those beyond the window wait in a fair queue, and a full queue refuses from its longest flow.
+//! Admission of writes: those beyond the window wait in a fair queue, and a full queue refuses from
+//! its longest flow.
 
 use std::time::{Duration, Instant};
 
@@ -9,20 +10,21 @@ use super::flow::Flow;
 use super::queue::FairQueue;
 use super::window::{Sample, Window, WorkKind};
 
-/// Writes that wait for admission, or one for each connection if that is more; 8 KiB or 8 operations count as one.
+/// Writes that wait for admission, or one for each connection if that is more; 8 KiB or 8
+/// operations count as one.
 const WAITING_WRITES_MAX: usize = 32_768;
 const WORK_PER_SPACE: u32 = 8;
 
 /// The time that a write waits for admission on a fast disk; it is refused if its turn comes later.
 const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Once a write has waited this long, the queue is kept shorter until it has been empty. Otherwise a slow member would
-/// spend its time on writes whose clients are about to give up.
+/// Once a write has waited this long, the queue is kept shorter until it has been empty. Otherwise
+/// a slow member would spend its time on writes whose clients are about to give up.
 const STANDING_WAIT: Duration = Duration::from_secs(1);
 const STANDING_SPACE: usize = 10_000;
 
-/// A slow disk lengthens both waits by the time of this many syncs. Opening the window and creating segments of the log
-/// can take that long, which is no overload.
+/// A slow disk lengthens both waits by the time of this many syncs. Opening the window and creating
+/// segments of the log can take that long, which is no overload.
 const GRACE_SYNCS: u32 = 25;
 
 /// The time by which a slow disk lengthens the wait of a write for admission.
@@ -61,7 +63,8 @@ impl Cost {
             _ => 1,
         };
         let work = count + bytes / WORK_BYTES;
-        let kind = if work >= count * LARGE_VALUE_WORK { WorkKind::Bytes } else { WorkKind::Operations };
+        let kind =
+            if work >= count * LARGE_VALUE_WORK { WorkKind::Bytes } else { WorkKind::Operations };
         let work = work as u32;
         Cost { work, space: work.div_ceil(WORK_PER_SPACE), kind }
     }
@@ -88,7 +91,8 @@ pub struct Admission<T> {
     is_standing: bool,
 }
 
-/// The write whose latency is being measured: one in each round trip, so that few writes read the clock.
+/// The write whose latency is being measured: one in each round trip, so that few writes read the
+/// clock.
 struct Probe {
     since: Instant,
     /// The work that was in flight before it.
@@ -121,15 +125,18 @@ impl<T> Admission<T> {
 
     /// Whether the queue is nearly full or too slow, and this flow has its share of it.
     pub fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
-        let space_max = if self.is_standing { STANDING_SPACE } else { WAITING_WRITES_MAX / 16 * 15 };
-        self.queue.space() > space_max.max(PortKind::Client.open()) && self.queue.has_its_share(&flow())
+        let space_max =
+            if self.is_standing { STANDING_SPACE } else { WAITING_WRITES_MAX / 16 * 15 };
+        self.queue.space() > space_max.max(PortKind::Client.open())
+            && self.queue.has_its_share(&flow())
     }
 
     /// Counts a write as in flight.
     pub fn enter(&mut self, cost: Cost) {
         self.count += 1;
         self.work += cost.work as usize;
-        // Of several writes that leave the queue together, only the last one waits for the whole window.
+        // Of several writes that leave the queue together, only the last one waits for the whole
+        // window.
         let is_last = self.queue.is_empty() || self.work >= self.window.size();
         if self.probe.is_none() && is_last {
             let ahead = self.work - cost.work as usize;
@@ -137,8 +144,8 @@ impl<T> Admission<T> {
         }
     }
 
-    /// Counts a write as completed. `sync_time` returns how long this member's syncs take at present. Call
-    /// [`Admission::decide`] next.
+    /// Counts a write as completed. `sync_time` returns how long this member's syncs take at
+    /// present. Call [`Admission::decide`] next.
     pub fn leave(&mut self, cost: Cost, sync_time: impl FnOnce() -> Duration) {
         self.count -= 1;
         self.work -= cost.work as usize;
@@ -173,7 +180,8 @@ impl<T> Admission<T> {
             self.waiting -= 1;
             let grace = DISK_GRACE_MAX.min(GRACE_SYNCS * self.window.disk_delay());
             let waited = since.elapsed().saturating_sub(grace);
-            self.is_standing = (self.is_standing || waited > STANDING_WAIT) && !self.queue.is_empty();
+            self.is_standing =
+                (self.is_standing || waited > STANDING_WAIT) && !self.queue.is_empty();
             if is_gone(&write) {
                 continue;
             }
@@ -214,10 +222,12 @@ mod tests {
     use super::super::flow::ClientId;
     use super::*;
 
-    /// A full queue makes room for a quiet client, whose write goes next; abandoned writes are never proposed.
+    /// A full queue makes room for a quiet client, whose write goes next; abandoned writes are
+    /// never proposed.
     #[test]
     fn a_full_queue_refuses_the_flood() {
-        let [small, large] = [10, (1 << 20) - 1].map(|bytes| Cost::of(&Op::Compact { revision: 1 }, bytes));
+        let [small, large] =
+            [10, (1 << 20) - 1].map(|bytes| Cost::of(&Op::Compact { revision: 1 }, bytes));
         let flow = |connection| ClientId::new("", connection).flow(b"key");
         let mut admission = Admission::default();
         admission.enter(large);

@@ -1,19 +1,21 @@
 //! Reassembles gRPC messages from the pieces of an HTTP/2 body.
 //!
-//! A prefix of five bytes announces a message: whether it is compressed, and its length. The length is checked before
-//! any of the message is buffered.
+//! A prefix of five bytes announces a message: whether it is compressed, and its length. The length
+//! is checked before any of the message is buffered.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::call::payload::PREFIX;
 use crate::status::{Code, Status};
 
-/// At most so many bytes are reserved for each byte of a message that has arrived: its announced length is not trusted.
+/// At most so many bytes are reserved for each byte of a message that has arrived: its announced
+/// length is not trusted.
 const RESERVED_PER_BYTE: usize = 8;
 
 /// A gRPC decoder; buffers at most one message and its prefix.
 pub(crate) struct Deframer {
-    /// Older pieces of an incomplete message, copied together; the newest piece stays as it arrived.
+    /// Older pieces of an incomplete message, copied together; the newest piece stays as it
+    /// arrived.
     held: BytesMut,
     piece: Bytes,
     message_max: usize,
@@ -35,13 +37,16 @@ impl Deframer {
         }
     }
 
-    /// As [`Deframer::push`], for a piece that must be copied: it is copied once, to its place in the message.
+    /// As [`Deframer::push`], for a piece that must be copied: it is copied once, to its place in
+    /// the message.
     pub(crate) fn push_copy(&mut self, piece: &[u8]) {
         self.push(Bytes::new());
         let needed = self.held.len() + piece.len();
         if needed > self.held.capacity() {
-            let whole = prefix_of(&self.held, piece).map_or(0, |(_, length)| PREFIX.saturating_add(length));
-            let mut larger = BytesMut::with_capacity(whole.clamp(needed, needed * RESERVED_PER_BYTE));
+            let whole =
+                prefix_of(&self.held, piece).map_or(0, |(_, length)| PREFIX.saturating_add(length));
+            let mut larger =
+                BytesMut::with_capacity(whole.clamp(needed, needed * RESERVED_PER_BYTE));
             larger.extend_from_slice(&self.held);
             self.held = larger;
         }
@@ -150,7 +155,8 @@ mod tests {
         }
     }
 
-    /// Memory follows the bytes that arrived, not the announced length, and a long message is moved a few times only.
+    /// Memory follows the bytes that arrived, not the announced length, and a long message is moved
+    /// a few times only.
     #[test]
     fn memory_follows_what_arrived() {
         let stream = framed(&vec![7; 1 << 20]);
@@ -158,7 +164,10 @@ mod tests {
         for piece in stream.chunks(100) {
             assert_eq!(deframer.next().unwrap(), None);
             deframer.push_copy(piece);
-            assert!(deframer.allocated() <= (deframer.unfinished() * RESERVED_PER_BYTE).min(stream.len()));
+            assert!(
+                deframer.allocated()
+                    <= (deframer.unfinished() * RESERVED_PER_BYTE).min(stream.len())
+            );
             sizes.push(deframer.allocated());
         }
         sizes.dedup();

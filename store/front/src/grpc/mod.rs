@@ -1,7 +1,7 @@
 //! gRPC over HTTP/2: calls the service with the decoded request and encodes the response.
 //!
-//! One implementation of the framing serves every method: a unary call is `(method, bytes) -> bytes`, with a prefix of
-//! five bytes on both sides.
+//! One implementation of the framing serves every method: a unary call is
+//! `(method, bytes) -> bytes`, with a prefix of five bytes on both sides.
 
 mod deframe;
 
@@ -30,7 +30,8 @@ use crate::call::stream::{Handler, Inbox, Outbox, Source, no_request, poll_once}
 use crate::service::{CONFIRMATIONS, Service};
 use crate::status::{self, Code, Status};
 
-/// Headroom over the largest request, so that a request slightly too large gets etcd's error and not the transport's.
+/// Headroom over the largest request, so that a request slightly too large gets etcd's error and
+/// not the transport's.
 pub const OVERHEAD: usize = 512 * 1024;
 
 /// A unary request must be complete this long after its headers.
@@ -210,7 +211,8 @@ impl<T: Upload> Frames<T> {
         }
     }
 
-    /// The single message of a unary call. Reads to the end of the body, so that the stream closes cleanly.
+    /// The single message of a unary call. Reads to the end of the body, so that the stream closes
+    /// cleanly.
     async fn only(&mut self) -> Result<Bytes, Status> {
         let reading = async {
             let first = self.next().await?;
@@ -227,7 +229,9 @@ impl<T: Upload> Frames<T> {
         }
         match tokio::time::timeout(BODY_TIMEOUT, reading).await {
             Ok(done) => done,
-            Err(_) => Err(Status::new(Code::DeadlineExceeded, "grpc: the request did not arrive in time")),
+            Err(_) => {
+                Err(Status::new(Code::DeadlineExceeded, "grpc: the request did not arrive in time"))
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Access control for HTTP: the Host names that the member answers to, and CORS origins.
 //!
-//! A malicious page can make a browser call a server on its user's network by DNS rebinding (CVE-2018-1098,
-//! CVE-2018-1099). The list of host names prevents that. Over TLS the certificate does, and the list does not apply.
+//! A malicious page can make a browser call a server on its user's network by DNS rebinding
+//! (CVE-2018-1098, CVE-2018-1099). The list of host names prevents that. Over TLS the certificate
+//! does, and the list does not apply.
 
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 
@@ -25,8 +26,9 @@ impl Access {
     /// The response to a request that ends here: a wrong host, or a CORS preflight.
     pub(super) fn answer<T>(&self, request: &Request<T>) -> Option<Response<Body>> {
         if !is_listed(&self.hosts, host(request)) {
-            let mut response =
-                Response::new(Body::full("rejected: the host is not on the list of --host-whitelist\n"));
+            let mut response = Response::new(Body::full(
+                "rejected: the host is not on the list of --host-whitelist\n",
+            ));
             *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;
             return Some(response);
         }
@@ -41,7 +43,8 @@ impl Access {
         if foreign_origin(request).is_none_or(|origin| is_listed(&self.origins, origin)) {
             return self.answer(request);
         }
-        let mut response = Response::new(Body::full("rejected: the origin is not on the list of --cors\n"));
+        let mut response =
+            Response::new(Body::full("rejected: the origin is not on the list of --cors\n"));
         *response.status_mut() = StatusCode::FORBIDDEN;
         Some(response)
     }
@@ -49,9 +52,13 @@ impl Access {
     /// Adds the CORS headers, if the origin is allowed.
     pub(super) fn dress(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
         let allowed = match &origin {
-            Some(origin) if is_listed(&self.origins, origin.to_str().unwrap_or_default()) => origin.clone(),
+            Some(origin) if is_listed(&self.origins, origin.to_str().unwrap_or_default()) => {
+                origin.clone()
+            }
             // A request without an origin gets CORS headers only if every origin is allowed.
-            None if self.origins.iter().any(|origin| origin == "*") => HeaderValue::from_static("*"),
+            None if self.origins.iter().any(|origin| origin == "*") => {
+                HeaderValue::from_static("*")
+            }
             _ => return,
         };
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, allowed);

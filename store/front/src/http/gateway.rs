@@ -1,4 +1,5 @@
-//! The JSON gateway: `POST /v3/...` with a JSON object; the response is one object, or one per line for a stream.
+//! The JSON gateway: `POST /v3/...` with a JSON object; the response is one object, or one per line
+//! for a stream.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -55,7 +56,8 @@ pub(super) async fn serve<B: Backend>(
     let mut tally = service.metrics().start_call(method, &metadata);
     match method.shape() {
         Shape::Unary => {
-            let answer = unary(service, &mut tally.record, &metadata, request.into_body(), body_max).await;
+            let answer =
+                unary(service, &mut tally.record, &metadata, request.into_body(), body_max).await;
             tally.end_with_length(answer.as_ref().map(|(_, length)| *length));
             match answer {
                 Ok((body, _)) => {
@@ -93,7 +95,10 @@ pub(super) async fn serve<B: Backend>(
                 return refuse(&status);
             }
             let form = Box::new(JsonForm { descriptor: method.output() });
-            respond(StatusCode::OK, Body::streaming(method, handler, outbox, form, tally).holding(turn))
+            respond(
+                StatusCode::OK,
+                Body::streaming(method, handler, outbox, form, tally).holding(turn),
+            )
         }
     }
 }
@@ -110,9 +115,11 @@ async fn unary<B: Backend>(
     let calling = async {
         let mut share = service.requests_budget().share();
         let text = tokio::time::timeout(BODY_TIMEOUT, read(body, body_max, &mut share)).await;
-        let text =
-            text.map_err(|_| Status::new(Code::DeadlineExceeded, "the request did not arrive in time"))??;
-        let message = run_if_large(text.len(), move || json::to_protobuf(&text, method.input())).await??;
+        let text = text.map_err(|_| {
+            Status::new(Code::DeadlineExceeded, "the request did not arrive in time")
+        })??;
+        let message =
+            run_if_large(text.len(), move || json::to_protobuf(&text, method.input())).await??;
         // The text counts until it is parsed, which may have to wait for a thread.
         drop(share);
         record.received(&message);
@@ -120,9 +127,9 @@ async fn unary<B: Backend>(
     };
     let payload = match metadata.timeout {
         None => calling.await?,
-        Some(timeout) => {
-            tokio::time::timeout(timeout, calling).await.map_err(|_| status::deadline_exceeded())??
-        }
+        Some(timeout) => tokio::time::timeout(timeout, calling)
+            .await
+            .map_err(|_| status::deadline_exceeded())??,
     };
     let length = payload.len();
     let body = match payload {
@@ -142,8 +149,8 @@ async fn unary<B: Backend>(
     Ok((body, length))
 }
 
-/// Renders a large response as JSON piece by piece. Each piece is a valid message with some of the fields, and its JSON
-/// object, without braces, is a part of the whole.
+/// Renders a large response as JSON piece by piece. Each piece is a valid message with some of the
+/// fields, and its JSON object, without braces, is a part of the whole.
 fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Item = Bytes> + Send {
     let Pieces { length: mut lacking, mut pieces, .. } = pieces;
     let mut joiner = Joiner::default();
@@ -160,7 +167,8 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Ite
                 render::from_protobuf(piece, descriptor.clone(), &mut json);
                 joiner.add(&json, &mut out);
             }
-            // The status is sent already, so unfinished JSON is what tells the client of the failure.
+            // The status is sent already, so unfinished JSON is what tells the client of the
+            // failure.
             None if lacking > 0 => return None,
             None => {
                 ended = true;
@@ -172,7 +180,11 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Ite
 }
 
 /// Reads the complete body, up to `body_max` bytes.
-async fn read(mut body: impl Upload, body_max: usize, share: &mut Share) -> Result<Vec<u8>, Status> {
+async fn read(
+    mut body: impl Upload,
+    body_max: usize,
+    share: &mut Share,
+) -> Result<Vec<u8>, Status> {
     let announced = http_body::Body::size_hint(&body).lower();
     if announced > body_max as u64 {
         return Err(json::too_large(usize::try_from(announced).unwrap_or(usize::MAX), body_max));
@@ -217,14 +229,17 @@ async fn first_word(handler: &mut Handler, outbox: &Outbox) -> Option<Result<(),
 }
 
 pub(super) fn refuse(status: &Status) -> Response<Body> {
-    let code = StatusCode::from_u16(status.code.http()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let code =
+        StatusCode::from_u16(status.code.http()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     respond(code, Body::full(json::failure(status)))
 }
 
 fn respond(code: StatusCode, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = code;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
@@ -234,7 +249,11 @@ struct JsonForm {
 }
 
 impl Form for JsonForm {
-    fn message(&mut self, payload: Payload, frames: &mut FrameQueue) -> Option<oneshot::Receiver<Bytes>> {
+    fn message(
+        &mut self,
+        payload: Payload,
+        frames: &mut FrameQueue,
+    ) -> Option<oneshot::Receiver<Bytes>> {
         let (descriptor, length) = (self.descriptor.clone(), payload.len());
         let writing = move || {
             let mut line = b"{\"result\":".to_vec();
@@ -291,7 +310,10 @@ impl<T: Upload> JsonSource<T> {
                 }
                 Some(Err(_)) => return Err(Status::new(Code::Canceled, "the client disconnected")),
                 None if self.objects.unfinished() > 0 => {
-                    return Err(Status::new(Code::InvalidArgument, "the body ended inside an object"));
+                    return Err(Status::new(
+                        Code::InvalidArgument,
+                        "the body ended inside an object",
+                    ));
                 }
                 None => return Ok(None),
             }

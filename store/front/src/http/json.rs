@@ -1,8 +1,9 @@
 //! Converts JSON to protobuf by the message descriptors; `render` is the inverse.
 //!
-//! Both follow etcd's gateway: field names as in the `.proto` files, 64-bit numbers as strings, bytes in standard
-//! base64, zero and empty fields omitted, enums by name. Input may also use URL-safe or line-wrapped base64; unknown
-//! fields and enum names are ignored. The nesting limit is serde_json's (128 levels).
+//! Both follow etcd's gateway: field names as in the `.proto` files, 64-bit numbers as strings,
+//! bytes in standard base64, zero and empty fields omitted, enums by name. Input may also use
+//! URL-safe or line-wrapped base64; unknown fields and enum names are ignored. The nesting limit is
+//! serde_json's (128 levels).
 
 use bytes::{Buf, Bytes, BytesMut};
 use prost_reflect::prost::Message;
@@ -37,8 +38,8 @@ fn read(text: &[u8], descriptor: MessageDescriptor) -> serde_json::Result<Dynami
     Ok(message)
 }
 
-/// Parses a text whose base64 is wrapped into lines, as many libraries write it. Go's decoder, and so etcd, ignores
-/// line breaks.
+/// Parses a text whose base64 is wrapped into lines, as many libraries write it. Go's decoder, and
+/// so etcd, ignores line breaks.
 fn read_wrapped(text: &[u8], descriptor: MessageDescriptor) -> Option<DynamicMessage> {
     let mut value = serde_json::from_slice(text).ok()?;
     unwrap_lines(&mut value, &descriptor);
@@ -49,7 +50,8 @@ fn read_wrapped(text: &[u8], descriptor: MessageDescriptor) -> Option<DynamicMes
 /// Removes line breaks from all base64 values.
 fn unwrap_lines(object: &mut Value, descriptor: &MessageDescriptor) {
     for (name, value) in object.as_object_mut().into_iter().flatten() {
-        let field = descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name));
+        let field =
+            descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name));
         let Some(field) = field.filter(|field| !field.is_map()) else { continue };
         let each = match value {
             Value::Array(all) => &mut all[..],
@@ -57,7 +59,9 @@ fn unwrap_lines(object: &mut Value, descriptor: &MessageDescriptor) {
         };
         for value in each {
             match (field.kind(), value) {
-                (Kind::Bytes, Value::String(text)) => text.retain(|sign| !matches!(sign, '\r' | '\n')),
+                (Kind::Bytes, Value::String(text)) => {
+                    text.retain(|sign| !matches!(sign, '\r' | '\n'))
+                }
                 (Kind::Message(message), value) => unwrap_lines(value, &message),
                 _ => {}
             }
@@ -65,8 +69,8 @@ fn unwrap_lines(object: &mut Value, descriptor: &MessageDescriptor) {
     }
 }
 
-/// The JSON of an error. etcd 3.4 and 3.5 name the text `error`, later versions `message`; the fields have the order of
-/// the older ones.
+/// The JSON of an error. etcd 3.4 and 3.5 name the text `error`, later versions `message`; the
+/// fields have the order of the older ones.
 pub(super) fn failure(status: &Status) -> Vec<u8> {
     let text = serde_json::Value::from(status.message.as_ref());
     format!(r#"{{"error":{text},"message":{text},"code":{}}}"#, status.code as u8).into_bytes()
@@ -197,8 +201,8 @@ mod tests {
         super::to_protobuf(text.as_bytes(), method.input())
     }
 
-    /// Requests are parsed as etcd's gateway does: numbers as strings or numbers, enums by name or number, both
-    /// spellings of a field, both base64 alphabets, and unknown fields ignored.
+    /// Requests are parsed as etcd's gateway does: numbers as strings or numbers, enums by name or
+    /// number, both spellings of a field, both base64 alphabets, and unknown fields ignored.
     #[test]
     fn requests_in_every_spelling() {
         let expected = pb::RangeRequest {
@@ -220,14 +224,16 @@ mod tests {
         assert!(read(Method::Range, "").unwrap().is_empty());
     }
 
-    /// Base64 may contain line breaks at any depth; other invalid characters are refused with their position.
+    /// Base64 may contain line breaks at any depth; other invalid characters are refused with their
+    /// position.
     #[test]
     fn lines_of_base64_are_joined() {
-        let text =
-            r#"{"compare":[{"key":"YW\nJj\r\n"}],"success":[{"requestPut":{"key":"YWJj\n","value":"\n"}}]}"#;
+        let text = r#"{"compare":[{"key":"YW\nJj\r\n"}],"success":[{"requestPut":{"key":"YWJj\n","value":"\n"}}]}"#;
         let txn = pb::TxnRequest::decode(read(Method::Txn, text).unwrap()).unwrap();
         assert_eq!(txn.compare[0].key, "abc");
-        let Some(pb::request_op::Request::RequestPut(put)) = &txn.success[0].request else { panic!("a put") };
+        let Some(pb::request_op::Request::RequestPut(put)) = &txn.success[0].request else {
+            panic!("a put")
+        };
         assert_eq!((&put.key[..], &put.value[..]), (&b"abc"[..], &b""[..]));
         let refused = read(Method::Range, r#"{"key":"YWJj\n!"}"#).unwrap_err();
         assert!(refused.message.contains("line 1 column"), "{}", refused.message);
@@ -255,7 +261,8 @@ mod tests {
             &deep,
             &deep_txn,
         ] {
-            let refusal = read(Method::Range, text).map(|_| ()).and_then(|()| read(Method::Txn, text));
+            let refusal =
+                read(Method::Range, text).map(|_| ()).and_then(|()| read(Method::Txn, text));
             assert_eq!(refusal.unwrap_err().code, Code::InvalidArgument, "{:.40}", text);
         }
     }
@@ -273,7 +280,11 @@ mod tests {
                     out.push(object);
                 }
             }
-            assert_eq!(out, [&br#"{"a":"}\"{"}"#[..], br#"{"b":[{"c":1},[]]}"#, b"{}"], "pieces of {size}");
+            assert_eq!(
+                out,
+                [&br#"{"a":"}\"{"}"#[..], br#"{"b":[{"c":1},[]]}"#, b"{}"],
+                "pieces of {size}"
+            );
             assert_eq!((objects.unfinished(), objects.allocated()), (0, 0));
         }
     }

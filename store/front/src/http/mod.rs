@@ -1,4 +1,5 @@
-//! HTTP routing of the client port: gRPC, the JSON gateway and the health and metrics pages share one listener.
+//! HTTP routing of the client port: gRPC, the JSON gateway and the health and metrics pages share
+//! one listener.
 
 mod access;
 pub(crate) mod fuzzing;
@@ -35,7 +36,8 @@ pub enum Scope {
     Clients,
     /// Only metrics, health, the version and the dashboard's static page (`--listen-metrics-urls`).
     Metrics,
-    /// Neither gRPC nor the JSON gateway (`--listen-client-http-urls` with `--enable-grpc-gateway=false`).
+    /// Neither gRPC nor the JSON gateway (`--listen-client-http-urls` with
+    /// `--enable-grpc-gateway=false`).
     Pages,
     /// Only gRPC, if `--listen-client-http-urls` names other ports for HTTP.
     Calls,
@@ -72,7 +74,10 @@ pub struct Front<B> {
 }
 
 /// Handles one request.
-pub(crate) async fn route<B: Backend>(front: &Front<B>, request: Request<impl Upload>) -> Response<Body> {
+pub(crate) async fn route<B: Backend>(
+    front: &Front<B>,
+    request: Request<impl Upload>,
+) -> Response<Body> {
     if front.scope.has_calls() && grpc::is_grpc(&request) {
         if request.version() != Version::HTTP_2 {
             return probes::text(StatusCode::HTTP_VERSION_NOT_SUPPORTED, "gRPC needs HTTP/2\n");
@@ -96,8 +101,8 @@ pub(crate) async fn route<B: Backend>(front: &Front<B>, request: Request<impl Up
     response
 }
 
-/// The Date header. `None` for a clock outside the years 1970 to 9999, where hyper's own `Date` panics; that one is
-/// therefore off.
+/// The Date header. `None` for a clock outside the years 1970 to 9999, where hyper's own `Date`
+/// panics; that one is therefore off.
 pub(crate) fn date(now: SystemTime) -> Option<HeaderValue> {
     /// The last second of the year 9999, the latest date in HTTP.
     const SECONDS_MAX: u64 = 253_402_300_799;
@@ -110,7 +115,9 @@ pub(crate) fn date(now: SystemTime) -> Option<HeaderValue> {
 
 /// A path of the JSON gateway under its current version.
 pub(crate) fn gateway_path(path: &str) -> Option<String> {
-    path.strip_prefix("/v3/").or_else(|| path.strip_prefix("/v3beta/")).map(|rest| format!("/v3/{rest}"))
+    path.strip_prefix("/v3/")
+        .or_else(|| path.strip_prefix("/v3beta/"))
+        .map(|rest| format!("/v3/{rest}"))
 }
 
 async fn plain<B: Backend>(front: &Front<B>, mut request: Request<impl Upload>) -> Response<Body> {
@@ -137,8 +144,8 @@ async fn plain<B: Backend>(front: &Front<B>, mut request: Request<impl Upload>) 
     probes::text(StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
-/// Reads a body that is not used. A response before its end would reset the stream, and a malformed request would be
-/// answered as if it were valid.
+/// Reads a body that is not used. A response before its end would reset the stream, and a malformed
+/// request would be answered as if it were valid.
 async fn discard(body: &mut impl Upload) {
     let mut bytes = 0;
     while bytes <= UNUSED_BODY_BYTES_MAX

@@ -1,4 +1,5 @@
-//! Pages for load balancers and browsers: `/health`, `/livez`, `/readyz`, `/version`, `/metrics`, `/dashboard`, `/chain`.
+//! Pages for load balancers and browsers: `/health`, `/livez`, `/readyz`, `/version`, `/metrics`,
+//! `/dashboard`, `/chain`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,7 +28,8 @@ pub(super) async fn serve<B: Backend>(
         "health" | "livez" | "readyz" | "metrics" | "version" | "dashboard" => {}
         // The metrics port is usually open to a whole network, without TLS.
         "debug/vars" if scope != Scope::Metrics => {}
-        // Blocks contain keys and values. Proof of work has no users, so the gateway shows the same to the same clients.
+        // Blocks contain keys and values. Proof of work has no users, so the gateway shows the same
+        // to the same clients.
         "chain" if scope.has_gateway() => {}
         _ => return None,
     }
@@ -55,7 +57,9 @@ pub(super) async fn serve<B: Backend>(
         "metrics" => {
             let mut response = match service.metrics_page().await {
                 Ok(page) => text(StatusCode::OK, page),
-                Err(status) => return Some(text(StatusCode::INTERNAL_SERVER_ERROR, status.message)),
+                Err(status) => {
+                    return Some(text(StatusCode::INTERNAL_SERVER_ERROR, status.message));
+                }
             };
             let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
             response.headers_mut().insert(header::CONTENT_TYPE, kind);
@@ -95,15 +99,21 @@ fn redirect(url: &str) -> Response<Body> {
 
 /// `/chain?height=N`: blocks of proof of work, for `synod chain`.
 async fn chain(backend: &impl Backend, query: &str) -> Response<Body> {
-    let Ok(height) = values(query, "height").next().map_or(Ok(u64::MAX), |text| text.parse()) else {
+    let Ok(height) = values(query, "height").next().map_or(Ok(u64::MAX), |text| text.parse())
+    else {
         return text(StatusCode::BAD_REQUEST, "height: expected a whole number\n");
     };
     let Some(page) = backend.chain(height).await else {
         let protocol = backend.contract().protocol;
-        return text(StatusCode::NOT_FOUND, format!("this member runs {protocol}, and has no chain\n"));
+        return text(
+            StatusCode::NOT_FOUND,
+            format!("this member runs {protocol}, and has no chain\n"),
+        );
     };
     let mut response = text(StatusCode::OK, page);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
@@ -135,7 +145,8 @@ fn unescaped(text: &str) -> String {
 
 /// `/health`: checks alarms, the leader, and a read.
 async fn health<B: Backend>(service: &Arc<Service<B>>, query: &str) -> Response<Body> {
-    let freshness = match values(query, "serializable").next().is_some_and(|value| value == "true") {
+    let freshness = match values(query, "serializable").next().is_some_and(|value| value == "true")
+    {
         true => Freshness::Local,
         false => Freshness::Linearizable,
     };
@@ -146,7 +157,8 @@ async fn health<B: Backend>(service: &Arc<Service<B>>, query: &str) -> Response<
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
     };
     let metrics = service.metrics();
-    let counter = if status.is_success() { &metrics.health_successes } else { &metrics.health_failures };
+    let counter =
+        if status.is_success() { &metrics.health_successes } else { &metrics.health_failures };
     counter.fetch_add(1, Relaxed);
     json(status, serde_json::json!({ "health": healthy, "reason": reason }))
 }
@@ -196,7 +208,9 @@ async fn checks<B: Backend>(
 fn json(status: StatusCode, value: serde_json::Value) -> Response<Body> {
     let mut response = Response::new(Body::full(value.to_string()));
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 

@@ -1,8 +1,10 @@
-//! Renders encoded protobuf messages as JSON, in one pass over their bytes and without an intermediate tree.
+//! Renders encoded protobuf messages as JSON, in one pass over their bytes and without an
+//! intermediate tree.
 //!
-//! `json` describes the format. Each message descriptor is compiled once into a table by field number. Fields keep
-//! their order, which is ascending in messages encoded here, with the elements of a list adjacent. Types that no etcd
-//! message has (maps, floating point) are rendered through a tree.
+//! `json` describes the format. Each message descriptor is compiled once into a table by field
+//! number. Fields keep their order, which is ascending in messages encoded here, with the elements
+//! of a list adjacent. Types that no etcd message has (maps, floating point) are rendered through a
+//! tree.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -61,12 +63,15 @@ fn by_tree(message: Bytes, descriptor: MessageDescriptor, out: &mut Vec<u8>) {
         .expect("what the service encoded, its own description decodes");
     let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(true);
     let mut writer = serde_json::Serializer::new(out);
-    message.serialize_with_options(&mut writer, &options).expect("writing into memory does not fail");
+    message
+        .serialize_with_options(&mut writer, &options)
+        .expect("writing into memory does not fail");
 }
 
 /// The tables of a message; `None` if it has types that they do not support.
 fn schema(descriptor: &MessageDescriptor) -> Option<Arc<Schema>> {
-    static KNOWN: LazyLock<Mutex<HashMap<String, Option<Arc<Schema>>>>> = LazyLock::new(Mutex::default);
+    static KNOWN: LazyLock<Mutex<HashMap<String, Option<Arc<Schema>>>>> =
+        LazyLock::new(Mutex::default);
     let mut known = KNOWN.lock();
     if let Some(schema) = known.get(descriptor.full_name()) {
         return schema.clone();
@@ -136,7 +141,12 @@ enum Value<'a> {
 }
 
 /// Writes a message with its braces; `None` for invalid protobuf.
-fn write_message(schema: &Schema, shape: &Shape, mut bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
+fn write_message(
+    schema: &Schema,
+    shape: &Shape,
+    mut bytes: &[u8],
+    out: &mut Vec<u8>,
+) -> Option<()> {
     out.push(b'{');
     let empty = out.len();
     // The repeated field that is being written; 0 for none.
@@ -150,7 +160,10 @@ fn write_message(schema: &Schema, shape: &Shape, mut bytes: &[u8], out: &mut Vec
             Kind::Bytes | Kind::Text | Kind::Message(_) => {
                 !field.is_list && matches!(value, Value::Bytes([]))
             }
-            _ => matches!(value, Value::Bytes([])) || !field.is_list && matches!(value, Value::Number(0)),
+            _ => {
+                matches!(value, Value::Bytes([]))
+                    || !field.is_list && matches!(value, Value::Number(0))
+            }
         };
         if is_nothing && !field.has_presence {
             continue;
@@ -178,7 +191,12 @@ fn write_message(schema: &Schema, shape: &Shape, mut bytes: &[u8], out: &mut Vec
             }
             (_, Value::Bytes(mut packed)) => {
                 while !packed.is_empty() {
-                    write_value(schema, &field.kind, Value::Number(take_varint(&mut packed)?), out)?;
+                    write_value(
+                        schema,
+                        &field.kind,
+                        Value::Number(take_varint(&mut packed)?),
+                        out,
+                    )?;
                     if !packed.is_empty() {
                         out.push(b',');
                     }
@@ -223,7 +241,9 @@ fn write_value(schema: &Schema, kind: &Kind, value: Value<'_>, out: &mut Vec<u8>
         (Kind::Text, Value::Bytes(value)) => {
             serde_json::to_writer(out, std::str::from_utf8(value).ok()?).ok()?;
         }
-        (Kind::Message(place), Value::Bytes(value)) => write_message(schema, &schema.0[*place], value, out)?,
+        (Kind::Message(place), Value::Bytes(value)) => {
+            write_message(schema, &schema.0[*place], value, out)?
+        }
         _ => return None,
     }
     Some(())
@@ -301,7 +321,8 @@ fn write_base64(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// Joins the JSON objects of a message's pieces into one object, and the parts of a repeated field into one list.
+/// Joins the JSON objects of a message's pieces into one object, and the parts of a repeated field
+/// into one list.
 #[derive(Default)]
 pub(super) struct Joiner {
     begun: bool,
@@ -312,7 +333,8 @@ pub(super) struct Joiner {
 impl Joiner {
     /// Adds the object of one piece: either some fields, or a part of one list.
     pub(super) fn add(&mut self, object: &[u8], out: &mut Vec<u8>) {
-        let Some(members) = object.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}")) else {
+        let Some(members) = object.strip_prefix(b"{").and_then(|rest| rest.strip_suffix(b"}"))
+        else {
             return;
         };
         if members.is_empty() {
@@ -386,7 +408,10 @@ mod tests {
         ];
         let whole = r#"{"header":{"revision":"2"},"kvs":[{"key":"YQ=="},{"key":"Yg=="},{"key":"Yw=="}],"more":true,"count":"9"}"#;
         assert_eq!(joined(&pieces), whole);
-        assert_eq!(joined(&pieces[1..3]), r#"{"kvs":[{"key":"YQ=="},{"key":"Yg=="},{"key":"Yw=="}]}"#);
+        assert_eq!(
+            joined(&pieces[1..3]),
+            r#"{"kvs":[{"key":"YQ=="},{"key":"Yg=="},{"key":"Yw=="}]}"#
+        );
         assert_eq!(joined(&[]), "{}");
     }
 
@@ -401,8 +426,10 @@ mod tests {
             value: Bytes::from_static(&[0xfb, 0xff]),
             lease: 0,
         };
-        let header = pb::ResponseHeader { cluster_id: u64::MAX, member_id: 1, revision: 3, raft_term: 2 };
-        let reply = pb::RangeResponse { header: Some(header), kvs: vec![pair], more: false, count: 1 };
+        let header =
+            pb::ResponseHeader { cluster_id: u64::MAX, member_id: 1, revision: 3, raft_term: 2 };
+        let reply =
+            pb::RangeResponse { header: Some(header), kvs: vec![pair], more: false, count: 1 };
         let mut out = Vec::new();
         from_protobuf(reply.encode_to_vec().into(), Method::Range.output(), &mut out);
         let expected = concat!(
@@ -411,8 +438,12 @@ mod tests {
         );
         assert_eq!(String::from_utf8(out).unwrap(), expected);
 
-        let member =
-            pb::Member { id: 5, peer_urls: vec!["u".into()], is_learner: true, ..Default::default() };
+        let member = pb::Member {
+            id: 5,
+            peer_urls: vec!["u".into()],
+            is_learner: true,
+            ..Default::default()
+        };
         let reply = pb::MemberListResponse { header: None, members: vec![member] };
         let mut out = Vec::new();
         from_protobuf(reply.encode_to_vec().into(), Method::MemberList.output(), &mut out);
@@ -425,8 +456,8 @@ mod tests {
         assert_eq!(out, br#"{"alarms":[{"memberID":"5","alarm":"NOSPACE"}]}"#);
     }
 
-    /// Direct rendering equals rendering through a tree, for nested messages, lists, zero members of a oneof, unknown
-    /// enum values, and characters that JSON escapes.
+    /// Direct rendering equals rendering through a tree, for nested messages, lists, zero members
+    /// of a oneof, unknown enum values, and characters that JSON escapes.
     #[test]
     fn rendering_equals_the_tree() {
         let pair = |number: i64| KeyValue {
@@ -437,9 +468,11 @@ mod tests {
             lease: i64::MIN,
             ..Default::default()
         };
-        let range = pb::RangeResponse { kvs: (0..9).map(pair).collect(), count: 9, ..Default::default() };
-        let response =
-            |range| pb::ResponseOp { response: Some(pb::response_op::Response::ResponseRange(range)) };
+        let range =
+            pb::RangeResponse { kvs: (0..9).map(pair).collect(), count: 9, ..Default::default() };
+        let response = |range| pb::ResponseOp {
+            response: Some(pb::response_op::Response::ResponseRange(range)),
+        };
         let txn = pb::TxnResponse {
             responses: vec![response(range), response(Default::default())],
             ..Default::default()
@@ -455,8 +488,10 @@ mod tests {
             events: events.collect(),
             ..Default::default()
         };
-        let compare =
-            pb::Compare { target_union: Some(pb::compare::TargetUnion::Version(0)), ..Default::default() };
+        let compare = pb::Compare {
+            target_union: Some(pb::compare::TargetUnion::Version(0)),
+            ..Default::default()
+        };
         let status = pb::StatusResponse {
             errors: vec![String::new(), "x".to_owned()],
             is_learner: true,
@@ -465,8 +500,11 @@ mod tests {
         let said = [
             (
                 Method::Txn.output(),
-                pb::TxnResponse { responses: vec![pb::ResponseOp { response: Some(nested) }], ..txn }
-                    .encode_to_vec(),
+                pb::TxnResponse {
+                    responses: vec![pb::ResponseOp { response: Some(nested) }],
+                    ..txn
+                }
+                .encode_to_vec(),
             ),
             (Method::Watch.output(), watched.encode_to_vec()),
             (

@@ -1,8 +1,8 @@
 //! Responses: splits them into pieces, which wait in their streams for flow control.
 //!
-//! A response that fits into all windows is sent at once and never queued. Queued data counts against a budget for all
-//! connections (`call::budget`): when it is more than half used, bodies are read one piece at a time, and beyond it a
-//! response is dropped with an error to its client.
+//! A response that fits into all windows is sent at once and never queued. Queued data counts
+//! against a budget for all connections (`call::budget`): when it is more than half used, bodies
+//! are read one piece at a time, and beyond it a response is dropped with an error to its client.
 
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, AbortRegistration};
@@ -21,7 +21,8 @@ use crate::status::{self, Status};
 /// A body is read only while less than this of it is queued.
 const BODY_WAITING_MAX: usize = 64 * 1024;
 
-/// While the budget is tight, a client with more queued data than this gets no further large responses.
+/// While the budget is tight, a client with more queued data than this gets no further large
+/// responses.
 const HOARD_BYTES: usize = 1 << 20;
 
 impl Connection {
@@ -33,8 +34,8 @@ impl Connection {
         self.answer(id, Err(status));
     }
 
-    /// Whether so much is queued for this client, while the budget is tight, that a further response would have to be
-    /// dropped.
+    /// Whether so much is queued for this client, while the budget is tight, that a further
+    /// response would have to be dropped.
     pub(super) fn is_hoarding(&self) -> bool {
         self.backlog.is_tight() && self.output.held() > HOARD_BYTES
     }
@@ -99,8 +100,10 @@ impl Connection {
             None => self.output.push(stream, Piece::Data { bytes: Bytes::new(), is_last }),
             Some(Ok(bytes)) => {
                 let held = self.backlog.set(self.output.held() + bytes.len());
-                // An endless stream is read in small pieces, so that the number of streams bounds its memory.
-                let is_too_much = bytes.len() > BODY_WAITING_MAX || self.output.held() > HOARD_BYTES;
+                // An endless stream is read in small pieces, so that the number of streams bounds
+                // its memory.
+                let is_too_much =
+                    bytes.len() > BODY_WAITING_MAX || self.output.held() > HOARD_BYTES;
                 if held.is_err() && !stream.progress.is_endless && is_too_much {
                     return self.reset(id, reason::ENHANCE_YOUR_CALM);
                 }
@@ -108,11 +111,13 @@ impl Connection {
             }
             Some(Err(frame)) => {
                 let fields = frame.into_trailers().unwrap_or_default();
-                let plain =
-                    fields.len() == 1 && fields.get("grpc-status").is_some_and(|status| status == "0");
+                let plain = fields.len() == 1
+                    && fields.get("grpc-status").is_some_and(|status| status == "0");
                 let piece = match plain {
                     true => Piece::GrpcOk,
-                    false => Piece::Fields { status: None, fields: Box::new(fields), is_last: true },
+                    false => {
+                        Piece::Fields { status: None, fields: Box::new(fields), is_last: true }
+                    }
                 };
                 self.output.push(stream, piece);
             }
@@ -165,7 +170,8 @@ impl Connection {
     /// Writes queued data, stream by stream; returns the bodies to read more from.
     pub(super) fn pump(&mut self) -> Vec<(u32, Body, AbortRegistration)> {
         let mut wanted = Vec::new();
-        // Data over the budget is bounded in other ways: by the number of streams and the queue of each.
+        // Data over the budget is bounded in other ways: by the number of streams and the queue of
+        // each.
         let _ = self.backlog.set(self.output.held());
         let tight = self.backlog.is_tight();
         self.output.be_tight(tight);

@@ -1,8 +1,8 @@
 //! Calls that a connection has read, but has had no time to start.
 //!
-//! In the socket, calls and window updates wait in order of arrival, behind any flood. Reading a call costs far less
-//! than decoding it. So a connection that falls behind reads ahead, and its key prefixes take turns. Nothing is refused
-//! here: at the limits, further calls stay in the socket.
+//! In the socket, calls and window updates wait in order of arrival, behind any flood. Reading a
+//! call costs far less than decoding it. So a connection that falls behind reads ahead, and its key
+//! prefixes take turns. Nothing is refused here: at the limits, further calls stay in the socket.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -13,10 +13,12 @@ use super::request::Call;
 use crate::call::record::first_key;
 use crate::fairness::FairQueue;
 
-/// Bytes of calls that all connections read ahead, and one connection half of it; further calls wait in their sockets.
+/// Bytes of calls that all connections read ahead, and one connection half of it; further calls
+/// wait in their sockets.
 const READ_AHEAD_BYTES_MAX: usize = 64 << 20;
 
-/// Further bytes of calls that connections with lease renewals read ahead, so that floods of others cannot stop them.
+/// Further bytes of calls that connections with lease renewals read ahead, so that floods of others
+/// cannot stop them.
 const READ_AHEAD_RESERVE_MAX: usize = 16 << 20;
 
 /// The memory of a call and its stream, without message and headers.
@@ -47,19 +49,22 @@ impl<'a> Arrivals<'a> {
         self.queue.is_empty()
     }
 
-    /// Whether the connection holds less than is still free, so that a flood leaves room for others.
+    /// Whether the connection holds less than is still free, so that a flood leaves room for
+    /// others.
     pub(super) fn has_room(&self) -> bool {
         self.queue.space() + self.total.load(Relaxed) < READ_AHEAD_BYTES_MAX
     }
 
     /// As [`Arrivals::has_room`], for a connection that must keep reading because it renews leases.
     pub(super) fn has_room_in_reserve(&self) -> bool {
-        self.queue.space() + self.total.load(Relaxed) < READ_AHEAD_BYTES_MAX + READ_AHEAD_RESERVE_MAX
+        self.queue.space() + self.total.load(Relaxed)
+            < READ_AHEAD_BYTES_MAX + READ_AHEAD_RESERVE_MAX
     }
 
     pub(super) fn push(&mut self, arrival: Arrival) {
         let Arrival { call, message, .. } = &arrival;
-        let flow = call.metadata.origin.client().flow(first_key(call.method, message).unwrap_or_default());
+        let flow =
+            call.metadata.origin.client().flow(first_key(call.method, message).unwrap_or_default());
         let bytes = CALL_BYTES + call.header_bytes as usize + message.len();
         let space = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.total.fetch_add(space as usize, Relaxed);
@@ -92,7 +97,8 @@ mod tests {
     use super::*;
 
     fn put(stream: u32, key: &'static str, bytes: usize) -> Arrival {
-        let request = PutRequest { key: key.into(), value: vec![0; bytes].into(), ..PutRequest::default() };
+        let request =
+            PutRequest { key: key.into(), value: vec![0; bytes].into(), ..PutRequest::default() };
         let call = Call {
             method: Method::Put,
             metadata: Arc::default(),
@@ -103,7 +109,8 @@ mod tests {
         Arrival { stream, call, message: request.encode_to_vec().into(), at: Instant::now() }
     }
 
-    /// Another prefix passes a flood, which leaves room for other connections and returns its own when it closes.
+    /// Another prefix passes a flood, which leaves room for other connections and returns its own
+    /// when it closes.
     #[test]
     fn a_flood_is_bounded_and_passed() {
         let total = AtomicUsize::new(0);
@@ -119,7 +126,8 @@ mod tests {
         assert_eq!(total.load(Relaxed), 0);
     }
 
-    /// When other connections have used up the memory, one that renews leases can still read, within a limit.
+    /// When other connections have used up the memory, one that renews leases can still read,
+    /// within a limit.
     #[test]
     fn renewals_have_a_reserve() {
         let total = AtomicUsize::new(READ_AHEAD_BYTES_MAX);

@@ -1,7 +1,7 @@
 //! Frames that wait for the socket, and writing them.
 //!
-//! A write of a megabyte takes the kernel over half a millisecond, and TLS longer. So long writes happen on a
-//! background thread, and the event loop serves other clients meanwhile.
+//! A write of a megabyte takes the kernel over half a millisecond, and TLS longer. So long writes
+//! happen on a background thread, and the event loop serves other clients meanwhile.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -46,7 +46,8 @@ impl Buffer {
         self.is_stuck
     }
 
-    /// Whether the next write should be [`Buffer::write_in_background`]. A full socket takes little at a time.
+    /// Whether the next write should be [`Buffer::write_in_background`]. A full socket takes little
+    /// at a time.
     pub(super) fn is_long(&self) -> bool {
         !self.is_stuck && self.len() >= LONG_WRITE_BYTES
     }
@@ -87,8 +88,10 @@ impl Buffer {
         while !self.parts.is_empty() {
             let mut parts = [IoSlice::new(&[]); PARTS_MAX];
             let all = self.parts.iter().map(|part| &part[..]).chain([&self.bytes[..]]);
-            let count = parts.iter_mut().zip(all).map(|(place, part)| *place = IoSlice::new(part)).count();
-            let written = ready!(Pin::new(&mut *socket).poll_write_vectored(context, &parts[..count]))?;
+            let count =
+                parts.iter_mut().zip(all).map(|(place, part)| *place = IoSlice::new(part)).count();
+            let written =
+                ready!(Pin::new(&mut *socket).poll_write_vectored(context, &parts[..count]))?;
             self.remove_written(written)?;
         }
         while !self.bytes.is_empty() {
@@ -141,7 +144,8 @@ mod tests {
         (buffer, all)
     }
 
-    /// What the socket does not take in the background follows in order, and is not handed over again.
+    /// What the socket does not take in the background follows in order, and is not handed over
+    /// again.
     #[tokio::test]
     async fn a_long_write_goes_on_where_the_socket_was_full() {
         for room in [1000, 1 << 20, 4 << 20] {

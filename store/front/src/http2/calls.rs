@@ -1,7 +1,8 @@
 //! The unary calls in flight on one connection, including those whose stream was reset.
 //!
-//! Writes and reads wait here by their stream ([`short`](crate::service::short)). One that expires is removed, and its
-//! outcome or read barrier finds nothing later: a connection never reuses a stream's id.
+//! Writes and reads wait here by their stream ([`short`](crate::service::short)). One that expires
+//! is removed, and its outcome or read barrier finds nothing later: a connection never reuses a
+//! stream's id.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -26,7 +27,8 @@ use crate::status::{self, Status};
 /// A read barrier, and the streams of the reads that share it.
 type Barrier<'a> = Pin<Box<dyn Future<Output = (Vec<u32>, Result<(), Status>)> + Send + 'a>>;
 
-/// Reads of single keys that a connection serves in order of arrival; further ones wait by key prefix.
+/// Reads of single keys that a connection serves in order of arrival; further ones wait by key
+/// prefix.
 const READS_IN_ORDER_MAX: usize = 1024;
 
 /// The calls of a connection that have no answer yet.
@@ -42,7 +44,8 @@ pub(super) struct Calls<'a, B> {
     barriers: FuturesUnordered<Barrier<'a>>,
     /// The reads that wait only for their turn, with the result of their read barrier.
     readable: VecDeque<(u32, Result<(), Status>)>,
-    /// Those of them that could keep others waiting: ranges, and any read beyond [`READS_IN_ORDER_MAX`].
+    /// Those of them that could keep others waiting: ranges, and any read beyond
+    /// [`READS_IN_ORDER_MAX`].
     backlog: FairQueue<u32>,
     /// Whether futures are polled before the backlog; they alternate.
     prefers_running: bool,
@@ -74,10 +77,20 @@ impl<'a, B: Backend> Calls<'a, B> {
     }
 
     /// Starts a call that arrived at `now`; returns its answer if it has one at once.
-    pub(super) fn begin(&mut self, stream: u32, call: Call, body: Bytes, now: Instant) -> Option<Answer> {
+    pub(super) fn begin(
+        &mut self,
+        stream: u32,
+        call: Call,
+        body: Bytes,
+        now: Instant,
+    ) -> Option<Answer> {
         let Call { method, metadata, timeout, .. } = call;
         let deadline = timeout.and_then(|timeout| now.checked_add(timeout));
-        let call = OpenCall { stream, deadline, tally: self.service.metrics().start_call(method, &metadata) };
+        let call = OpenCall {
+            stream,
+            deadline,
+            tally: self.service.metrics().start_call(method, &metadata),
+        };
         self.keep(self.service.begin(call, method, metadata, body, &self.completions))
     }
 
@@ -107,8 +120,8 @@ impl<'a, B: Backend> Calls<'a, B> {
         self.reads.insert(read.call.stream, read);
     }
 
-    /// Prepares a series of [`Calls::next_answer`]: takes the outcomes of writes and barriers, and requests one read barrier for the reads
-    /// that have arrived.
+    /// Prepares a series of [`Calls::next_answer`]: takes the outcomes of writes and barriers, and
+    /// requests one read barrier for the reads that have arrived.
     pub(super) fn refresh(&mut self, context: &mut Context<'_>) {
         self.completions.take_completed(&mut self.completed, context.waker());
         if !self.awaiting_barrier.is_empty() {
@@ -136,7 +149,8 @@ impl<'a, B: Backend> Calls<'a, B> {
     /// The next answer. After `None`, the task is woken when there may be another.
     pub(super) fn next_answer(&mut self, context: &mut Context<'_>) -> Option<Answer> {
         loop {
-            let progress = if let Some(CompletedCall { call, outcome }) = self.completed.pop_front() {
+            let progress = if let Some(CompletedCall { call, outcome }) = self.completed.pop_front()
+            {
                 self.writes.remove(&call).map(|write| self.service.end_write(write, outcome))
             } else if let Some((stream, outcome)) = self.readable.pop_front() {
                 self.reads.remove(&stream).map(|read| match outcome {

@@ -1,8 +1,9 @@
 //! Closes a connection without losing the responses that were written to it.
 //!
-//! The kernel answers data for a closed socket with a reset, and discards what the peer has not received yet. An HTTP/2
-//! client sends WINDOW_UPDATE and PING while it reads. So the server closes its sending side first, and discards input
-//! until the client has closed its own (RFC 9112, 9.6 describes the same for HTTP/1).
+//! The kernel answers data for a closed socket with a reset, and discards what the peer has not
+//! received yet. An HTTP/2 client sends WINDOW_UPDATE and PING while it reads. So the server closes
+//! its sending side first, and discards input until the client has closed its own (RFC 9112, 9.6
+//! describes the same for HTTP/1).
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use tokio::time::{Instant, timeout_at};
 
 /// The time that a closing connection waits for a silent client that has little left to read.
 const IDLE_MAX: Duration = Duration::from_millis(100);
-/// The time that a closing connection waits for a silent client after long responses, and for any client after an
-/// error.
+/// The time that a closing connection waits for a silent client after long responses, and for any
+/// client after an error.
 pub(super) const LINGER_MAX: Duration = Duration::from_secs(1);
 
 /// A client may need some time to read a write of this size.
@@ -36,8 +37,13 @@ impl Closing {
         }
     }
 
-    /// Closes the socket once the client has closed it or is silent, and at `deadline` if it keeps sending.
-    pub(super) async fn close(self, mut socket: impl AsyncRead + AsyncWrite + Unpin, deadline: Instant) {
+    /// Closes the socket once the client has closed it or is silent, and at `deadline` if it keeps
+    /// sending.
+    pub(super) async fn close(
+        self,
+        mut socket: impl AsyncRead + AsyncWrite + Unpin,
+        deadline: Instant,
+    ) {
         let is_reading = self.last_long_write.is_some_and(|at| at.elapsed() < READ_AFTER);
         let silence = if is_reading { LINGER_MAX } else { IDLE_MAX };
         let deadline = deadline.max(Instant::now() + IDLE_MAX);

@@ -1,7 +1,7 @@
 //! Inbound frames: parses them and enforces the protocol.
 //!
-//! A stream error resets the stream; a connection error closes the connection with GOAWAY and the reason as text (RFC
-//! 9113, 5.4). Everything buffered for a peer has a limit.
+//! A stream error resets the stream; a connection error closes the connection with GOAWAY and the
+//! reason as text (RFC 9113, 5.4). Everything buffered for a peer has a limit.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -41,7 +41,8 @@ const BLOCK_MAX: usize = FIELDS_MAX;
 const ORPHANS_MAX: usize = 4096;
 /// A peer that was silent for this many ticks gets a PING.
 const PING_TICKS: u32 = 6;
-/// The time after which a connection without a frame from its client, not even an answer to PING, is closed.
+/// The time after which a connection without a frame from its client, not even an answer to PING,
+/// is closed.
 const SILENT_TICKS_MAX: u32 = 9;
 /// The time for a unary request to arrive completely after its headers.
 const COLLECT_TICKS_MAX: u32 = 6;
@@ -49,7 +50,8 @@ const COLLECT_TICKS_MAX: u32 = 6;
 const BLOCK_TICKS_MAX: u32 = 3;
 /// Frames of one header block.
 const BLOCK_PARTS_MAX: u32 = 64;
-/// The time after which a stream is reset if its client reads nothing of a pending response; watches have no limit.
+/// The time after which a stream is reset if its client reads nothing of a pending response;
+/// watches have no limit.
 const STALL_TICKS_MAX: u32 = 6;
 /// Bytes of one read from a connection.
 const READ_MAX: usize = 64 * 1024;
@@ -274,12 +276,14 @@ impl Connection {
             self.fail((reason::ENHANCE_YOUR_CALM, "a header block took too long"));
         }
         let late = |stream: &Stream| self.ticks - stream.progress.opened >= COLLECT_TICKS_MAX;
-        let late = self
-            .streams
-            .iter()
-            .filter(|(_, stream)| matches!(stream.request, Request::Collecting(..)) && late(stream));
+        let late = self.streams.iter().filter(|(_, stream)| {
+            matches!(stream.request, Request::Collecting(..)) && late(stream)
+        });
         for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.refuse(id, Status::new(Code::DeadlineExceeded, "grpc: the request did not arrive in time"));
+            self.refuse(
+                id,
+                Status::new(Code::DeadlineExceeded, "grpc: the request did not arrive in time"),
+            );
         }
         // An unread response holds its memory, and that of its source.
         let stalled = |stream: &Stream| {
@@ -336,7 +340,8 @@ impl Connection {
             let Some(payload) = bytes.get(used + HEAD..used + HEAD + head.length) else { break };
             let is_full = self.messages.capacity() - self.messages.len() < head.length;
             if head.kind == kind::DATA && head.has(flag::END_STREAM) && is_full {
-                // Reserved once for all that arrived: a buffer that grows in steps is copied at each step.
+                // Reserved once for all that arrived: a buffer that grows in steps is copied at
+                // each step.
                 self.messages.reserve(bytes.len() - used);
             }
             used += HEAD + head.length;
@@ -386,8 +391,9 @@ impl Connection {
         let mut block = frame::unpadded(head, payload)
             .ok_or((reason::PROTOCOL_ERROR, "the padding is longer than the payload"))?;
         if head.has(flag::PRIORITY) {
-            let (priority, rest) =
-                block.split_first_chunk().ok_or((reason::FRAME_SIZE_ERROR, "HEADERS is too short"))?;
+            let (priority, rest) = block
+                .split_first_chunk()
+                .ok_or((reason::FRAME_SIZE_ERROR, "HEADERS is too short"))?;
             check_dependency(head.stream, *priority)?;
             block = rest;
         }
@@ -409,7 +415,10 @@ impl Connection {
         }
         block.parts += 1;
         if block.parts > BLOCK_PARTS_MAX {
-            return Err((reason::ENHANCE_YOUR_CALM, "a header block is split into too many frames"));
+            return Err((
+                reason::ENHANCE_YOUR_CALM,
+                "a header block is split into too many frames",
+            ));
         }
         block.bytes.extend_from_slice(payload);
         if head.has(flag::END_HEADERS) {
@@ -451,7 +460,10 @@ impl Connection {
             RequestKind::Plain(_, Some(1..)) if is_last => self.reset(id, reason::PROTOCOL_ERROR),
             RequestKind::TooLarge => {
                 self.open(id, Request::Done { closed: is_last });
-                self.push(id, Piece::Fields { status: Some(431), fields: Box::default(), is_last: true });
+                self.push(
+                    id,
+                    Piece::Fields { status: Some(431), fields: Box::default(), is_last: true },
+                );
             }
             RequestKind::Call(call) => {
                 self.open(id, Request::Collecting(call, None));
@@ -522,7 +534,11 @@ impl Connection {
                 // The usual case: the complete request is in one frame.
                 let from = self.messages.len();
                 self.messages.extend_from_slice(&data[PREFIX..]);
-                self.jobs.push(Job::Call(id, call.clone(), Message::Among(from..self.messages.len())));
+                self.jobs.push(Job::Call(
+                    id,
+                    call.clone(),
+                    Message::Among(from..self.messages.len()),
+                ));
                 stream.request = Request::Done { closed: true };
                 self.receiving.owe(length);
                 return Ok(());
@@ -573,7 +589,9 @@ impl Connection {
             return Ok(());
         }
         match std::mem::replace(&mut stream.request, Request::Done { closed: true }) {
-            Request::Collecting(call, _) if !call.is_complete() => self.reset(id, reason::PROTOCOL_ERROR),
+            Request::Collecting(call, _) if !call.is_complete() => {
+                self.reset(id, reason::PROTOCOL_ERROR)
+            }
             Request::Collecting(call, held) => {
                 let message = match held {
                     Some(held) => held.finish(),

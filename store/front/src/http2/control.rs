@@ -1,4 +1,5 @@
-//! Control frames (RST_STREAM, PING, GOAWAY, PRIORITY), and the states of streams that are not open (RFC 9113, 5.1).
+//! Control frames (RST_STREAM, PING, GOAWAY, PRIORITY), and the states of streams that are not open
+//! (RFC 9113, 5.1).
 
 use synod_http2::frame::{self, Head, flag, reason};
 
@@ -7,7 +8,8 @@ use super::probe::PROBE;
 use super::stream::Request;
 
 impl Connection {
-    /// Whether the id is not that of an open or closed stream. Even ids are the server's, which opens none.
+    /// Whether the id is not that of an open or closed stream. Even ids are the server's, which
+    /// opens none.
     pub(super) fn is_idle(&self, id: u32) -> bool {
         id > self.last_stream || id.is_multiple_of(2)
     }
@@ -27,8 +29,9 @@ impl Connection {
         if head.stream != 0 {
             return Err((reason::PROTOCOL_ERROR, "PING on a stream"));
         }
-        let payload: [u8; 8] =
-            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PING must have eight bytes"))?;
+        let payload: [u8; 8] = payload
+            .try_into()
+            .map_err(|_| (reason::FRAME_SIZE_ERROR, "PING must have eight bytes"))?;
         if head.has(flag::ACK) {
             return Ok(());
         }
@@ -52,13 +55,15 @@ impl Connection {
         }
     }
 
-    /// Errors close the connection, because the stream may be idle and then cannot be reset (RFC 9113, 6.4).
+    /// Errors close the connection, because the stream may be idle and then cannot be reset (RFC
+    /// 9113, 6.4).
     pub(super) fn on_priority(head: Head, payload: &[u8]) -> FrameResult {
         if head.stream == 0 {
             return Err((reason::PROTOCOL_ERROR, "PRIORITY without a stream"));
         }
-        let priority =
-            payload.try_into().map_err(|_| (reason::FRAME_SIZE_ERROR, "PRIORITY must have five bytes"))?;
+        let priority = payload
+            .try_into()
+            .map_err(|_| (reason::FRAME_SIZE_ERROR, "PRIORITY must have five bytes"))?;
         check_dependency(head.stream, priority)
     }
 

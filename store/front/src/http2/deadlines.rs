@@ -1,7 +1,8 @@
 //! The deadlines of a connection's calls, with one timer for all.
 //!
-//! Nearly every call has a deadline and ends long before it. So a call only adds an entry to a heap: the timer moves
-//! only for an earlier deadline, and the entries of ended calls are removed in bulk.
+//! Nearly every call has a deadline and ends long before it. So a call only adds an entry to a
+//! heap: the timer moves only for an earlier deadline, and the entries of ended calls are removed
+//! in bulk.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -30,7 +31,8 @@ impl Deadlines {
         }
     }
 
-    /// A stream whose deadline has passed; its call may have ended. After `None`, the next deadline wakes the task.
+    /// A stream whose deadline has passed; its call may have ended. After `None`, the next deadline
+    /// wakes the task.
     pub(super) fn next_expired(&mut self, context: &mut Context<'_>) -> Option<u32> {
         loop {
             let Reverse((first, stream)) = *self.heap.peek()?;
@@ -76,8 +78,8 @@ mod tests {
         poll_fn(|context| deadlines.next_expired(context).map_or(Poll::Pending, Poll::Ready)).await
     }
 
-    /// Streams expire in the order of their deadlines and never early, also when the timer is set for a later one, or
-    /// for a call that has ended.
+    /// Streams expire in the order of their deadlines and never early, also when the timer is set
+    /// for a later one, or for a call that has ended.
     #[tokio::test]
     async fn streams_expire_in_order() {
         let (mut deadlines, start) = (Deadlines::default(), Instant::now());

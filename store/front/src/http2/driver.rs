@@ -1,12 +1,12 @@
 //! The task of one connection: what it polls, in which order, and when it lets other tasks run.
 //!
-//! All connections share one thread with the node and its peers. A connection with little to do is polled whenever it
-//! is woken, and is pending again within microseconds. A connection that uses up its [work limits](super::work) is
-//! *busy*. Busy connections take turns, one in each round of the event loop, so that a round stays short however many
-//! of them there are.
+//! All connections share one thread with the node and its peers. A connection with little to do is
+//! polled whenever it is woken, and is pending again within microseconds. A connection that uses up
+//! its [work limits](super::work) is *busy*. Busy connections take turns, one in each round of the
+//! event loop, so that a round stays short however many of them there are.
 //!
-//! Only ordinary requests wait for the turn. Meanwhile the connection keeps reading, and serves PINGs, lease renewals
-//! and watches ([`Driver::poll_urgent`]).
+//! Only ordinary requests wait for the turn. Meanwhile the connection keeps reading, and serves
+//! PINGs, lease renewals and watches ([`Driver::poll_urgent`]).
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -39,36 +39,42 @@ const TICK: Duration = Duration::from_secs(10);
 
 /// Reads in a row before the connection yields to other tasks.
 const ROUNDS_MAX: usize = 16;
-/// Calls started in a row before the connection yields to other tasks: a few milliseconds of work. One of those tasks
-/// is the node, and a leader that is delayed for too long loses its leadership.
+/// Calls started in a row before the connection yields to other tasks: a few milliseconds of work.
+/// One of those tasks is the node, and a leader that is delayed for too long loses its leadership.
 const BEGUN_MAX: usize = 256;
 
-/// The CPU time for starting calls in a row, because a large transaction takes a hundred times as long to decode as a put.
+/// The CPU time for starting calls in a row, because a large transaction takes a hundred times as
+/// long to decode as a put.
 const BEGINNING_MAX: Duration = Duration::from_millis(2);
 
-/// The CPU time for reading ahead in a row, on a connection whose calls arrive faster than it starts them.
+/// The CPU time for reading ahead in a row, on a connection whose calls arrive faster than it
+/// starts them.
 const READING_AHEAD_MAX: Duration = Duration::from_millis(2);
 
-/// The CPU time for answering unary calls in a row before the connection yields, checked after every few, because a range
-/// can take a thousand times as long as a single key.
+/// The CPU time for answering unary calls in a row before the connection yields, checked after
+/// every few, because a range can take a thousand times as long as a single key.
 const ANSWERING_MAX: Duration = Duration::from_millis(1);
 const ANSWERS_UNTIMED: usize = 8;
 
-/// The CPU time for polling renewals, watches or other streams in a row before the connection yields.
+/// The CPU time for polling renewals, watches or other streams in a row before the connection
+/// yields.
 const STREAMING_MAX: Duration = Duration::from_millis(2);
 
-/// The CPU time for polling renewals or watches in a row, on a busy connection that waits for its turn.
+/// The CPU time for polling renewals or watches in a row, on a busy connection that waits for its
+/// turn.
 const URGENT_STREAMING_MAX: Duration = Duration::from_micros(250);
 
-/// The time that a busy connection waits for its turn without reading. Most turns come sooner, and calls that are read
-/// before their turn cost a copy.
+/// The time that a busy connection waits for its turn without reading. Most turns come sooner, and
+/// calls that are read before their turn cost a copy.
 const SILENT_WAIT_MAX: Duration = Duration::from_millis(10);
 
-/// Streams and JSON requests that a connection reads before it starts them; further ones stay in the socket.
+/// Streams and JSON requests that a connection reads before it starts them; further ones stay in
+/// the socket.
 const DEFERRED_REQUESTS_MAX: usize = 1024;
 
-/// Watch streams served in a row before the connection writes and yields: a tenth of a millisecond of work. Commands
-/// can then be applied in between, so that each stream gets their events in fewer messages.
+/// Watch streams served in a row before the connection writes and yields: a tenth of a millisecond
+/// of work. Commands can then be applied in between, so that each stream gets their events in fewer
+/// messages.
 const CARRIED_MAX: usize = 128;
 
 /// A place in the queue of busy connections.
@@ -119,7 +125,11 @@ async fn use_turn(turn: Turn) {
 }
 
 impl<'a, B: Backend> Driver<'a, B> {
-    pub(super) fn new(front: &'a Arc<Front<B>>, remote: Arc<Remote>, connection: Connection) -> Self {
+    pub(super) fn new(
+        front: &'a Arc<Front<B>>,
+        remote: Arc<Remote>,
+        connection: Connection,
+    ) -> Self {
         let mut tick = tokio::time::interval_at(Instant::now() + TICK, TICK);
         // Time in which the member was frozen must not count against its clients' timeouts.
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -166,7 +176,8 @@ impl<'a, B: Backend> Driver<'a, B> {
     /// Joins the queue of busy connections, and uses the turn if it comes soon.
     async fn request_turn(&mut self) {
         let front = self.front;
-        let mut request: TurnRequest<'a> = Box::pin(front.service.busy_turn(self.remote.account().id));
+        let mut request: TurnRequest<'a> =
+            Box::pin(front.service.busy_turn(self.remote.account().id));
         match tokio::time::timeout(SILENT_WAIT_MAX, &mut request).await {
             Ok(turn) => use_turn(turn).await,
             Err(_elapsed) => self.turn_request = Some(request),
@@ -188,7 +199,11 @@ impl<'a, B: Backend> Driver<'a, B> {
     }
 
     /// Runs until everything is pending, or there is a reason to pause.
-    fn poll(&mut self, socket: &mut impl Stream, context: &mut Context<'_>) -> Poll<Result<Pause, Fault>> {
+    fn poll(
+        &mut self,
+        socket: &mut impl Stream,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Pause, Fault>> {
         // The second poll registers the waker for the next tick.
         while self.tick.poll_tick(context).is_ready() {
             self.connection.tick()?;
@@ -231,7 +246,8 @@ impl<'a, B: Backend> Driver<'a, B> {
                 !was_full
             };
             let calls = self.poll_calls(context);
-            let streams = self.lanes.poll(&Urgency::ALL, STREAMING_MAX, &mut self.connection, context);
+            let streams =
+                self.lanes.poll(&Urgency::ALL, STREAMING_MAX, &mut self.connection, context);
             answered += calls.ready + streams.ready;
             self.connection.bound_orphans(self.calls.len());
             self.fill_buffer(context);
@@ -243,8 +259,9 @@ impl<'a, B: Backend> Driver<'a, B> {
             if self.is_finished() {
                 return flushed.map(|()| Ok(Pause::Done));
             }
-            self.is_behind =
-                calls.is_cut_short || streams.is_cut_short || (arrived && timer.exceeds(BEGINNING_MAX));
+            self.is_behind = calls.is_cut_short
+                || streams.is_cut_short
+                || (arrived && timer.exceeds(BEGINNING_MAX));
             if self.is_behind || begun >= BEGUN_MAX {
                 break;
             }
@@ -252,14 +269,18 @@ impl<'a, B: Backend> Driver<'a, B> {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            // New bodies, and streams and requests with room since the last write, have registered no waker.
+            // New bodies, and streams and requests with room since the last write, have registered
+            // no waker.
             let has_more = self.lanes.has_new_bodies(&Urgency::ALL)
                 || (flushed.is_ready() && (was_full || self.connection.has_turns()));
             if !arrived && calls.ready + streams.ready == 0 && !has_more {
                 return Poll::Pending;
             }
         }
-        let work = WorkCount { steps: begun + answered, bytes: self.connection.bytes_moved() - bytes_before };
+        let work = WorkCount {
+            steps: begun + answered,
+            bytes: self.connection.bytes_moved() - bytes_before,
+        };
         if work.is_small() {
             self.is_behind = false;
             return Poll::Ready(Ok(Pause::Yield));
@@ -267,8 +288,9 @@ impl<'a, B: Backend> Driver<'a, B> {
         Poll::Ready(Ok(Pause::Busy))
     }
 
-    /// Serves control frames, renewals and watches while the connection waits for its turn. Other requests are only
-    /// queued. Any number of connections may do this in one round of the event loop, so it reads only once.
+    /// Serves control frames, renewals and watches while the connection waits for its turn. Other
+    /// requests are only queued. Any number of connections may do this in one round of the event
+    /// loop, so it reads only once.
     fn poll_urgent(
         &mut self,
         socket: &mut impl Stream,
@@ -277,7 +299,8 @@ impl<'a, B: Backend> Driver<'a, B> {
         let was_full = self.connection.output.is_full();
         let arrived = self.can_defer_requests() && self.connection.poll_read(socket, context)?;
         self.begin_jobs(Start::InTurn);
-        let streams = self.lanes.poll(&Urgency::URGENT, URGENT_STREAMING_MAX, &mut self.connection, context);
+        let streams =
+            self.lanes.poll(&Urgency::URGENT, URGENT_STREAMING_MAX, &mut self.connection, context);
         self.fill_buffer(context);
         if self.has_long_write() {
             return Poll::Ready(Ok(Pause::LongWrite));
@@ -286,7 +309,8 @@ impl<'a, B: Backend> Driver<'a, B> {
         if self.is_finished() {
             return flushed.map(|()| Ok(Pause::Done));
         }
-        let has_output = was_full || self.connection.has_turns() || !self.connection.ready.is_empty();
+        let has_output =
+            was_full || self.connection.has_turns() || !self.connection.ready.is_empty();
         let has_more = arrived
             || streams.is_cut_short
             || self.lanes.has_new_bodies(&Urgency::URGENT)
@@ -294,7 +318,8 @@ impl<'a, B: Backend> Driver<'a, B> {
         if has_more { Poll::Ready(Ok(Pause::Yield)) } else { Poll::Pending }
     }
 
-    /// Whether there is memory for the requests that a read may bring, which will have to wait for the turn.
+    /// Whether there is memory for the requests that a read may bring, which will have to wait for
+    /// the turn.
     fn can_defer_requests(&self) -> bool {
         if self.has_request_backlog() {
             return false;
@@ -305,7 +330,8 @@ impl<'a, B: Backend> Driver<'a, B> {
         self.arrivals.has_room()
     }
 
-    /// Whether the buffer is to be written by a background thread. The connection does nothing until that is done.
+    /// Whether the buffer is to be written by a background thread. The connection does nothing
+    /// until that is done.
     fn has_long_write(&mut self) -> bool {
         if !self.connection.buffer().is_long() {
             return false;
@@ -350,8 +376,9 @@ impl<'a, B: Backend> Driver<'a, B> {
 
     /// Whether so many requests wait for their start that no more may be read.
     ///
-    /// A response counts against the memory budget only once it exists. Without this limit, a client that sends requests faster
-    /// than they are answered would get all of them admitted before the budget refuses the first.
+    /// A response counts against the memory budget only once it exists. Without this limit, a
+    /// client that sends requests faster than they are answered would get all of them admitted
+    /// before the budget refuses the first.
     fn has_request_backlog(&self) -> bool {
         self.lanes.new_requests(Urgency::Ordinary) >= DEFERRED_REQUESTS_MAX
     }
@@ -366,7 +393,11 @@ impl<'a, B: Backend> Driver<'a, B> {
     }
 
     /// Empties the socket into `arrivals`, as far as time and memory allow.
-    fn read_ahead(&mut self, socket: &mut impl Stream, context: &mut Context<'_>) -> Result<(), Fault> {
+    fn read_ahead(
+        &mut self,
+        socket: &mut impl Stream,
+        context: &mut Context<'_>,
+    ) -> Result<(), Fault> {
         let mut timer = WorkTimer::start();
         while self.arrivals.has_room()
             && !self.has_request_backlog()
@@ -417,10 +448,20 @@ impl<'a, B: Backend> Driver<'a, B> {
         for job in jobs.drain(..) {
             match job {
                 Job::Call(stream, call, message) if start == Start::Now => {
-                    self.begin_call(Arrival { stream, call, message: message.within(&messages), at });
+                    self.begin_call(Arrival {
+                        stream,
+                        call,
+                        message: message.within(&messages),
+                        at,
+                    });
                 }
                 Job::Call(stream, call, message) => {
-                    self.arrivals.push(Arrival { stream, call, message: message.detached(&messages), at });
+                    self.arrivals.push(Arrival {
+                        stream,
+                        call,
+                        message: message.detached(&messages),
+                        at,
+                    });
                 }
                 Job::Route(id, mut request, abort) => {
                     // Otherwise its client has reset the stream already.
@@ -455,7 +496,8 @@ impl<'a, B: Backend> Driver<'a, B> {
 
     /// Whether the connection has ended, and all its output is written.
     pub(super) fn is_done(&mut self) -> bool {
-        let is_flushed = self.connection.buffer().len() == 0 && !self.connection.buffer().is_stuck();
+        let is_flushed =
+            self.connection.buffer().len() == 0 && !self.connection.buffer().is_stuck();
         is_flushed && self.is_finished()
     }
 

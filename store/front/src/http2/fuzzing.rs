@@ -1,4 +1,5 @@
-//! Fuzz target for a connection without a socket: for any input it stays within its limits or closes with a reason.
+//! Fuzz target for a connection without a socket: for any input it stays within its limits or
+//! closes with a reason.
 
 use std::sync::Arc;
 
@@ -19,14 +20,22 @@ const MESSAGE_BYTES: usize = 1 << 16;
 /// The most data queued for a client, besides one response: header blocks and control frames.
 const HELD_BYTES: usize = 4 << 20;
 
-/// Bytes that a client sends after the preface. The first byte selects how they are split, the second the results of
-/// calls.
+/// Bytes that a client sends after the preface. The first byte selects how they are split, the
+/// second the results of calls.
 pub fn connection(bytes: &[u8]) {
     let &[cut, fate, ref bytes @ ..] = bytes else { return };
     let room = || Arc::new(MemoryBudget::new(1 << 20));
     let backlog = room();
-    let mut connection =
-        Connection::new(1000, MESSAGE_BYTES, Scope::Clients, Heads::Alike, None, room(), &backlog, b"");
+    let mut connection = Connection::new(
+        1000,
+        MESSAGE_BYTES,
+        Scope::Clients,
+        Heads::Alike,
+        None,
+        room(),
+        &backlog,
+        b"",
+    );
     // A valid client sends SETTINGS first; without it, nothing behind would be reached.
     connection.take(&[0, 0, 0, 4, 0, 0, 0, 0, 0]);
     for (round, piece) in bytes.chunks(usize::from(cut) + 1).enumerate() {

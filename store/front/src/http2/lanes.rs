@@ -1,7 +1,8 @@
-//! The futures of a connection's general path: requests that have no response head yet, and response bodies.
+//! The futures of a connection's general path: requests that have no response head yet, and
+//! response bodies.
 //!
-//! They wait in one lane for each [`Urgency`], so that the connection can serve renewals and watches alone, and so that
-//! many requests of one class cannot hold back another class.
+//! They wait in one lane for each [`Urgency`], so that the connection can serve renewals and
+//! watches alone, and so that many requests of one class cannot hold back another class.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -19,8 +20,8 @@ use super::urgency::Urgency;
 use super::work::WorkTimer;
 use crate::body::Body;
 
-/// Reset requests on the general path that a connection holds. Further ones are freed without a time limit, or a client
-/// could reset them faster than they are freed.
+/// Reset requests on the general path that a connection holds. Further ones are freed without a
+/// time limit, or a client could reset them faster than they are freed.
 const RESETS_HELD_MAX: usize = 256;
 
 /// A request until its response head is ready. It returns its stream too.
@@ -35,7 +36,8 @@ pub(super) struct Polled {
     pub(super) is_cut_short: bool,
 }
 
-/// The lanes of a connection. A lane is allocated on first use, because most connections make only unary calls.
+/// The lanes of a connection. A lane is allocated on first use, because most connections make only
+/// unary calls.
 #[derive(Default)]
 pub(super) struct Lanes([Option<Box<Lane>>; Urgency::ALL.len()]);
 
@@ -43,7 +45,8 @@ pub(super) struct Lanes([Option<Box<Lane>>; Urgency::ALL.len()]);
 struct Lane {
     requests: FuturesUnordered<Abortable<Routed>>,
     bodies: FuturesUnordered<Abortable<NextFrame>>,
-    /// Requests that have not been polled yet. After a poll that ran out of time, this is an upper bound.
+    /// Requests that have not been polled yet. After a poll that ran out of time, this is an upper
+    /// bound.
     new_requests: usize,
     /// Whether bodies were added since the lane was last polled. They have registered no waker yet.
     has_new_bodies: bool,
@@ -58,13 +61,24 @@ impl Lanes {
         self.0[urgency as usize].get_or_insert_default()
     }
 
-    pub(super) fn push_request(&mut self, urgency: Urgency, request: Routed, abort: AbortRegistration) {
+    pub(super) fn push_request(
+        &mut self,
+        urgency: Urgency,
+        request: Routed,
+        abort: AbortRegistration,
+    ) {
         let lane = self.get_or_create(urgency);
         lane.requests.push(Abortable::new(request, abort));
         lane.new_requests += 1;
     }
 
-    pub(super) fn push_body(&mut self, urgency: Urgency, stream: u32, body: Body, abort: AbortRegistration) {
+    pub(super) fn push_body(
+        &mut self,
+        urgency: Urgency,
+        stream: u32,
+        body: Body,
+        abort: AbortRegistration,
+    ) {
         let lane = self.get_or_create(urgency);
         lane.bodies.push(Abortable::new(NextFrame { stream, body: Some(body) }, abort));
         lane.has_new_bodies = true;
@@ -85,7 +99,8 @@ impl Lanes {
         urgencies.iter().filter_map(|urgency| self.get(*urgency)).any(|lane| lane.has_new_bodies)
     }
 
-    /// Polls these lanes, each for about `limit` of CPU time, and gives the results to the connection.
+    /// Polls these lanes, each for about `limit` of CPU time, and gives the results to the
+    /// connection.
     pub(super) fn poll(
         &mut self,
         urgencies: &[Urgency],

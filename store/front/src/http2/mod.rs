@@ -1,7 +1,8 @@
 //! HTTP/2 for the client port (RFC 9113): a connection, its streams and their calls in one task.
 //!
-//! A general library has a task per stream, a header map per request and boxed bodies for responses, which was most of
-//! the cost of a put (`docs/reference/decisions.md`). Here the connection's task polls everything:
+//! A general library has a task per stream, a header map per request and boxed bodies for
+//! responses, which was most of the cost of a put (`docs/reference/decisions.md`). Here the
+//! connection's task polls everything:
 //!
 //! | file | what |
 //! |---|---|
@@ -22,16 +23,18 @@
 //! | `buffer` | frames that wait for the socket, and writing them |
 //! | `closing` | closing without a reset |
 //!
-//! *Unary gRPC calls*, most of the traffic, take the fast path. The message is copied out of the read buffer, the
-//! call waits in the connection (a write or a read without a future of its own: [`short`](crate::service::short)), and
-//! the three frames of all ready responses leave with one write.
-//! *Everything else* (streams, the JSON gateway, health pages) takes the general path: it becomes an `http::Request`
-//! for the same [`route`](crate::http) as HTTP/1, and its response body is polled while flow control allows. *Watch
-//! events* bypass their handlers: the connection reads them from the hub.
+//! *Unary gRPC calls*, most of the traffic, take the fast path. The message is copied out of the
+//! read buffer, the call waits in the connection (a write or a read without a future of its own:
+//! [`short`](crate::service::short)), and the three frames of all ready responses leave with one
+//! write. *Everything else* (streams, the JSON gateway, health pages) takes the general path: it
+//! becomes an `http::Request` for the same [`route`](crate::http) as HTTP/1, and its response body
+//! is polled while flow control allows. *Watch events* bypass their handlers: the connection reads
+//! them from the hub.
 //!
-//! Limits exist for header blocks, fields, streams, incomplete requests (`call::budget`), queued responses of one and
-//! of all connections, and calls that still run after a reset. A peer that does not read is not read from either.
-//! Priorities, which RFC 9113 deprecates, and server push are not implemented.
+//! Limits exist for header blocks, fields, streams, incomplete requests (`call::budget`), queued
+//! responses of one and of all connections, and calls that still run after a reset. A peer that
+//! does not read is not read from either. Priorities, which RFC 9113 deprecates, and server push
+//! are not implemented.
 
 mod answers;
 mod arrivals;
@@ -74,7 +77,8 @@ use crate::grpc;
 use crate::http::Front;
 use crate::tls::Stream;
 
-/// Serves a connection that sent, or begins with, the HTTP/2 preface; `begun` holds the bytes already read.
+/// Serves a connection that sent, or begins with, the HTTP/2 preface; `begun` holds the bytes
+/// already read.
 pub(crate) async fn serve<B: Backend>(
     front: &Arc<Front<B>>,
     socket: impl Stream,
@@ -98,7 +102,8 @@ pub(crate) async fn serve<B: Backend>(
     let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
     let mut socket = driver.run_until(socket, pin!(stopped)).await?;
     let is_stopping = !driver.is_done();
-    let deadline = tokio::time::Instant::now() + if is_stopping { limits.drain } else { LINGER_MAX };
+    let deadline =
+        tokio::time::Instant::now() + if is_stopping { limits.drain } else { LINGER_MAX };
     if is_stopping {
         driver.connection.retire();
         // Calls still in flight after this are cut off.

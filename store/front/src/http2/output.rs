@@ -1,7 +1,8 @@
 //! Outbound frames: header blocks, data, and the connection's flow control window.
 //!
-//! All gRPC responses have the same few header fields. The first response adds them to the peer's HPACK table; from
-//! then on its headers take two bytes and its trailers one. A peer with a smaller table than the default gets literals.
+//! All gRPC responses have the same few header fields. The first response adds them to the peer's
+//! HPACK table; from then on its headers take two bytes and its trailers one. A peer with a smaller
+//! table than the default gets literals.
 
 use std::collections::VecDeque;
 
@@ -17,7 +18,8 @@ use crate::status::Status;
 
 /// Buffered output above which the connection neither reads requests nor polls bodies.
 const WAITING_MAX: usize = 256 * 1024;
-/// Buffered output with long data, while the socket takes everything: the longest value leaves in one write.
+/// Buffered output with long data, while the socket takes everything: the longest value leaves in
+/// one write.
 const LONG_WAITING_MAX: usize = 2 << 20;
 /// Buffered output while the memory budget for responses is tight.
 const WAITING_TIGHT: usize = 16 * 1024;
@@ -25,7 +27,8 @@ const WAITING_TIGHT: usize = 16 * 1024;
 const LONG_BYTES: usize = 8 * 1024;
 /// An idle connection frees a buffer larger than this.
 const IDLE_CAPACITY: usize = 16 * 1024;
-/// The memory of a stream with queued data, apart from that data. Otherwise tiny responses could pile up uncounted.
+/// The memory of a stream with queued data, apart from that data. Otherwise tiny responses could
+/// pile up uncounted.
 const STREAM_OVERHEAD_BYTES: usize = 2048;
 
 const CONTENT_TYPE: &[u8] = b"content-type";
@@ -195,8 +198,8 @@ impl Output {
         self.turns.push_front(id);
     }
 
-    /// Whether a message can be sent at once in one frame: it fits into both windows, and its stream has nothing
-    /// queued.
+    /// Whether a message can be sent at once in one frame: it fits into both windows, and its
+    /// stream has nothing queued.
     fn has_room(&self, stream: &Stream, message: &[u8]) -> bool {
         let length = message.len() as i64;
         let reserved = if self.turns.is_empty() { 0 } else { self.reserved };
@@ -228,7 +231,8 @@ impl Output {
         true
     }
 
-    /// Writes the response of a failed call if its stream has sent nothing yet; whether it was written.
+    /// Writes the response of a failed call if its stream has sent nothing yet; whether it was
+    /// written.
     pub(super) fn put_failure(&mut self, id: u32, stream: &Stream, status: &Status) -> bool {
         if !stream.sending.pieces.is_empty() || self.is_full() {
             return false;
@@ -244,7 +248,9 @@ impl Output {
             if self.is_full() {
                 return WriteOutcome::Full;
             }
-            let Some(piece) = stream.sending.pieces.front_mut() else { return WriteOutcome::Written };
+            let Some(piece) = stream.sending.pieces.front_mut() else {
+                return WriteOutcome::Written;
+            };
             let ended = match piece {
                 Piece::GrpcHead => {
                     self.put_grpc_head(id);
@@ -368,8 +374,8 @@ impl Output {
         });
     }
 
-    /// Writes a header block, split into CONTINUATION frames if necessary. `write` fills it and returns the new state
-    /// of the peer's table.
+    /// Writes a header block, split into CONTINUATION frames if necessary. `write` fills it and
+    /// returns the new state of the peer's table.
     fn put_block(&mut self, id: u32, flags: u8, write: impl FnOnce(Table, &mut BytesMut) -> Table) {
         let start = self.buffer.bytes.len();
         put_head(&mut self.buffer.bytes, 0, kind::HEADERS, flags | flag::END_HEADERS, id);
@@ -381,7 +387,8 @@ impl Output {
         self.table = write(self.table, &mut self.buffer.bytes);
         let length = self.buffer.bytes.len() - block;
         if length <= self.frame_max {
-            self.buffer.bytes[start..start + 3].copy_from_slice(&(length as u32).to_be_bytes()[1..]);
+            self.buffer.bytes[start..start + 3]
+                .copy_from_slice(&(length as u32).to_be_bytes()[1..]);
             return;
         }
         let whole = self.buffer.bytes.split_off(block);
@@ -452,7 +459,8 @@ mod tests {
         frames
     }
 
-    /// Responses decode to the same headers while they get shorter, also after the peer shrinks its table.
+    /// Responses decode to the same headers while they get shorter, also after the peer shrinks its
+    /// table.
     #[test]
     fn responses_shrink_and_decode_the_same() {
         let (mut output, mut decoder) = (Output::new(), Decoder::default());
@@ -473,14 +481,16 @@ mod tests {
         assert!(sizes[1] < sizes[0] && sizes[1] == sizes[2] && sizes[3] > sizes[2], "{sizes:?}");
     }
 
-    /// A failed response is one header block and leaves the peer's table unchanged; it waits behind queued data.
+    /// A failed response is one header block and leaves the peer's table unchanged; it waits behind
+    /// queued data.
     #[test]
     fn failures_are_one_block() {
         let (mut output, mut decoder) = (Output::new(), Decoder::default());
         let status = Status::new(crate::status::Code::ResourceExhausted, "100% full");
         for round in 0..3 {
             assert!(output.put_failure(1, &stream(WINDOW), &status));
-            let text = ":status=200 content-type=application/grpc grpc-status=8 grpc-message=100%25 full";
+            let text =
+                ":status=200 content-type=application/grpc grpc-status=8 grpc-message=100%25 full";
             assert_eq!(
                 read(&mut output, &mut decoder),
                 [(kind::HEADERS, 5, text.to_owned())],
@@ -494,7 +504,8 @@ mod tests {
         assert!(!output.put_failure(5, &waiting, &status));
     }
 
-    /// New responses pass one that waits for the connection's window, but leave it half of each update.
+    /// New responses pass one that waits for the connection's window, but leave it half of each
+    /// update.
     #[test]
     fn a_queued_response_does_not_starve() {
         let (mut output, mut waiting) = (Output::new(), stream(WINDOW));
@@ -502,7 +513,8 @@ mod tests {
         output.push(&mut waiting, Piece::Data { bytes: vec![0; 50].into(), is_last: true });
         output.queue(1, &mut waiting);
         assert!(output.widen(100));
-        let passed = (3..).step_by(2).take_while(|id| output.put_unary(*id, &stream(WINDOW), &[0; 10]));
+        let passed =
+            (3..).step_by(2).take_while(|id| output.put_unary(*id, &stream(WINDOW), &[0; 10]));
         assert_eq!(passed.count(), 5);
         assert!(matches!(output.take_turn(1, &mut waiting), WriteOutcome::Ended));
     }
@@ -512,7 +524,8 @@ mod tests {
     fn windows_hold() {
         let (mut output, mut decoder) = (Output::new(), Decoder::default());
         let mut stream = stream(3);
-        output.push(&mut stream, Piece::Data { bytes: Bytes::from_static(b"abcdef"), is_last: true });
+        output
+            .push(&mut stream, Piece::Data { bytes: Bytes::from_static(b"abcdef"), is_last: true });
         assert!(matches!(output.take_turn(1, &mut stream), WriteOutcome::Blocked));
         assert_eq!(read(&mut output, &mut decoder), [(kind::DATA, 0, "abc".to_owned())]);
         (stream.sending.window, output.window) = (10, 0);
@@ -524,7 +537,8 @@ mod tests {
         assert!(!output.widen(WINDOW_MAX as u32));
     }
 
-    /// A stream's message is sent at once if it fits into both windows and nothing is queued, and counts in both.
+    /// A stream's message is sent at once if it fits into both windows and nothing is queued, and
+    /// counts in both.
     #[test]
     fn messages_that_fit_leave_at_once() {
         let (mut output, mut decoder) = (Output::new(), Decoder::default());
@@ -555,7 +569,9 @@ mod tests {
 
         let (mut near, mut far) = tokio::io::duplex(1000);
         let writing = async {
-            std::future::poll_fn(|context| output.buffer.poll_flush(&mut near, context)).await.unwrap();
+            std::future::poll_fn(|context| output.buffer.poll_flush(&mut near, context))
+                .await
+                .unwrap();
             drop(near);
         };
         let mut written = Vec::new();
@@ -579,7 +595,10 @@ mod tests {
         fields.insert("x", "y".repeat(PAYLOAD_MAX + 10).parse().unwrap());
         output.put_fields(1, Some(404), &fields, true);
         let first = Head::read(&output.buffer.bytes).unwrap();
-        assert_eq!((first.kind, first.flags, first.length), (kind::HEADERS, flag::END_STREAM, PAYLOAD_MAX));
+        assert_eq!(
+            (first.kind, first.flags, first.length),
+            (kind::HEADERS, flag::END_STREAM, PAYLOAD_MAX)
+        );
         let second = Head::read(&output.buffer.bytes[frame::HEAD + PAYLOAD_MAX..]).unwrap();
         assert_eq!((second.kind, second.flags), (kind::CONTINUATION, flag::END_HEADERS));
     }

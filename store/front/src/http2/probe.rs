@@ -4,17 +4,19 @@ use synod_http2::frame::{self, flag};
 
 use super::output::Output;
 
-/// The payload of the PING with which Go's gRPC client measures the bandwidth-delay product, to size its windows.
+/// The payload of the PING with which Go's gRPC client measures the bandwidth-delay product, to
+/// size its windows.
 pub(super) const PROBE: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
-/// Bytes of DATA between two acknowledgements of that PING. Its windows have at least 64 KiB, and grow only when two
-/// thirds of them arrive within one probe.
+/// Bytes of DATA between two acknowledgements of that PING. Its windows have at least 64 KiB, and
+/// grow only when two thirds of them arrive within one probe.
 pub(super) const PROBE_BYTES: u64 = 32 * 1024;
 
 /// The client's bandwidth probe.
 ///
-/// The client sends one after any DATA, unless the last one is unacknowledged. Prompt acknowledgements would cost a
-/// wake-up, a read and a write for each response and each watch event. So the acknowledgement leaves with later data,
-/// or at the next tick. Other PINGs, such as keepalives, are acknowledged at once.
+/// The client sends one after any DATA, unless the last one is unacknowledged. Prompt
+/// acknowledgements would cost a wake-up, a read and a write for each response and each watch
+/// event. So the acknowledgement leaves with later data, or at the next tick. Other PINGs, such as
+/// keepalives, are acknowledged at once.
 #[derive(Default)]
 pub(super) struct Probe {
     pub(super) is_waiting: bool,

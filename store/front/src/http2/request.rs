@@ -1,8 +1,9 @@
 //! Decodes header blocks into requests.
 //!
-//! A client sends the same fields with each call of a method, except for `grpc-timeout` and `content-length`. So a connection
-//! remembers its last calls, and a known one costs a comparison of the fields instead of a header map. A client whose
-//! timeout is constant even sends identical blocks, of some ten bytes, and these are not decoded at all.
+//! A client sends the same fields with each call of a method, except for `grpc-timeout` and
+//! `content-length`. So a connection remembers its last calls, and a known one costs a comparison
+//! of the fields instead of a header map. A client whose timeout is constant even sends identical
+//! blocks, of some ten bytes, and these are not decoded at all.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,13 +67,18 @@ struct KnownCall {
 }
 
 impl KnownCall {
-    /// Whether these are the call's fields, with any valid timeout and length. If so, the call gets those.
+    /// Whether these are the call's fields, with any valid timeout and length. If so, the call gets
+    /// those.
     fn adopts(&mut self, fields: &[Field]) -> bool {
         let is_same = |(at, (known, field)): (usize, (&Field, &Field))| {
-            (known.value == field.value || Some(at) == self.timeout_at || Some(at) == self.length_at)
+            (known.value == field.value
+                || Some(at) == self.timeout_at
+                || Some(at) == self.length_at)
                 && known.name == field.name
         };
-        if self.fields.len() != fields.len() || !self.fields.iter().zip(fields).enumerate().all(is_same) {
+        if self.fields.len() != fields.len()
+            || !self.fields.iter().zip(fields).enumerate().all(is_same)
+        {
             return false;
         }
         let timeout = self.timeout_at.map(|at| parse_timeout(&fields[at].value)).transpose();
@@ -132,7 +138,9 @@ impl Reader {
 
     /// Decodes the header block of a request.
     pub(super) fn request(&mut self, block: &[u8]) -> Result<RequestKind, HpackError> {
-        if let Some(known) = self.known.iter().find(|known| known.block == block && !block.is_empty()) {
+        if let Some(known) =
+            self.known.iter().find(|known| known.block == block && !block.is_empty())
+        {
             return Ok(RequestKind::Call(known.call.clone()));
         }
         let decoded = self.decode(block)?;
@@ -165,11 +173,14 @@ impl Reader {
             self.known.remove(0);
         }
         // Of several timeouts the last one counts, also under the gateway's prefix.
-        let is_timeout =
-            |field: &Field| matches!(&field.name[..], b"grpc-timeout" | b"grpc-metadata-grpc-timeout");
+        let is_timeout = |field: &Field| {
+            matches!(&field.name[..], b"grpc-timeout" | b"grpc-metadata-grpc-timeout")
+        };
         let timeout_at = fields.iter().rposition(is_timeout);
-        let length_at = fields.iter().position(|field| lengths == 1 && field.name == "content-length");
-        let mut known = KnownCall { fields: fields.into(), length_at, timeout_at, block: Vec::new(), call };
+        let length_at =
+            fields.iter().position(|field| lengths == 1 && field.name == "content-length");
+        let mut known =
+            KnownCall { fields: fields.into(), length_at, timeout_at, block: Vec::new(), call };
         let asked = known.sent_as(block, decoded.repeatable);
         // Most connections make one kind of call.
         self.known.reserve_exact(1);
@@ -177,7 +188,8 @@ impl Reader {
         Ok(asked)
     }
 
-    /// Decodes trailers; whether they are valid. Their fields are not used, but the HPACK table must stay in sync.
+    /// Decodes trailers; whether they are valid. Their fields are not used, but the HPACK table
+    /// must stay in sync.
     pub(super) fn trailers(&mut self, block: &[u8]) -> Result<bool, HpackError> {
         self.decode(block)?;
         Ok(std::mem::take(&mut self.fields).iter().all(|field| regular(field).is_some()))
@@ -195,17 +207,23 @@ impl Reader {
 
     /// The request as a call for the fast path; `None` if anything about it is unusual.
     fn call(&self, request: &Request<()>, length: Option<u64>, header_bytes: u32) -> Option<Call> {
-        if !self.scope.has_calls() || request.method() != http::Method::POST || !grpc::is_grpc(request) {
+        if !self.scope.has_calls()
+            || request.method() != http::Method::POST
+            || !grpc::is_grpc(request)
+        {
             return None;
         }
         let method = Method::by_path(request.uri().path())?;
-        let identity = request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");
+        let identity =
+            request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");
         let mut metadata = Metadata::read(request.headers()).ok()?.over_grpc(self.remote.as_ref());
         // A session token is sent in the response headers, which are constant on the fast path.
-        let plain =
-            !metadata.extensions.wants_token && (self.heads == Heads::Alike || !says_confirmations(method));
-        // A call without a time limit must be cancelled when its client disconnects, which the fast path does not do.
-        let short = identity && plain && method.shape() == Shape::Unary && !method.waits_for_others();
+        let plain = !metadata.extensions.wants_token
+            && (self.heads == Heads::Alike || !says_confirmations(method));
+        // A call without a time limit must be cancelled when its client disconnects, which the fast
+        // path does not do.
+        let short =
+            identity && plain && method.shape() == Shape::Unary && !method.waits_for_others();
         let timeout = metadata.timeout.take();
         short.then(|| Call { method, metadata: Arc::new(metadata), timeout, length, header_bytes })
     }
@@ -238,8 +256,8 @@ fn assemble(fields: &[Field]) -> Option<Request<()>> {
     uri.path_and_query = Some(PathAndQuery::from_maybe_shared(path).ok()?);
     scheme?;
     if let Some(authority) = authority {
-        // Old clients send their endpoint as typed, including `http://`. It then serves as the Host header, not as the
-        // authority.
+        // Old clients send their endpoint as typed, including `http://`. It then serves as the Host
+        // header, not as the authority.
         if let Ok(parsed) = Authority::from_maybe_shared(authority.clone()) {
             uri.authority = Some(parsed);
             uri.scheme = Some(Scheme::HTTP);
@@ -255,10 +273,13 @@ fn assemble(fields: &[Field]) -> Option<Request<()>> {
     Some(request)
 }
 
-/// A field that is not a pseudo-header; `None` if HTTP/2 does not allow it (RFC 9113, 8.2.1 and 8.2.2).
+/// A field that is not a pseudo-header; `None` if HTTP/2 does not allow it (RFC 9113, 8.2.1 and
+/// 8.2.2).
 fn regular(field: &Field) -> Option<(HeaderName, HeaderValue)> {
     let is_allowed = match &field.name[..] {
-        b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => false,
+        b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {
+            false
+        }
         b"te" => field.value.is_empty() || field.value.eq_ignore_ascii_case(b"trailers"),
         name => !name.iter().any(u8::is_ascii_uppercase),
     };
@@ -285,7 +306,9 @@ mod tests {
 
     fn block(fields: &[(&str, &str)]) -> BytesMut {
         let mut out = BytesMut::new();
-        fields.iter().for_each(|(name, value)| put_literal(&mut out, name.as_bytes(), value.as_bytes()));
+        fields
+            .iter()
+            .for_each(|(name, value)| put_literal(&mut out, name.as_bytes(), value.as_bytes()));
         out
     }
 
@@ -308,7 +331,8 @@ mod tests {
         }
     }
 
-    /// Unary gRPC calls take the fast path, all other requests the general one, and invalid ones are malformed.
+    /// Unary gRPC calls take the fast path, all other requests the general one, and invalid ones
+    /// are malformed.
     #[test]
     fn ways() {
         let mut reader = Reader::new(Scope::Clients, Heads::Alike, None);
@@ -353,7 +377,9 @@ mod tests {
     fn known_blocks_are_forgotten_with_the_table() {
         let mut reader = Reader::new(Scope::Clients, Heads::Alike, None);
         let mut first = BytesMut::new();
-        PUT.iter().for_each(|(name, value)| put_remembered(&mut first, name.as_bytes(), value.as_bytes()));
+        PUT.iter().for_each(|(name, value)| {
+            put_remembered(&mut first, name.as_bytes(), value.as_bytes())
+        });
         assert_eq!(what(reader.request(&first)), "call");
         let again = [0xc3, 0xc2, 0xc1, 0xc0, 0xbf, 0xbe];
         assert_eq!(what(reader.request(&again)), "call");
@@ -366,8 +392,8 @@ mod tests {
         assert_eq!(what(reader.request(&[])), "malformed");
     }
 
-    /// Go's client adds each call's timeout to the HPACK table. Such calls share their metadata and keep their own
-    /// timeouts; any other difference makes another call.
+    /// Go's client adds each call's timeout to the HPACK table. Such calls share their metadata and
+    /// keep their own timeouts; any other difference makes another call.
     #[test]
     fn calls_are_known_whatever_their_timeout() {
         let mut reader = Reader::new(Scope::Clients, Heads::Alike, None);
@@ -382,18 +408,26 @@ mod tests {
             }
         };
         let first = read("9S", "a", true).unwrap();
-        for (seconds, is_indexed) in [(1, true), (2, false), (2, false), (3, false), (2, false), (4, true)] {
+        for (seconds, is_indexed) in
+            [(1, true), (2, false), (2, false), (3, false), (2, false), (4, true)]
+        {
             let call = read(&format!("{seconds}S"), "a", is_indexed).unwrap();
             assert_eq!(call.timeout, Some(Duration::from_secs(seconds)));
             assert!(Arc::ptr_eq(&call.metadata, &first.metadata));
         }
-        assert_eq!(read("9S", "b", true).unwrap().metadata.credentials.token.as_ref().unwrap(), "b");
+        assert_eq!(
+            read("9S", "b", true).unwrap().metadata.credentials.token.as_ref().unwrap(),
+            "b"
+        );
         assert!(read("soon", "a", true).is_none(), "the general path refuses it");
     }
 
     /// A listener for metrics serves no calls.
     #[test]
     fn metrics_alone() {
-        assert_eq!(what(Reader::new(Scope::Metrics, Heads::Alike, None).request(&block(&PUT))), "plain");
+        assert_eq!(
+            what(Reader::new(Scope::Metrics, Heads::Alike, None).request(&block(&PUT))),
+            "plain"
+        );
     }
 }

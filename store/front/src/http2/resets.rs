@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-/// Streams that a connection remembers having reset; late frames of older streams are ignored without a check.
+/// Streams that a connection remembers having reset; late frames of older streams are ignored
+/// without a check.
 const RESETS_MAX: usize = 128;
 
-/// The streams that this side has reset. The peer may have sent frames for them before it knew, and these are ignored.
-/// Any other closed stream was closed by the peer, so a further frame is an error. Calls that end normally never get
-/// here, which keeps the fast path free of bookkeeping.
+/// The streams that this side has reset. The peer may have sent frames for them before it knew, and
+/// these are ignored. Any other closed stream was closed by the peer, so a further frame is an
+/// error. Calls that end normally never get here, which keeps the fast path free of bookkeeping.
 #[derive(Default)]
 pub(super) struct Resets {
     recent: BTreeSet<u32>,

@@ -83,8 +83,8 @@ pub(super) enum Request {
 
 /// The message of a unary call.
 pub(super) enum Message {
-    /// A range of [`Connection::take_messages`](super::connection::Connection::take_messages): nearly all calls arrive
-    /// in one frame, and many with one read.
+    /// A range of [`Connection::take_messages`](super::connection::Connection::take_messages):
+    /// nearly all calls arrive in one frame, and many with one read.
     Among(Range<usize>),
     /// A message that arrived in several frames.
     Apart(Bytes),
@@ -160,7 +160,12 @@ impl Stream {
         Stream {
             request,
             receiving: ReceiveWindow::new(STREAM_WINDOW),
-            sending: SendState { window: send_window, pieces: VecDeque::new(), bytes: 0, is_queued: false },
+            sending: SendState {
+                window: send_window,
+                pieces: VecDeque::new(),
+                bytes: 0,
+                is_queued: false,
+            },
             rest: Rest::default(),
             progress: Progress { opened: now, moved: now, is_endless: false },
         }

@@ -18,9 +18,12 @@ use crate::http::Scope;
 fn puts(messages: &[Bytes]) -> BytesMut {
     let (mut out, mut block) = (BytesMut::new(), BytesMut::new());
     let path = Method::Put.path();
-    for (name, value) in
-        [(":method", "POST"), (":scheme", "http"), (":path", path), ("content-type", "application/grpc")]
-    {
+    for (name, value) in [
+        (":method", "POST"),
+        (":scheme", "http"),
+        (":path", path),
+        ("content-type", "application/grpc"),
+    ] {
         hpack::put_literal(&mut block, name.as_bytes(), value.as_bytes());
     }
     frame::put_settings(&mut out, &[]);
@@ -46,8 +49,16 @@ fn any_reads_give_the_same_calls() {
     let sent = puts(&messages);
     for size in (1..30).chain([1000, 16_384, 16_393, 65_536, sent.len()]) {
         let room = Arc::new(MemoryBudget::new(1 << 20));
-        let mut connection =
-            Connection::new(100, 1 << 20, Scope::Clients, Heads::Alike, None, room.clone(), &room, b"");
+        let mut connection = Connection::new(
+            100,
+            1 << 20,
+            Scope::Clients,
+            Heads::Alike,
+            None,
+            room.clone(),
+            &room,
+            b"",
+        );
         let mut received = Vec::new();
         for piece in sent.chunks(size) {
             connection.take(piece);
@@ -61,13 +72,22 @@ fn any_reads_give_the_same_calls() {
     }
 }
 
-/// Go's bandwidth probe is acknowledged after enough data, at the next tick, or before another PING, which never waits.
+/// Go's bandwidth probe is acknowledged after enough data, at the next tick, or before another
+/// PING, which never waits.
 #[test]
 fn a_bandwidth_probe_waits_for_data() {
     let room = Arc::new(MemoryBudget::new(1 << 20));
     let begun = puts(&[Bytes::new(), Bytes::new()]);
-    let mut connection =
-        Connection::new(100, 1 << 20, Scope::Clients, Heads::Alike, None, room.clone(), &room, &begun);
+    let mut connection = Connection::new(
+        100,
+        1 << 20,
+        Scope::Clients,
+        Heads::Alike,
+        None,
+        room.clone(),
+        &room,
+        &begun,
+    );
     let pings = |payloads: &[[u8; 8]], flags| {
         let mut out = BytesMut::new();
         payloads.iter().for_each(|payload| frame::put_ping(&mut out, *payload, flags));

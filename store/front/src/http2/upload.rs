@@ -1,8 +1,9 @@
 //! Request bodies that are read piece by piece: streams and JSON.
 //!
-//! The connection writes received data, the reader takes it, and its length is returned to the peer's windows. Unread
-//! data is thus limited by the stream's window, by the connection's, and by the memory budget of all connections. Data
-//! is joined into one buffer, so that a client that sends single bytes costs no more memory than its bytes.
+//! The connection writes received data, the reader takes it, and its length is returned to the
+//! peer's windows. Unread data is thus limited by the stream's window, by the connection's, and by
+//! the memory budget of all connections. Data is joined into one buffer, so that a client that
+//! sends single bytes costs no more memory than its bytes.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -46,13 +47,22 @@ impl Upload {
         share: Share,
     ) -> (Arc<Upload>, UploadBody) {
         let waiting = BytesMut::new();
-        let state = State { waiting, share, announced, received: 0, ended: false, gone: false, reader: None };
+        let state = State {
+            waiting,
+            share,
+            announced,
+            received: 0,
+            ended: false,
+            gone: false,
+            reader: None,
+        };
         let upload = Arc::new(Upload(Mutex::new(state)));
         let body = UploadBody { upload: upload.clone(), stream, taken: taken.clone() };
         (upload, body)
     }
 
-    /// Adds the data of a frame. The reader never sees data that contradicts the content-length (RFC 9113, 8.1.1).
+    /// Adds the data of a frame. The reader never sees data that contradicts the content-length
+    /// (RFC 9113, 8.1.1).
     ///
     /// # Errors
     /// The code to reset the stream with.
@@ -63,7 +73,8 @@ impl Upload {
         }
         state.received += piece.len() as u64;
         let received = state.received;
-        if state.announced.is_some_and(|length| received > length || (is_last && received < length)) {
+        if state.announced.is_some_and(|length| received > length || (is_last && received < length))
+        {
             return Err(reason::PROTOCOL_ERROR);
         }
         if piece.is_empty() {

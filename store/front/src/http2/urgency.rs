@@ -9,7 +9,8 @@ use crate::http::gateway_path;
 pub(super) enum Urgency {
     /// A stream of lease renewals. If it waits too long, the client loses its locks and its keys.
     Renewals,
-    /// A watch, or the observer of an election. It is apart from renewals because a client may create thousands at once.
+    /// A watch, or the observer of an election. It is apart from renewals because a client may
+    /// create thousands at once.
     Events,
     /// Any other request.
     #[default]

@@ -30,7 +30,9 @@ fn raw(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> BytesMut {
 
 fn headers(stream: u32, flags: u8, fields: &[(&str, &str)]) -> BytesMut {
     let mut block = BytesMut::new();
-    fields.iter().for_each(|(name, value)| hpack::put_literal(&mut block, name.as_bytes(), value.as_bytes()));
+    fields.iter().for_each(|(name, value)| {
+        hpack::put_literal(&mut block, name.as_bytes(), value.as_bytes())
+    });
     raw(kind::HEADERS, END_HEADERS | flags, stream, &block)
 }
 
@@ -39,8 +41,12 @@ const GENERAL: &[(&str, &str)] = &[("synod-session", "")];
 /// A gRPC put; with [`GENERAL`] it takes the general path.
 fn put(stream: u32, flags: u8, more: &[(&str, &str)]) -> BytesMut {
     let path = synod_api::Method::Put.path();
-    let fields =
-        [(":method", "POST"), (":scheme", "http"), (":path", path), ("content-type", "application/grpc")];
+    let fields = [
+        (":method", "POST"),
+        (":scheme", "http"),
+        (":path", path),
+        ("content-type", "application/grpc"),
+    ];
     headers(stream, flags, &[&fields, more].concat())
 }
 
@@ -52,7 +58,16 @@ fn data(stream: u32, flags: u8) -> BytesMut {
 fn connection() -> Connection {
     let budget = Arc::new(MemoryBudget::new(1 << 20));
     let settings = raw(kind::SETTINGS, 0, 0, &[]);
-    Connection::new(100, 1 << 20, Scope::Clients, Heads::Alike, None, budget.clone(), &budget, &settings)
+    Connection::new(
+        100,
+        1 << 20,
+        Scope::Clients,
+        Heads::Alike,
+        None,
+        budget.clone(),
+        &budget,
+        &settings,
+    )
 }
 
 /// The errors that a connection sends in reaction to these frames.
@@ -61,7 +76,8 @@ fn react(connection: &mut Connection, frames: &[BytesMut]) -> Vec<Reaction> {
     connection.take(&frames.concat());
     let (mut sent, mut reactions) = (&connection.output.control()[..], Vec::new());
     while let Some(head) = Head::read(sent) {
-        let code = |at: usize| u32::from_be_bytes(*sent[HEAD + at..].first_chunk().expect("a code"));
+        let code =
+            |at: usize| u32::from_be_bytes(*sent[HEAD + at..].first_chunk().expect("a code"));
         match head.kind {
             kind::RST_STREAM => reactions.push(Reset(code(0))),
             kind::GOAWAY => reactions.push(GoAway(code(4))),
@@ -77,7 +93,8 @@ fn expect(frames: &[BytesMut], reactions: &[Reaction]) {
     assert_eq!(react(&mut connection(), frames), reactions);
 }
 
-/// Control frames on the wrong stream, of the wrong length or with a forbidden value close the connection.
+/// Control frames on the wrong stream, of the wrong length or with a forbidden value close the
+/// connection.
 #[test]
 fn invalid_control_frames() {
     let on_itself = [0x80, 0, 0, 1, 16];
@@ -95,7 +112,10 @@ fn invalid_control_frames() {
     ] {
         expect(&[frame], &[GoAway(code)]);
     }
-    expect(&[raw(kind::PRIORITY, 0, 3, &on_itself), raw(kind::GOAWAY, 0, 0, &[0; 8]), put(1, 0, &[])], &[]);
+    expect(
+        &[raw(kind::PRIORITY, 0, 3, &on_itself), raw(kind::GOAWAY, 0, 0, &[0; 8]), put(1, 0, &[])],
+        &[],
+    );
 }
 
 /// Frames on a stream that was skipped, or that the client has closed, are errors.
@@ -119,7 +139,8 @@ fn frames_on_streams_that_are_not_open() {
     assert_eq!(react(&mut answered, &[put(1, 0, &[])]), [GoAway(PROTOCOL_ERROR)]);
 }
 
-/// Frames that were in flight when the server reset their stream are ignored, however many streams it has reset since.
+/// Frames that were in flight when the server reset their stream are ignored, however many streams
+/// it has reset since.
 #[test]
 fn late_frames_are_ignored() {
     let (mut connection, streams) = (connection(), (1..1000).step_by(2));
@@ -129,12 +150,14 @@ fn late_frames_are_ignored() {
     assert_eq!(react(&mut connection, &late), []);
 }
 
-/// A body must be as long as its content-length, and trailers must be regular fields that end the stream.
+/// A body must be as long as its content-length, and trailers must be regular fields that end the
+/// stream.
 #[test]
 fn malformed_requests() {
     for path in [&[][..], GENERAL] {
         let of = |length, flags| put(1, flags, &[path, &[("content-length", length)]].concat());
-        let (trailers, malformed) = (headers(1, END_STREAM, &[("x", "y")]), [Reset(PROTOCOL_ERROR)]);
+        let (trailers, malformed) =
+            (headers(1, END_STREAM, &[("x", "y")]), [Reset(PROTOCOL_ERROR)]);
         expect(&[of("10", 0), data(1, 0), data(1, END_STREAM)], &[]);
         expect(&[of("5", 0), data(1, 0), trailers.clone()], &[]);
         expect(&[of("4", 0), data(1, END_STREAM)], &malformed);
@@ -145,7 +168,10 @@ fn malformed_requests() {
         // A cached call has each request's own length.
         let next = put(3, 0, &[path, &[("content-length", "6")]].concat());
         expect(&[of("5", 0), data(1, END_STREAM), next, data(3, END_STREAM)], &malformed);
-        expect(&[put(1, 0, &[]), data(1, 0), headers(1, END_STREAM, &[(":method", "POST")])], &malformed);
+        expect(
+            &[put(1, 0, &[]), data(1, 0), headers(1, END_STREAM, &[(":method", "POST")])],
+            &malformed,
+        );
         expect(&[put(1, 0, &[]), data(1, 0), headers(1, 0, &[("x", "y")])], &malformed);
     }
 }

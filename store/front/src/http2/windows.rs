@@ -35,7 +35,10 @@ impl Connection {
                 }
                 setting::INITIAL_WINDOW_SIZE => {
                     if i64::from(value) > WINDOW_MAX {
-                        return Err((reason::FLOW_CONTROL_ERROR, "a window must not exceed 2^31-1 bytes"));
+                        return Err((
+                            reason::FLOW_CONTROL_ERROR,
+                            "a window must not exceed 2^31-1 bytes",
+                        ));
                     }
                     self.output.stream_window = i64::from(value);
                 }
@@ -83,7 +86,11 @@ impl Connection {
                 return Err((reason::PROTOCOL_ERROR, "a window increment must be at least 1"));
             }
             let fits = self.output.widen(increment);
-            return if fits { Ok(()) } else { Err((reason::FLOW_CONTROL_ERROR, "a window is too large")) };
+            return if fits {
+                Ok(())
+            } else {
+                Err((reason::FLOW_CONTROL_ERROR, "a window is too large"))
+            };
         }
         let Some(stream) = self.streams.get_mut(&head.stream) else {
             let begun = !self.is_idle(head.stream);

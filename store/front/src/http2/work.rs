@@ -1,11 +1,13 @@
 //! Measures the work that a connection does on the event loop.
 //!
-//! Elapsed time is not work. A busy process on the same core takes the CPU away for milliseconds, and a cgroup's CPU
-//! limit for up to 100 ms. A connection that happened to be running then has done nothing wrong.
+//! Elapsed time is not work. A busy process on the same core takes the CPU away for milliseconds,
+//! and a cgroup's CPU limit for up to 100 ms. A connection that happened to be running then has
+//! done nothing wrong.
 //!
-//! [`WorkTimer`] therefore counts the thread's CPU time. Reading that clock is a system call, so the timer reads it only
-//! when the wall clock says that a limit may have been reached. In a virtual machine even CPU time can include pauses
-//! that the host has caused. [`WorkCount`] guards against that: a few small calls are never long work.
+//! [`WorkTimer`] therefore counts the thread's CPU time. Reading that clock is a system call, so
+//! the timer reads it only when the wall clock says that a limit may have been reached. In a
+//! virtual machine even CPU time can include pauses that the host has caused. [`WorkCount`] guards
+//! against that: a few small calls are never long work.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -35,7 +37,8 @@ fn thread_cpu_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// An upper bound of the thread's CPU time at `now`, which is too high by at most [`READING_LIFETIME`].
+/// An upper bound of the thread's CPU time at `now`, which is too high by at most
+/// [`READING_LIFETIME`].
 fn estimate_cpu_time(now: Instant) -> Duration {
     if let Some(reading) = LAST_READING.get() {
         let age = now.duration_since(reading.at);
@@ -48,7 +51,8 @@ fn estimate_cpu_time(now: Instant) -> Duration {
     cpu_time
 }
 
-/// The CPU time that this thread has used since the timer started. It must not be kept across an `await`.
+/// The CPU time that this thread has used since the timer started. It must not be kept across an
+/// `await`.
 pub(super) struct WorkTimer {
     started: Instant,
     cpu_time_at_start: Duration,
@@ -59,7 +63,11 @@ pub(super) struct WorkTimer {
 impl WorkTimer {
     pub(super) fn start() -> WorkTimer {
         let started = Instant::now();
-        WorkTimer { started, cpu_time_at_start: estimate_cpu_time(started), off_cpu: Duration::ZERO }
+        WorkTimer {
+            started,
+            cpu_time_at_start: estimate_cpu_time(started),
+            off_cpu: Duration::ZERO,
+        }
     }
 
     /// Whether the thread has used more CPU time than `limit`.

@@ -1,7 +1,7 @@
 //! The Auth service.
 //!
-//! Passwords are hashed and checked here, on background threads; the log gets hashes only. A login is an operation, too,
-//! so every member knows a simple token, as a digest.
+//! Passwords are hashed and checked here, on background threads; the log gets hashes only. A login
+//! is an operation, too, so every member knows a simple token, as a digest.
 
 use std::io::Read;
 
@@ -115,10 +115,16 @@ impl<B: Backend> Service<B> {
         };
         let change = AuthOp::UserAdd { name: request.name, password, no_password };
         let (revision, _) = self.propose(who, Op::Auth(change)).await?;
-        Ok(Payload::encode(&pb::AuthUserAddResponse { header: Some(self.header(revision).message()) }))
+        Ok(Payload::encode(&pb::AuthUserAddResponse {
+            header: Some(self.header(revision).message()),
+        }))
     }
 
-    pub(super) async fn user_change_password(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn user_change_password(
+        &self,
+        who: &Requester,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::AuthUserChangePasswordRequest = decode(body)?;
         self.allow(Call::Users, Level::Linearizable)?;
         // As in etcd, a change to nothing removes the password: no login matches the empty hash.
@@ -193,7 +199,8 @@ impl<B: Backend> Service<B> {
                 false => auth.administer(caller),
             }
         })?;
-        let permissions = store.auth().state().roles.get(&request.role).ok_or(OpError::RoleNotFound)?;
+        let permissions =
+            store.auth().state().roles.get(&request.role).ok_or(OpError::RoleNotFound)?;
         let perm = match request.role == ROOT {
             true => {
                 let everything = Bytes::from_static(b"\0");
@@ -230,14 +237,16 @@ impl<B: Backend> Service<B> {
             let caller = Caller { name: name.clone(), revision };
             let token = match &self.options.auth.tokens {
                 TokenKind::Disabled => {
-                    tracing::info!(user = name, "refused a login by password, because --auth-token is empty");
+                    tracing::info!(
+                        user = name,
+                        "refused a login by password, because --auth-token is empty"
+                    );
                     return Err(status::login_failed());
                 }
                 TokenKind::Jwt(jwt) => {
                     let jwt = jwt.clone();
                     let signed = run_short(move || jwt.sign(&caller)).await.map_err(failed)?;
-                    let why =
-                        "synod: this member has no private key for tokens (--auth-token=jwt,priv-key=...)";
+                    let why = "synod: this member has no private key for tokens (--auth-token=jwt,priv-key=...)";
                     signed.ok_or(Status::new(Code::FailedPrecondition, why))?
                 }
                 TokenKind::Simple { .. } => match self.log_in(caller).await {
@@ -255,7 +264,8 @@ impl<B: Backend> Service<B> {
     /// Makes a simple token known to all members.
     async fn log_in(&self, caller: Caller) -> Result<String, Status> {
         let letters = run_short(letters).await.map_err(failed)?.map_err(failed)?;
-        let login = AuthOp::Login { name: caller.name, token: digest(&letters), revision: caller.revision };
+        let login =
+            AuthOp::Login { name: caller.name, token: digest(&letters), revision: caller.revision };
         let op = Op::Signed(Box::new(Signed { caller: Caller::member(), op: Op::Auth(login) }));
         self.order(ClientId::default(), op).await?;
         let index = match self.backend.place() {

@@ -1,8 +1,9 @@
 //! Who makes a call, and whether it may.
 //!
-//! With authentication enabled, a client shows a token (metadata `token` or `authorization`) or, over gRPC and with
-//! `--client-cert-auth`, a verified certificate whose common name is its user. Each call is checked here before it starts,
-//! and each operation again when it is applied ([`synod_kv::auth`]). With authentication disabled this costs one atomic load.
+//! With authentication enabled, a client shows a token (metadata `token` or `authorization`) or,
+//! over gRPC and with `--client-cert-auth`, a verified certificate whose common name is its user.
+//! Each call is checked here before it starts, and each operation again when it is applied
+//! ([`synod_kv::auth`]). With authentication disabled this costs one atomic load.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -173,7 +174,8 @@ fn token_text(value: &HeaderValue) -> Option<&str> {
 /// The letters of a simple token, and the index of its login.
 fn parts(token: &str) -> Option<(&str, u64)> {
     let (letters, index) = token.split_once('.')?;
-    let is_whole = letters.len() == TOKEN_LETTERS && letters.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let is_whole =
+        letters.len() == TOKEN_LETTERS && letters.bytes().all(|byte| byte.is_ascii_alphabetic());
     is_whole.then_some((letters, index.parse().ok()?))
 }
 
@@ -189,7 +191,11 @@ impl<B: Backend> Service<B> {
     }
 
     /// The user of a call, if it may call this method at all.
-    pub(super) async fn authorize(&self, method: Method, metadata: &Metadata) -> Result<Requester, Status> {
+    pub(super) async fn authorize(
+        &self,
+        method: Method,
+        metadata: &Metadata,
+    ) -> Result<Requester, Status> {
         let demand = demand(method);
         if demand == Demand::Nothing {
             return Ok(Requester::anonymous(metadata));
@@ -199,7 +205,8 @@ impl<B: Backend> Service<B> {
         }
         let requester = self.identify(metadata).await?;
         if demand == Demand::Root {
-            requester.check(&self.backend.store().read(), |auth, caller| auth.administer(caller))?;
+            requester
+                .check(&self.backend.store().read(), |auth, caller| auth.administer(caller))?;
         }
         Ok(requester)
     }
@@ -232,23 +239,29 @@ impl<B: Backend> Service<B> {
         if !self.is_guarded() {
             return Ok(Requester::anonymous(metadata));
         }
-        let (caller, proof) = match (&metadata.credentials.token, &metadata.credentials.certificate_name) {
-            (Some(token), _) => {
-                let token = token_text(token).ok_or(OpError::TokenInvalid)?;
-                let (known, proof) = match &self.options.auth.tokens {
-                    TokenKind::Disabled => return Err(OpError::TokenInvalid),
-                    TokenKind::Jwt(jwt) => (jwt.verify(token), Proof::AtRevision),
-                    TokenKind::Simple { ttl } => (self.logged_in(token, *ttl), Proof::Current),
-                };
-                (known.ok_or(OpError::TokenInvalid)?, proof)
-            }
-            (None, Some(name)) if self.options.auth.has_certificate_users && !name.is_empty() => {
-                (Caller { name: name.clone(), revision: 0 }, Proof::Current)
-            }
-            (None, _) => return Err(OpError::UserEmpty),
-        };
+        let (caller, proof) =
+            match (&metadata.credentials.token, &metadata.credentials.certificate_name) {
+                (Some(token), _) => {
+                    let token = token_text(token).ok_or(OpError::TokenInvalid)?;
+                    let (known, proof) = match &self.options.auth.tokens {
+                        TokenKind::Disabled => return Err(OpError::TokenInvalid),
+                        TokenKind::Jwt(jwt) => (jwt.verify(token), Proof::AtRevision),
+                        TokenKind::Simple { ttl } => (self.logged_in(token, *ttl), Proof::Current),
+                    };
+                    (known.ok_or(OpError::TokenInvalid)?, proof)
+                }
+                (None, Some(name))
+                    if self.options.auth.has_certificate_users && !name.is_empty() =>
+                {
+                    (Caller { name: name.clone(), revision: 0 }, Proof::Current)
+                }
+                (None, _) => return Err(OpError::UserEmpty),
+            };
         metadata.origin.identify(&caller.name);
-        Ok(Requester { user: Some(Arc::new(Identified { caller, proof })), client: metadata.origin.client() })
+        Ok(Requester {
+            user: Some(Arc::new(Identified { caller, proof })),
+            client: metadata.origin.client(),
+        })
     }
 
     /// The user of a simple token.
@@ -279,7 +292,8 @@ impl<B: Backend> Service<B> {
         Ok(Op::Signed(Box::new(Signed { caller, op: op.clone() })))
     }
 
-    /// The same, judged by what every member has acknowledged: a refusal must not come from a member that lags behind.
+    /// The same, judged by what every member has acknowledged: a refusal must not come from a
+    /// member that lags behind.
     pub(super) async fn signed_now(&self, who: &Requester, op: &Op) -> Result<Op, Status> {
         match self.signed(who, op) {
             Ok(signed) => Ok(signed),
@@ -290,14 +304,19 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Refuses an operation that its caller may not have carried out, before anything is done for it.
+    /// Refuses an operation that its caller may not have carried out, before anything is done for
+    /// it.
     pub(super) async fn judge(&self, who: &Requester, op: &Op) -> Result<(), Status> {
         if who.is_known() { Box::pin(self.signed_now(who, op)).await.map(drop) } else { Ok(()) }
     }
 
-    /// Proposes an operation in its caller's name. If users or roles change on the way, it is refused without effect
-    /// when it is applied, and judged and proposed again.
-    pub(super) async fn propose_signed(&self, who: &Requester, op: Op) -> Result<(i64, OpReply), Status> {
+    /// Proposes an operation in its caller's name. If users or roles change on the way, it is
+    /// refused without effect when it is applied, and judged and proposed again.
+    pub(super) async fn propose_signed(
+        &self,
+        who: &Requester,
+        op: Op,
+    ) -> Result<(i64, OpReply), Status> {
         let mut attempts = 1;
         loop {
             let signed = self.signed_now(who, &op).await?;

@@ -1,4 +1,5 @@
-//! The Cluster service. The coordinator checks each change and makes it; this module converts the requests.
+//! The Cluster service. The coordinator checks each change and makes it; this module converts the
+//! requests.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -36,9 +37,12 @@ fn addresses(urls: &[String]) -> Result<Vec<Address>, Status> {
     if urls.is_empty() || urls.len() > ADDRESSES_MAX {
         return Err(bad(&format!("{} were given; expected 1 to {ADDRESSES_MAX}", urls.len())));
     }
-    let parsed: Result<Vec<_>, _> = urls.iter().map(|url| Address::parse("peer-urls", url)).collect();
+    let parsed: Result<Vec<_>, _> =
+        urls.iter().map(|url| Address::parse("peer-urls", url)).collect();
     let mut addresses = parsed.map_err(|wrong| bad(&wrong.to_string()))?;
-    if let Some(local) = addresses.iter().find(|url| matches!(url.scheme, Scheme::Unix | Scheme::Unixs)) {
+    if let Some(local) =
+        addresses.iter().find(|url| matches!(url.scheme, Scheme::Unix | Scheme::Unixs))
+    {
         return Err(bad(&format!("{local}: members reach each other over TCP only")));
     }
     addresses.sort();
@@ -63,7 +67,8 @@ impl<B: Backend> Service<B> {
 
     async fn change(&self, edit: Edit) -> Result<(), Status> {
         let guard = if self.options.strict_reconfig { Guard::Quorum } else { Guard::None };
-        let change = MemberChange { edit, guard, learners_max: self.options.learners_max, is_repeat: false };
+        let change =
+            MemberChange { edit, guard, learners_max: self.options.learners_max, is_repeat: false };
         Ok(self.backend.change_members(change).await?)
     }
 
@@ -76,14 +81,20 @@ impl<B: Backend> Service<B> {
         let (peer_urls, is_learner) =
             (spelled_as_known(&addresses, &self.backend.members()), request.is_learner);
         self.change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner }).await?;
-        // A barrier would need the second voter, which has not started. The first one has made the change itself.
-        let others = self.members().iter().filter(|member| !member.is_learner && member.id != id.0).count();
+        // A barrier would need the second voter, which has not started. The first one has made the
+        // change itself.
+        let others =
+            self.members().iter().filter(|member| !member.is_learner && member.id != id.0).count();
         if is_learner || others > 1 {
             self.read_barrier_if_any().await?;
         }
         let member = pb::Member { id: id.0, peer_urls, is_learner, ..Default::default() };
         let header = Some(self.header(0).message());
-        Ok(Payload::encode(&pb::MemberAddResponse { header, member: Some(member), members: self.members() }))
+        Ok(Payload::encode(&pb::MemberAddResponse {
+            header,
+            member: Some(member),
+            members: self.members(),
+        }))
     }
 
     pub(super) async fn member_remove(&self, body: Bytes) -> Result<Payload, Status> {
@@ -95,7 +106,10 @@ impl<B: Backend> Service<B> {
         }
         let mut members = self.members();
         members.retain(|member| member.id != request.id);
-        Ok(Payload::encode(&pb::MemberRemoveResponse { header: Some(self.header(0).message()), members }))
+        Ok(Payload::encode(&pb::MemberRemoveResponse {
+            header: Some(self.header(0).message()),
+            members,
+        }))
     }
 
     pub(super) async fn member_update(&self, body: Bytes) -> Result<Payload, Status> {

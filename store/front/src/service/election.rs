@@ -1,4 +1,5 @@
-//! The Election service: the owner of the oldest key in a queue is the leader, and publishes a value.
+//! The Election service: the owner of the oldest key in a queue is the leader, and publishes a
+//! value.
 
 use bytes::Bytes;
 use prost::Message;
@@ -29,7 +30,8 @@ impl<B: Backend> Service<B> {
         body: Bytes,
     ) -> Result<Payload, Status> {
         let request: pb::CampaignRequest = self.decode_change(body)?;
-        let mut ticket = self.enqueue(who, &request.name, request.lease, request.value.clone()).await?;
+        let mut ticket =
+            self.enqueue(who, &request.name, request.lease, request.value.clone()).await?;
         if ticket.found.as_ref().is_some_and(|said| *said != request.value) {
             self.say_as(who, &ticket.key, ticket.revision, ticket.lease, request.value).await?;
         }
@@ -50,7 +52,8 @@ impl<B: Backend> Service<B> {
         let request: pb::ProclaimRequest = self.decode_change(body)?;
         let leader = request.leader.ok_or_else(status::leader_missing)?;
         self.allow_queue()?;
-        let revision = self.say_as(who, &leader.key, leader.rev, leader.lease, request.value).await?;
+        let revision =
+            self.say_as(who, &leader.key, leader.rev, leader.lease, request.value).await?;
         Ok(Payload::encode(&pb::ProclaimResponse { header: Some(self.header(revision).message()) }))
     }
 
@@ -85,7 +88,10 @@ impl<B: Backend> Service<B> {
             (store.view().range_unread(&queue.front())?, store.revision())
         };
         let kv = Some(first_of(leader.kvs).await?.ok_or_else(status::nobody_elected)?);
-        Ok(Payload::encode(&pb::LeaderResponse { header: Some(self.header(revision).message()), kv }))
+        Ok(Payload::encode(&pb::LeaderResponse {
+            header: Some(self.header(revision).message()),
+            kv,
+        }))
     }
 
     /// Resigns; a leadership that has already ended is no error.
@@ -99,8 +105,8 @@ impl<B: Backend> Service<B> {
         Ok(Payload::encode(&pb::ResignResponse { header: Some(self.header(revision).message()) }))
     }
 
-    /// Streams the leader and its values. As in etcd, a leader that comes and goes while the client does not read may
-    /// be missed; the values of one leader arrive in order.
+    /// Streams the leader and its values. As in etcd, a leader that comes and goes while the client
+    /// does not read may be missed; the values of one leader arrive in order.
     pub(super) async fn observe(
         &self,
         metadata: &Metadata,
@@ -118,13 +124,21 @@ impl<B: Backend> Service<B> {
             let watch = WatchRequest { start_revision: next, ..watch_of(kv.key.clone()) };
             self.send_leader(&outbox, revision, kv).await;
             let listening = self.listen();
-            self.backend.store().write().hub().create_for(who.owner().as_ref(), listening.stream, &watch);
-            // Other outputs end the watch, for example a compaction. Then the current state is read from the store.
-            'leads: while let WatchOutput::Events { revision, batches, .. } = listening.next().await {
+            self.backend.store().write().hub().create_for(
+                who.owner().as_ref(),
+                listening.stream,
+                &watch,
+            );
+            // Other outputs end the watch, for example a compaction. Then the current state is read
+            // from the store.
+            'leads: while let WatchOutput::Events { revision, batches, .. } = listening.next().await
+            {
                 for batch in batches {
                     for event in decode::<WatchResponse>(batch.bytes.clone())?.events {
                         match (event.r#type(), event.kv) {
-                            (EventType::Put, Some(kv)) => self.send_leader(&outbox, revision, kv).await,
+                            (EventType::Put, Some(kv)) => {
+                                self.send_leader(&outbox, revision, kv).await
+                            }
                             _ => break 'leads,
                         }
                     }
@@ -139,7 +153,11 @@ impl<B: Backend> Service<B> {
     }
 
     /// The current leader, or the next one if there is none.
-    async fn current_leader(&self, who: &Requester, queue: &KeyQueue) -> Result<ObservedLeader, Status> {
+    async fn current_leader(
+        &self,
+        who: &Requester,
+        queue: &KeyQueue,
+    ) -> Result<ObservedLeader, Status> {
         loop {
             let listening = self.listen();
             let oldest = {
@@ -147,12 +165,20 @@ impl<B: Backend> Service<B> {
                 who.check(&store, |auth, caller| auth.read(caller, &queue.front()))?;
                 let oldest = store.view().range_unread(&queue.front())?;
                 if oldest.count == 0 {
-                    store.hub().create_for(who.owner().as_ref(), listening.stream, &queue.arrivals());
+                    store.hub().create_for(
+                        who.owner().as_ref(),
+                        listening.stream,
+                        &queue.arrivals(),
+                    );
                 }
                 oldest
             };
             if let Some(kv) = first_of(oldest.kvs).await? {
-                return Ok(ObservedLeader { revision: oldest.revision, kv, next: oldest.revision + 1 });
+                return Ok(ObservedLeader {
+                    revision: oldest.revision,
+                    kv,
+                    next: oldest.revision + 1,
+                });
             }
             let WatchOutput::Events { batches, .. } = listening.next().await else { continue };
             for batch in batches {

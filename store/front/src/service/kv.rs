@@ -24,14 +24,15 @@ use crate::convert::{reply, request};
 use crate::fairness::Flow;
 use crate::status::{self, Status};
 
-/// A range over more keys than this is read from a snapshot on a background thread, without holding the store's lock.
+/// A range over more keys than this is read from a snapshot on a background thread, without holding
+/// the store's lock.
 const BREADTH_MAX: usize = 512;
 
 /// The same for a range whose response exceeds this many bytes, once that is known.
 const NARROW_BYTES: usize = 1 << 20;
 
-/// Bytes that the reads of one transaction, or the previous pairs of a deletion, may return; more is refused before any
-/// change.
+/// Bytes that the reads of one transaction, or the previous pairs of a deletion, may return; more
+/// is refused before any change.
 const TOGETHER_BYTES_MAX: u64 = 256 << 20;
 
 /// Up to this many keys, the size of the result is not computed in advance.
@@ -47,7 +48,8 @@ pub(super) fn read_of(revision: i64) -> Call {
     if revision > 0 { Call::ReadAt } else { Call::Read }
 }
 
-/// The guarantees that a transaction needs, including nested ones. Decoding has limited the nesting.
+/// The guarantees that a transaction needs, including nested ones. Decoding has limited the
+/// nesting.
 #[derive(Default)]
 struct Needs {
     compares: bool,
@@ -116,8 +118,8 @@ fn encode_write(header: reply::Header, reply: &OpReply) -> Result<Payload, Statu
     }
 }
 
-/// Collects the ranges that a transaction reads and compares. Only one branch will run, so the reads of both are an
-/// upper bound.
+/// Collects the ranges that a transaction reads and compares. Only one branch will run, so the
+/// reads of both are an upper bound.
 fn gather_reads(txn: &Txn, reads: &mut Vec<RangeRequest>, compared: &mut Vec<RangeRequest>) {
     let ranges = txn.compare.iter().filter(|compare| !compare.range_end.is_empty());
     compared.extend(ranges.map(|compare| RangeRequest {
@@ -152,7 +154,11 @@ struct FrozenRange {
 }
 
 impl FrozenRange {
-    fn count(view: Arc<View>, range: &RangeRequest, header: &reply::Header) -> Result<FrozenRange, OpError> {
+    fn count(
+        view: Arc<View>,
+        range: &RangeRequest,
+        header: &reply::Header,
+    ) -> Result<FrozenRange, OpError> {
         let cursor = RangeCursor::new(view, range)?;
         let (head, tail) = reply::range_ends(header, &cursor.summary());
         Ok(FrozenRange { head, tail, bytes: cursor.remaining_bytes() as usize, cursor })
@@ -202,8 +208,13 @@ impl<B: Backend> Service<B> {
         Ok(summary.map(|summary| reply.finish(&summary)))
     }
 
-    /// Counts and sorts a range on a background thread, then returns the response, in pieces if it is large.
-    pub(super) async fn read_broad(&self, who: &Requester, range: RangeRequest) -> Result<Payload, Status> {
+    /// Counts and sorts a range on a background thread, then returns the response, in pieces if it
+    /// is large.
+    pub(super) async fn read_broad(
+        &self,
+        who: &Requester,
+        range: RangeRequest,
+    ) -> Result<Payload, Status> {
         // Few at a time: sorting needs memory and CPU. A single key needs neither.
         let turn = if range.range_end.is_empty() {
             None
@@ -239,8 +250,8 @@ impl<B: Backend> Service<B> {
         Ok(Payload::Pieces(Pieces { length, pieces, is_from_disk }))
     }
 
-    /// Reserves memory for the results of these reads, or refuses them before any change. Also determines whether they,
-    /// and the compared ranges, are too large for the event loop.
+    /// Reserves memory for the results of these reads, or refuses them before any change. Also
+    /// determines whether they, and the compared ranges, are too large for the event loop.
     async fn make_room(
         &self,
         flow: Flow,
@@ -287,7 +298,10 @@ impl<B: Backend> Service<B> {
         self.refuse_learner()?;
         self.check_size(&body)?;
         let put = request::put(body)?;
-        self.allow(if put.lease == 0 { Call::Write } else { Call::WriteLeased }, Level::Linearizable)?;
+        self.allow(
+            if put.lease == 0 { Call::Write } else { Call::WriteLeased },
+            Level::Linearizable,
+        )?;
         Ok(Op::Put(put))
     }
 
@@ -365,8 +379,9 @@ impl<B: Backend> Service<B> {
                 self.allow(Call::Compare, Level::Linearizable)?;
             }
             self.ready_to_read(metadata, txn.is_serializable(), read_of(needs.revision)).await?;
-            let check =
-                |store: &Store| who.check(store, |auth, caller| auth.txn(caller, store.leases(), &txn));
+            let check = |store: &Store| {
+                who.check(store, |auth, caller| auth.txn(caller, store.leases(), &txn))
+            };
             check(&self.backend.store().read())?;
             let room = self.room_for(who, &txn).await?;
             if !room.as_ref().is_some_and(|room| room.is_broad) {
@@ -378,8 +393,11 @@ impl<B: Backend> Service<B> {
                     return Ok(reply::txn(&self.header(reply.revision), &reply));
                 }
             }
-            let _turn =
-                if room.is_some() { Some(self.broad.acquire(who.client.txn_flow(&txn)).await) } else { None };
+            let _turn = if room.is_some() {
+                Some(self.broad.acquire(who.client.txn_flow(&txn)).await)
+            } else {
+                None
+            };
             let view = {
                 let mut store = self.backend.store().write();
                 check(&store)?;
@@ -421,7 +439,9 @@ impl<B: Backend> Service<B> {
         if request.physical {
             self.backend.compacted(request.revision).await?;
         }
-        Ok(Payload::encode(&pb::CompactionResponse { header: Some(self.header(revision).message()) }))
+        Ok(Payload::encode(&pb::CompactionResponse {
+            header: Some(self.header(revision).message()),
+        }))
     }
 
     pub(super) async fn range_stream(

@@ -26,7 +26,11 @@ use crate::status::{self, Status};
 const ID_TRIES_MAX: usize = 4;
 
 impl<B: Backend> Service<B> {
-    pub(super) async fn lease_grant(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn lease_grant(
+        &self,
+        who: &Requester,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::LeaseGrantRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
         let (revision, id, ttl) = self.grant(who, request.id, request.ttl).await?;
@@ -34,9 +38,14 @@ impl<B: Backend> Service<B> {
         Ok(Payload::encode(&pb::LeaseGrantResponse { header, id, ttl, error: String::new() }))
     }
 
-    /// Grants a lease with this id, or with a random one for 0. Returns the revision, the id, and the granted TTL in
-    /// seconds.
-    pub(super) async fn grant(&self, who: &Requester, id: i64, ttl: i64) -> Result<(i64, i64, i64), Status> {
+    /// Grants a lease with this id, or with a random one for 0. Returns the revision, the id, and
+    /// the granted TTL in seconds.
+    pub(super) async fn grant(
+        &self,
+        who: &Requester,
+        id: i64,
+        ttl: i64,
+    ) -> Result<(i64, i64, i64), Status> {
         let ttl = ttl.max(ttl_min(self.options.election_timeout));
         let mut tries = 0;
         let (revision, reply) = loop {
@@ -44,7 +53,8 @@ impl<B: Backend> Service<B> {
             op.validate(self.options.txn_ops_max)?;
             tries += 1;
             match self.propose(who, op).await {
-                Err(taken) if id == 0 && taken == status::lease_exists() && tries < ID_TRIES_MAX => {}
+                Err(taken)
+                    if id == 0 && taken == status::lease_exists() && tries < ID_TRIES_MAX => {}
                 outcome => break outcome?,
             }
         };
@@ -52,14 +62,24 @@ impl<B: Backend> Service<B> {
         Ok((revision, id, ttl))
     }
 
-    pub(super) async fn lease_revoke(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn lease_revoke(
+        &self,
+        who: &Requester,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::LeaseRevokeRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
         let (revision, _) = self.propose(who, Op::LeaseRevoke { id: request.id }).await?;
-        Ok(Payload::encode(&pb::LeaseRevokeResponse { header: Some(self.header(revision).message()) }))
+        Ok(Payload::encode(&pb::LeaseRevokeResponse {
+            header: Some(self.header(revision).message()),
+        }))
     }
 
-    pub(super) async fn lease_time_to_live(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn lease_time_to_live(
+        &self,
+        who: &Requester,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::LeaseTimeToLiveRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
         if request.keys {
@@ -68,7 +88,8 @@ impl<B: Backend> Service<B> {
             self.check_lease(who, Touch::Read, request.id)?;
         }
         let time = self.backend.lease_time(request.id).await.map_err(Status::from)?;
-        let mut reply = pb::LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
+        let mut reply =
+            pb::LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
         if let Some(time) = time {
             reply.ttl = i64::try_from(time.remaining.as_secs()).unwrap_or(i64::MAX);
             reply.granted_ttl = time.granted;
@@ -81,8 +102,9 @@ impl<B: Backend> Service<B> {
         run_if_large(bytes, move || Payload::encode(&reply)).await
     }
 
-    /// Checks the access to the keys of a lease. As in etcd, a token that is older than the last change of users or
-    /// roles is good enough for root, and for a lease without keys: a keep-alive stream cannot get a new one.
+    /// Checks the access to the keys of a lease. As in etcd, a token that is older than the last
+    /// change of users or roles is good enough for root, and for a lease without keys: a keep-alive
+    /// stream cannot get a new one.
     fn check_lease(&self, who: &Requester, touch: Touch, id: i64) -> Result<(), OpError> {
         let store = self.backend.store().read();
         who.check(&store, |auth, caller| {
@@ -100,8 +122,15 @@ impl<B: Backend> Service<B> {
         loop {
             let before = keys.len();
             {
-                let (store, last) = (self.backend.store().read(), keys.last().cloned().unwrap_or_default());
-                keys.extend(store.leases().keys_after(id, &last).take(AT_A_TIME).map(Bytes::copy_from_slice));
+                let (store, last) =
+                    (self.backend.store().read(), keys.last().cloned().unwrap_or_default());
+                keys.extend(
+                    store
+                        .leases()
+                        .keys_after(id, &last)
+                        .take(AT_A_TIME)
+                        .map(Bytes::copy_from_slice),
+                );
             }
             if keys.len() < before + AT_A_TIME {
                 return keys;
@@ -119,9 +148,12 @@ impl<B: Backend> Service<B> {
                 if who.check(&store, |auth, caller| auth.administer(caller)).is_ok() {
                     return Ok(());
                 }
-                let ids: Vec<i64> = store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
+                let ids: Vec<i64> =
+                    store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
                 for id in &ids {
-                    who.check(&store, |auth, caller| auth.lease(caller, Touch::Read, store.leases(), *id))?;
+                    who.check(&store, |auth, caller| {
+                        auth.lease(caller, Touch::Read, store.leases(), *id)
+                    })?;
                 }
                 match ids.last() {
                     Some(id) if ids.len() == AT_A_TIME => last = *id,
@@ -133,7 +165,11 @@ impl<B: Backend> Service<B> {
         Ok(())
     }
 
-    pub(super) async fn lease_leases(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn lease_leases(
+        &self,
+        who: &Requester,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let _: pb::LeaseLeasesRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
         self.check_leases(who).await?;
@@ -175,7 +211,8 @@ impl<B: Backend> Service<B> {
             let who = Box::pin(self.identify(metadata)).await?;
             self.check_lease(&who, Touch::Write, request.id)?;
         }
-        // The revision is read first, so that a read at that revision surely finds the lease's keys.
+        // The revision is read first, so that a read at that revision surely finds the lease's
+        // keys.
         let header = Some(self.header_now().message());
         let ttl = self.backend.renew_lease(request.id).await.map_err(Status::from)?.unwrap_or(0);
         if ttl > 0 {

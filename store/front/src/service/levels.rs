@@ -1,9 +1,10 @@
 //! Consistency levels: what a read waits for before it accesses the store.
 //!
-//! A linearizable read waits for a read barrier. Sequential and causal reads wait until this replica has applied up to the
-//! client's session tokens. An eventual read waits for nothing, unless `synod-max-staleness` is given: then a recent
-//! read barrier must prove that this replica was up to date within the bound; one read barrier serves all reads within it. The
-//! contract is checked first.
+//! A linearizable read waits for a read barrier. Sequential and causal reads wait until this
+//! replica has applied up to the client's session tokens. An eventual read waits for nothing,
+//! unless `synod-max-staleness` is given: then a recent read barrier must prove that this replica
+//! was up to date within the bound; one read barrier serves all reads within it. The contract is
+//! checked first.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -57,7 +58,8 @@ impl<B: Backend> Service<B> {
         if level == Level::Linearizable { self.refuse_learner() } else { Ok(()) }
     }
 
-    /// Waits until the replica is as fresh as the read requires. `serializable` is the request's field.
+    /// Waits until the replica is as fresh as the read requires. `serializable` is the request's
+    /// field.
     pub(super) async fn ready_to_read(
         &self,
         metadata: &Metadata,
@@ -112,8 +114,9 @@ impl<B: Backend> Service<B> {
         let mut places = Vec::new();
         for token in tokens {
             let foreign = |what: &str, theirs: String, ours: String| {
-                let sentence =
-                    format!("synod: synod-session is a token of {what} {theirs}, and this is {what} {ours}");
+                let sentence = format!(
+                    "synod: synod-session is a token of {what} {theirs}, and this is {what} {ours}"
+                );
                 Status::new(Code::InvalidArgument, sentence)
             };
             if token.protocol != contract.protocol.as_bytes() {
@@ -121,7 +124,8 @@ impl<B: Backend> Service<B> {
                 return Err(foreign("protocol", theirs, contract.protocol.to_owned()));
             }
             if token.cluster != identity.cluster {
-                let (theirs, ours) = (format!("{:x}", token.cluster), format!("{:x}", identity.cluster));
+                let (theirs, ours) =
+                    (format!("{:x}", token.cluster), format!("{:x}", identity.cluster));
                 return Err(foreign("cluster", theirs, ours));
             }
             match &token.place {

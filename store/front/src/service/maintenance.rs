@@ -24,8 +24,8 @@ use crate::status::{self, Code, Status};
 /// The size of a snapshot's pieces.
 const SNAPSHOT_PIECE: usize = 32 * 1024;
 
-/// The snapshot is padded to whole sectors, as in etcd: etcdctl requires the size without the hash to be a multiple of
-/// this.
+/// The snapshot is padded to whole sectors, as in etcd: etcdctl requires the size without the hash
+/// to be a multiple of this.
 pub const SECTOR_BYTES: u64 = 512;
 
 /// What Status reports of an empty store: a page, which the smallest snapshot has, too.
@@ -37,7 +37,8 @@ const DELETION_STEP_KEYS: usize = 500;
 /// A field after those of etcd's `StatusRequest`, which etcd and earlier releases skip.
 #[derive(Clone, Message)]
 pub struct StatusRequestExtension {
-    /// Whether the response should name the protocol and the release. etcd's clients do not get these fields.
+    /// Whether the response should name the protocol and the release. etcd's clients do not get
+    /// these fields.
     #[prost(bool, tag = "1000")]
     pub wants_software: bool,
 }
@@ -45,14 +46,15 @@ pub struct StatusRequestExtension {
 /// Fields after those of etcd's `StatusResponse`, which other clients skip.
 #[derive(Clone, Message)]
 pub struct StatusExtension {
-    /// One line about the continuous backup; empty without one. It is not among the `errors`, because tools that manage
-    /// clusters would take a member with a failing bucket for unhealthy.
+    /// One line about the continuous backup; empty without one. It is not among the `errors`,
+    /// because tools that manage clusters would take a member with a failing bucket for unhealthy.
     #[prost(string, tag = "1000")]
     pub backup: String,
     /// The name of the replication protocol, if the request asked for it.
     #[prost(string, tag = "1001")]
     pub protocol: String,
-    /// The release of Synod, if the request asked for it. etcd's field `version` holds the version of the API.
+    /// The release of Synod, if the request asked for it. etcd's field `version` holds the version
+    /// of the API.
     #[prost(string, tag = "1002")]
     pub release: String,
 }
@@ -70,7 +72,8 @@ impl<B: Backend> Service<B> {
             let kind = alarm_type(alarm.kind).as_str_name();
             errors.push(format!("memberID:{} alarm:{kind}", alarm.member));
         }
-        let minor = self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
+        let minor =
+            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         // JSON leaves out a zero, and scripts look for the sizes of an empty store, too.
         let size = store.size().max(EMPTY_BYTES);
@@ -97,15 +100,19 @@ impl<B: Backend> Service<B> {
         }
         Ok(match extension.encoded_len() == 0 {
             true => Payload::encode(&response),
-            false => Payload::Parts(vec![response.encode_to_vec().into(), extension.encode_to_vec().into()]),
+            false => Payload::Parts(vec![
+                response.encode_to_vec().into(),
+                extension.encode_to_vec().into(),
+            ]),
         })
     }
 
     pub(super) async fn alarm(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         use pb::alarm_request::AlarmAction as Action;
         let request: pb::AlarmRequest = decode(body)?;
-        let unknown =
-            |what: &str| Status::new(Code::InvalidArgument, format!("etcdserver: unknown alarm {what}"));
+        let unknown = |what: &str| {
+            Status::new(Code::InvalidArgument, format!("etcdserver: unknown alarm {what}"))
+        };
         let action = Action::try_from(request.action).map_err(|_| unknown("action"))?;
         let kind = match pb::AlarmType::try_from(request.alarm).map_err(|_| unknown("type"))? {
             pb::AlarmType::None => None,
@@ -119,10 +126,15 @@ impl<B: Backend> Service<B> {
             (Action::Get, kind) => {
                 self.read_barrier_if_any().await?;
                 let store = self.backend.store().read();
-                let chosen = store.alarms().iter().filter(|alarm| kind.is_none_or(|kind| kind == alarm.kind));
+                let chosen = store
+                    .alarms()
+                    .iter()
+                    .filter(|alarm| kind.is_none_or(|kind| kind == alarm.kind));
                 (store.revision(), chosen.copied().collect())
             }
-            (Action::Activate | Action::Deactivate, None) => (self.header_now().revision, Vec::new()),
+            (Action::Activate | Action::Deactivate, None) => {
+                (self.header_now().revision, Vec::new())
+            }
             (action, Some(kind)) => {
                 let alarm = Alarm { member: request.member_id, kind };
                 let action = match action {
@@ -204,21 +216,23 @@ impl<B: Backend> Service<B> {
         });
     }
 
-    /// No release of etcd can take over a member's data directory, so every target is refused, and there is nothing to
-    /// cancel. `synod snapshot save` is the way back to etcd.
+    /// No release of etcd can take over a member's data directory, so every target is refused, and
+    /// there is nothing to cancel. `synod snapshot save` is the way back to etcd.
     pub(super) fn downgrade(&self, body: Bytes) -> Result<Payload, Status> {
         use pb::downgrade_request::DowngradeAction as Action;
         let request: pb::DowngradeRequest = decode(body)?;
         if request.action != Action::Cancel as i32 {
             let mut parts = request.version.split('.');
-            let is_version = parts.by_ref().take(3).filter(|part| part.parse::<u32>().is_ok()).count() >= 2;
+            let is_version =
+                parts.by_ref().take(3).filter(|part| part.parse::<u32>().is_ok()).count() >= 2;
             return Err(match is_version && parts.next().is_none() {
                 true => status::downgrade_target(),
                 false => status::downgrade_format(),
             });
         }
         let header = Some(self.header_now().message());
-        let minor = self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
+        let minor =
+            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
         Ok(Payload::encode(&pb::DowngradeResponse { header, version: format!("{minor}.0") }))
     }
 
@@ -234,7 +248,8 @@ impl<B: Backend> Service<B> {
         let body = inbox.first().await?;
         let _: pb::SnapshotRequest = decode(body)?;
         let Image { bytes, mut pieces } = self.backend.snapshot().await.map_err(Status::from)?;
-        let minor = self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
+        let minor =
+            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
         let version = format!("{minor}.0");
         let padded = bytes.next_multiple_of(SECTOR_BYTES);
         let mut hash = Sha256::new();
@@ -244,14 +259,16 @@ impl<B: Backend> Service<B> {
         loop {
             let ended = match pieces.recv().await {
                 Some(piece) => {
-                    let piece = piece.map_err(|error| Status::from(Failure::Io(error.to_string())))?;
+                    let piece =
+                        piece.map_err(|error| Status::from(Failure::Io(error.to_string())))?;
                     received += piece.len() as u64;
                     held.extend_from_slice(&piece);
                     false
                 }
                 None => {
                     if received != bytes {
-                        let why = format!("synod: the snapshot ended after {received} of {bytes} bytes");
+                        let why =
+                            format!("synod: the snapshot ended after {received} of {bytes} bytes");
                         return Err(Status::new(Code::Internal, why));
                     }
                     held.resize(held.len() + (padded - bytes) as usize, 0);
@@ -264,13 +281,18 @@ impl<B: Backend> Service<B> {
                 left = left.saturating_sub(blob.len() as u64);
                 // The hash follows.
                 let remaining_bytes = left + 32;
-                let reply =
-                    pb::SnapshotResponse { header: None, remaining_bytes, blob, version: version.clone() };
+                let reply = pb::SnapshotResponse {
+                    header: None,
+                    remaining_bytes,
+                    blob,
+                    version: version.clone(),
+                };
                 outbox.send(Payload::encode(&reply)).await;
             }
             if ended {
                 let blob = Bytes::copy_from_slice(&hash.finalize());
-                let reply = pb::SnapshotResponse { header: None, remaining_bytes: 0, blob, version };
+                let reply =
+                    pb::SnapshotResponse { header: None, remaining_bytes: 0, blob, version };
                 outbox.send(Payload::encode(&reply)).await;
                 return Ok(());
             }

@@ -1,7 +1,7 @@
 //! The RPC handlers, for any replica.
 //!
-//! All transports call [`Service::unary`], which maps a method and the bytes of its request to the bytes of its
-//! response, or [`Service::stream`] for streaming methods.
+//! All transports call [`Service::unary`], which maps a method and the bytes of its request to the
+//! bytes of its response, or [`Service::stream`] for streaming methods.
 
 mod auth;
 mod caller;
@@ -55,7 +55,8 @@ use crate::status::{self, Code, Status};
 /// Ranges over many keys that are counted and sorted at a time; further ones wait.
 const BROAD_MAX: usize = 2;
 
-/// Connections with a backlog that run in one iteration of the event loop; further ones wait for their turn.
+/// Connections with a backlog that run in one iteration of the event loop; further ones wait for
+/// their turn.
 const BUSY_CONNECTIONS_MAX: usize = 1;
 
 /// The services of one member.
@@ -84,18 +85,22 @@ pub struct Service<B> {
 
 fn unsupported(method: Method) -> Status {
     let (service, name) = (method.service(), method.name());
-    Status::new(Code::Unimplemented, format!("synod: {service}/{name} is not supported by this release"))
+    Status::new(
+        Code::Unimplemented,
+        format!("synod: {service}/{name} is not supported by this release"),
+    )
 }
 
 /// Decodes a message outside of the hot path.
 pub fn decode<M: Message + Default>(body: Bytes) -> Result<M, Status> {
-    M::decode(body)
-        .map_err(|error| Status::new(Code::Internal, format!("grpc: error unmarshalling request: {error}")))
+    M::decode(body).map_err(|error| {
+        Status::new(Code::Internal, format!("grpc: error unmarshalling request: {error}"))
+    })
 }
 
 impl<B: Backend> Service<B> {
-    /// The services for a replica. Must be called within a runtime: a task that lives as long as the service sends
-    /// progress notifications to idle watches.
+    /// The services for a replica. Must be called within a runtime: a task that lives as long as
+    /// the service sends progress notifications to idle watches.
     pub fn new(backend: Arc<B>, options: Options, metrics: Arc<Metrics>) -> Arc<Service<B>> {
         let gateway_calls = (options.gateway_calls_max as usize).min(Semaphore::MAX_PERMITS);
         let auth_switch = backend.store().read().auth_switch();
@@ -167,8 +172,14 @@ impl<B: Backend> Service<B> {
     ///
     /// # Errors
     /// The status for the client.
-    pub async fn unary(&self, method: Method, metadata: &Metadata, body: Bytes) -> Result<Payload, Status> {
-        let intercepted = self.interceptor_for(method).map(|hook| hook.begin(method, metadata, &body));
+    pub async fn unary(
+        &self,
+        method: Method,
+        metadata: &Metadata,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
+        let intercepted =
+            self.interceptor_for(method).map(|hook| hook.begin(method, metadata, &body));
         let result = self.answer_unary(method, metadata, body).await;
         match intercepted {
             Some(call) => call.end(result),
@@ -179,7 +190,8 @@ impl<B: Backend> Service<B> {
     /// The interceptor, if there is one and it must see a call of this method.
     fn interceptor_for(&self, method: Method) -> Option<&dyn Interceptor> {
         let interceptor = self.options.interceptor.as_deref()?;
-        let is_about_keys = matches!(method, Method::Range | Method::Put | Method::DeleteRange | Method::Txn);
+        let is_about_keys =
+            matches!(method, Method::Range | Method::Put | Method::DeleteRange | Method::Txn);
         (is_about_keys && interceptor.is_active()).then_some(interceptor)
     }
 
@@ -296,16 +308,20 @@ impl<B: Backend> Service<B> {
                 Box::pin(async move { service.range_stream(&metadata, inbox, outbox).await })
             }
             Method::Snapshot => Box::pin(async move { service.snapshot(inbox, outbox).await }),
-            Method::Observe => Box::pin(async move { service.observe(&metadata, inbox, outbox).await }),
-            Method::HealthWatch => Box::pin(async move { service.health_watch(inbox, outbox).await }),
+            Method::Observe => {
+                Box::pin(async move { service.observe(&metadata, inbox, outbox).await })
+            }
+            Method::HealthWatch => {
+                Box::pin(async move { service.health_watch(inbox, outbox).await })
+            }
             Method::Reflection => Box::pin(reflection::serve(inbox, outbox)),
             _ => Box::pin(std::future::ready(Err(unsupported(method)))),
         };
         self.guarded(method, asked, handler)
     }
 
-    /// Checks the caller before the handler starts; ends it at shutdown, and at the loss of the leader if the client
-    /// requires one.
+    /// Checks the caller before the handler starts; ends it at shutdown, and at the loss of the
+    /// leader if the client requires one.
     fn guarded(self: &Arc<Self>, method: Method, metadata: Metadata, handler: Handler) -> Handler {
         let service = self.clone();
         let Metadata { leader_required, .. } = metadata;
@@ -332,7 +348,8 @@ impl<B: Backend> Service<B> {
         })
     }
 
-    /// Resolves once this member is isolated, or there has been no leader for three election timeouts.
+    /// Resolves once this member is isolated, or there has been no leader for three election
+    /// timeouts.
     async fn leader_lost(&self) {
         tokio::select! {
         () = self.backend.isolated() => {}
@@ -383,7 +400,8 @@ impl<B: Backend> Service<B> {
     async fn propose(&self, who: &Requester, op: Op) -> Result<(i64, OpReply), Status> {
         match who.is_known() {
             true => Box::pin(self.propose_signed(who, op)).await,
-            // If authentication has been enabled since, the operation is refused when it is applied.
+            // If authentication has been enabled since, the operation is refused when it is
+            // applied.
             false => self.order(who.client, op).await,
         }
     }
@@ -415,7 +433,11 @@ impl<B: Backend> Service<B> {
 
     /// Refuses requests that exceed the log's record size.
     fn check_size(&self, body: &Bytes) -> Result<(), Status> {
-        if body.len() > self.options.request_bytes_max { Err(status::request_too_large()) } else { Ok(()) }
+        if body.len() > self.options.request_bytes_max {
+            Err(status::request_too_large())
+        } else {
+            Ok(())
+        }
     }
 
     /// Decodes a request that will be written to the log, outside of the hot path.
@@ -424,7 +446,8 @@ impl<B: Backend> Service<B> {
         decode(body)
     }
 
-    /// The metrics page. It is built on a background thread, because the operating system counts every open socket.
+    /// The metrics page. It is built on a background thread, because the operating system counts
+    /// every open socket.
     ///
     /// # Errors
     /// If that thread panics, which is a bug.
@@ -445,10 +468,19 @@ impl<B: Backend> Service<B> {
     fn write_metrics(&self, page: &mut Page) {
         self.metrics.write(page);
         let version = [("server_version", self.options.version)];
-        page.family("etcd_server_version", crate::metrics::Kind::Gauge, "Which version is running.");
+        page.family(
+            "etcd_server_version",
+            crate::metrics::Kind::Gauge,
+            "Which version is running.",
+        );
         page.sample("etcd_server_version", &version, 1);
-        let cluster = self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
-        page.family("etcd_cluster_version", crate::metrics::Kind::Gauge, "Which version is running.");
+        let cluster =
+            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
+        page.family(
+            "etcd_cluster_version",
+            crate::metrics::Kind::Gauge,
+            "Which version is running.",
+        );
         page.sample("etcd_cluster_version", &[("cluster_version", cluster)], 1);
         let identity = self.backend.identity();
         let id = format!("{:x}", identity.member.0);
@@ -498,7 +530,11 @@ impl<B: Backend> Service<B> {
             "Total number of watch streams.",
             census.streams,
         );
-        page.gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers.", census.watchers);
+        page.gauge(
+            "etcd_debugging_mvcc_watcher_total",
+            "Total number of watchers.",
+            census.watchers,
+        );
         page.gauge(
             "etcd_debugging_mvcc_slow_watcher_total",
             "Total number of unsynced slow watchers.",

@@ -1,7 +1,9 @@
 //! Health checks: over HTTP for load balancers, and gRPC's health service.
 
 use bytes::Bytes;
-use synod_api::health::{HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus};
+use synod_api::health::{
+    HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
+};
 use synod_core::Role;
 use synod_kv::op::{AlarmKind, Content, RangeRequest};
 
@@ -38,8 +40,12 @@ impl Check {
     /// The checks of `/livez`: whether a restart would help.
     pub const LIVE: [Check; 1] = [Check::SerializableRead];
     /// The checks of `/readyz`: whether the member should get traffic.
-    pub const READY: [Check; 4] =
-        [Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
+    pub const READY: [Check; 4] = [
+        Check::DataCorruption,
+        Check::SerializableRead,
+        Check::LinearizableRead,
+        Check::NonLearner,
+    ];
 
     /// The name in paths and responses.
     #[must_use]
@@ -67,8 +73,12 @@ impl<B: Backend> Service<B> {
                     false => Ok(()),
                 }
             }
-            Check::SerializableRead => self.read_here().map_err(|status| status.message.into_owned()),
-            Check::LinearizableRead => self.readable().await.map_err(|status| status.message.into_owned()),
+            Check::SerializableRead => {
+                self.read_here().map_err(|status| status.message.into_owned())
+            }
+            Check::LinearizableRead => {
+                self.readable().await.map_err(|status| status.message.into_owned())
+            }
             Check::NonLearner => match self.backend.status().role {
                 Role::Learner => Err("not supported for learner".to_owned()),
                 _ => Ok(()),
@@ -76,7 +86,8 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// etcd's `/health`: no alarms except the excluded ones, a working read, and a leader unless `freshness` is local.
+    /// etcd's `/health`: no alarms except the excluded ones, a working read, and a leader unless
+    /// `freshness` is local.
     ///
     /// # Errors
     /// The reason, in etcd's wording.
@@ -120,7 +131,10 @@ impl<B: Backend> Service<B> {
             return Err(Status::new(Code::Unavailable, "synod: the disk of this member is full"));
         }
         if self.backend.is_disk_stalled() {
-            return Err(Status::new(Code::Unavailable, "synod: the disk of this member has stalled"));
+            return Err(Status::new(
+                Code::Unavailable,
+                "synod: the disk of this member has stalled",
+            ));
         }
         match self.backend.read_barrier().await {
             Ok(()) | Err(Failure::Unsupported(_)) => self.read_here(),
@@ -137,11 +151,18 @@ impl<B: Backend> Service<B> {
     }
 
     /// Sends the status once: it does not change until the stream ends at shutdown.
-    pub(super) async fn health_watch(&self, mut inbox: Inbox, outbox: Outbox) -> Result<(), Status> {
+    pub(super) async fn health_watch(
+        &self,
+        mut inbox: Inbox,
+        outbox: Outbox,
+    ) -> Result<(), Status> {
         let body = inbox.first().await?;
         let request: HealthCheckRequest = decode(body)?;
-        let status =
-            if request.service.is_empty() { ServingStatus::Serving } else { ServingStatus::ServiceUnknown };
+        let status = if request.service.is_empty() {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::ServiceUnknown
+        };
         outbox.send(serving(status)).await;
         std::future::pending().await
     }

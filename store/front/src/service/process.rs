@@ -1,4 +1,5 @@
-//! Process metrics: memory, file descriptors, start time. They come from Linux's `/proc`; other systems have none.
+//! Process metrics: memory, file descriptors, start time. They come from Linux's `/proc`; other
+//! systems have none.
 
 use std::fs;
 
@@ -46,7 +47,8 @@ fn stat() -> Option<(u64, f64, f64)> {
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
     let boot = fs::read_to_string("/proc/stat").ok()?;
-    let boot: f64 = boot.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()?;
+    let boot: f64 =
+        boot.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()?;
     let resident = field(24)? as u64 * PAGE_BYTES;
     Some((resident, boot + field(22)? / TICKS, (field(14)? + field(15)?) / TICKS))
 }

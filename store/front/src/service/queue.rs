@@ -1,21 +1,23 @@
 //! The queue of waiting clients behind the Lock and the Election service.
 //!
-//! A client creates a key `NAME/LEASE` with its lease. The oldest key below `NAME/` is the owner; every other client
-//! watches the key just before its own, so that a deleted key wakes one client only. These are the recipes of etcd's
-//! client library with the same keys, so both can share a queue.
+//! A client creates a key `NAME/LEASE` with its lease. The oldest key below `NAME/` is the owner;
+//! every other client watches the key just before its own, so that a deleted key wakes one client
+//! only. These are the recipes of etcd's client library with the same keys, so both can share a
+//! queue.
 //!
-//! The queue is replicated state, so a waiting call needs only this member's store. If the call ends before it owns the
-//! queue (the client disconnects, the deadline passes, the member stops), its [`Ticket`] deletes the key.
+//! The queue is replicated state, so a waiting call needs only this member's store. If the call
+//! ends before it owns the queue (the client disconnects, the deadline passes, the member stops),
+//! its [`Ticket`] deletes the key.
 //!
-//! One difference from etcd: a call whose own key disappears while it waits (its lease expired, or the key was deleted)
-//! fails at once, not when it would have become the owner.
+//! One difference from etcd: a call whose own key disappears while it waits (its lease expired, or
+//! the key was deleted) fails at once, not when it would have become the owner.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_kv::op::{
-    Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, OpReply, Put, RangeRequest, SortOrder,
-    SortTarget, Txn, TxnOp, TxnOpReply,
+    Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, OpReply, Put, RangeRequest,
+    SortOrder, SortTarget, Txn, TxnOp, TxnOpReply,
 };
 use synod_kv::view::View;
 use synod_kv::watch::{StreamId, WatchFlags, WatchOutput, WatchRequest};
@@ -110,8 +112,11 @@ impl<B: Backend> Ticket<B> {
 
     /// Whether the key still exists with the same create revision.
     fn is_there(&self, view: &View) -> bool {
-        let request =
-            RangeRequest { key: self.key.clone(), content: Content::KeysOnly, ..RangeRequest::default() };
+        let request = RangeRequest {
+            key: self.key.clone(),
+            content: Content::KeysOnly,
+            ..RangeRequest::default()
+        };
         let found = view.range(&request).unwrap_or_default();
         found.kvs.iter().any(|pair| pair.create == self.revision)
     }
@@ -120,7 +125,9 @@ impl<B: Backend> Ticket<B> {
 impl<B: Backend> Drop for Ticket<B> {
     fn drop(&mut self) {
         // Without a runtime the process is ending, and the lease will expire.
-        let (true, Ok(runtime)) = (self.given_up, tokio::runtime::Handle::try_current()) else { return };
+        let (true, Ok(runtime)) = (self.given_up, tokio::runtime::Handle::try_current()) else {
+            return;
+        };
         // Its user created the key, and may have lost the right to delete it.
         let op = self.backend.store().read().by_member(delete_if(self.key.clone(), self.revision));
         let backend = self.backend.clone();
@@ -202,7 +209,8 @@ impl<B: Backend> Service<B> {
         InternalWatch { service: self, stream, _opened: opened, waker }
     }
 
-    /// Enqueues a key for the lease. A lease has one key per queue: a repeated call finds the existing one.
+    /// Enqueues a key for the lease. A lease has one key per queue: a repeated call finds the
+    /// existing one.
     pub(super) async fn enqueue(
         &self,
         who: &Requester,
@@ -223,7 +231,8 @@ impl<B: Backend> Service<B> {
             failure: vec![TxnOp::Range(get)],
         });
         let op = self.signed_now(who, &op).await?;
-        // A task of its own, because the key must be deleted even if the client disconnects before it is created.
+        // A task of its own, because the key must be deleted even if the client disconnects before
+        // it is created.
         let (sender, receiver) = oneshot::channel();
         let backend = self.backend.clone();
         tokio::spawn(async move {
@@ -231,8 +240,15 @@ impl<B: Backend> Service<B> {
             let outcome = outcome.and_then(|reply| Ok((reply.revision, reply.result?)));
             let ticket = outcome.and_then(|(revision, reply)| {
                 let OpReply::Txn(txn) = reply else { return Err(status::mismatched(&reply)) };
-                let mut ticket =
-                    Ticket { backend, queue, key, lease, revision, found: None, given_up: txn.succeeded };
+                let mut ticket = Ticket {
+                    backend,
+                    queue,
+                    key,
+                    lease,
+                    revision,
+                    found: None,
+                    given_up: txn.succeeded,
+                };
                 if let Some(TxnOpReply::Range(range)) = txn.responses.first()
                     && let Some(pair) = range.kvs.iter().next()
                 {
@@ -272,7 +288,8 @@ impl<B: Backend> Service<B> {
         }
     }
 
-    /// Waits for the deletion of the key just before, or of the own key. False if there is no key before.
+    /// Waits for the deletion of the key just before, or of the own key. False if there is no key
+    /// before.
     async fn wait_for_one(
         &self,
         who: &Requester,
@@ -281,14 +298,17 @@ impl<B: Backend> Service<B> {
     ) -> Result<bool, Status> {
         let listening = self.listen();
         {
-            // The lock covers the read and the creation of the watches, so that no deletion is missed in between.
+            // The lock covers the read and the creation of the watches, so that no deletion is
+            // missed in between.
             let mut store = self.backend.store().write();
             who.check(&store, |auth, caller| auth.read(caller, &ticket.queue.front()))?;
             if !ticket.is_there(store.view()) {
                 return Err(lost());
             }
             let owner = who.owner();
-            let Some(before) = ticket.queue.before(store.view(), ticket.revision) else { return Ok(false) };
+            let Some(before) = ticket.queue.before(store.view(), ticket.revision) else {
+                return Ok(false);
+            };
             let flags = WatchFlags { no_put: true, ..WatchFlags::default() };
             for key in [before, ticket.key.clone()] {
                 let watch = WatchRequest { key, flags, ..WatchRequest::default() };

@@ -32,8 +32,9 @@ fn answer(ask: Option<&Ask>) -> Answer {
     let pool = synod_api::descriptors();
     match ask {
         Some(Ask::ListServices(_)) => {
-            let service =
-                pool.services().map(|service| pb::ServiceResponse { name: service.full_name().to_owned() });
+            let service = pool
+                .services()
+                .map(|service| pb::ServiceResponse { name: service.full_name().to_owned() });
             Answer::ListServicesResponse(pb::ListServiceResponse { service: service.collect() })
         }
         Some(Ask::FileByFilename(name)) => match pool.get_file_by_name(name) {
@@ -51,9 +52,10 @@ fn answer(ask: Option<&Ask>) -> Answer {
             }),
             None => missing(&format!("type {name}")),
         },
-        Some(Ask::FileContainingExtension(extension)) => {
-            missing(&format!("extension {} of {}", extension.extension_number, extension.containing_type))
-        }
+        Some(Ask::FileContainingExtension(extension)) => missing(&format!(
+            "extension {} of {}",
+            extension.extension_number, extension.containing_type
+        )),
         None => Answer::ErrorResponse(pb::ErrorResponse {
             error_code: Code::InvalidArgument as i32,
             error_message: "the request is empty".to_owned(),

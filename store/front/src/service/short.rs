@@ -1,9 +1,10 @@
 //! The start and the end of a unary call on an HTTP/2 connection.
 //!
-//! Nearly all calls are writes and reads of keys, and a future, a channel, a timer and a wake-up for each would be a
-//! large part of their cost. So they wait as plain data in their connection: a write for its outcome, which arrives
-//! through the connection's completions, and a read for a read barrier that it shares with those that arrived with it. A call
-//! gets a future only if it has to wait for something else. Checks and responses are the handlers' own in both cases.
+//! Nearly all calls are writes and reads of keys, and a future, a channel, a timer and a wake-up
+//! for each would be a large part of their cost. So they wait as plain data in their connection: a
+//! write for its outcome, which arrives through the connection's completions, and a read for a read
+//! barrier that it shares with those that arrived with it. A call gets a future only if it has to
+//! wait for something else. Checks and responses are the handlers' own in both cases.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -97,13 +98,18 @@ impl OpenCall {
     }
 
     /// Continues the call as a future.
-    fn run<'a>(self, rest: impl Future<Output = Result<Payload, Status>> + Send + 'a) -> Progress<'a> {
+    fn run<'a>(
+        self,
+        rest: impl Future<Output = Result<Payload, Status>> + Send + 'a,
+    ) -> Progress<'a> {
         // Boxed first, because an async block would hold several copies of it.
         let rest = Box::pin(rest);
         Progress::Running(Box::pin(async move {
             let answer = match self.deadline {
                 None => rest.await,
-                Some(at) => timeout_at(at, rest).await.unwrap_or_else(|_| Err(status::deadline_exceeded())),
+                Some(at) => {
+                    timeout_at(at, rest).await.unwrap_or_else(|_| Err(status::deadline_exceeded()))
+                }
             };
             self.tally.end_with(&answer);
             (self.stream, answer)
@@ -116,7 +122,8 @@ impl OpenCall {
 }
 
 impl<B: Backend> Service<B> {
-    /// Starts a call. `body` may be a part of a large buffer, so whatever keeps it for long copies it.
+    /// Starts a call. `body` may be a part of a large buffer, so whatever keeps it for long copies
+    /// it.
     pub(crate) fn begin<'a>(
         &'a self,
         mut call: OpenCall,
@@ -159,10 +166,16 @@ impl<B: Backend> Service<B> {
     }
 
     /// Checks a request in the order of [`Service::unary`]; `None` if the call needs that future.
-    fn plan(&self, method: Method, metadata: &Metadata, body: &Bytes) -> Result<Option<Plan>, Status> {
+    fn plan(
+        &self,
+        method: Method,
+        metadata: &Metadata,
+        body: &Bytes,
+    ) -> Result<Option<Plan>, Status> {
         let is_frequent = matches!(method, Method::Put | Method::Txn | Method::DeleteRange)
             || method == Method::Range && B::HAS_STORE;
-        if !is_frequent || metadata.extensions.wants_token || self.interceptor_for(method).is_some() {
+        if !is_frequent || metadata.extensions.wants_token || self.interceptor_for(method).is_some()
+        {
             return Ok(None);
         }
         self.require_leader(metadata)?;
@@ -193,17 +206,26 @@ impl<B: Backend> Service<B> {
             () if self.would_raise_alarm(&op) => None,
             () if !who.is_known() => Some(Plan::Write(op, None)),
             // A refusal is final only after a read barrier.
-            () => self.signed(&who, &op).ok().map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),
+            () => self
+                .signed(&who, &op)
+                .ok()
+                .map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),
         })
     }
 
     /// Answers a write with its outcome.
-    pub(crate) fn end_write<'a>(&'a self, write: PendingWrite<'a>, outcome: Outcome) -> Progress<'a> {
+    pub(crate) fn end_write<'a>(
+        &'a self,
+        write: PendingWrite<'a>,
+        outcome: Outcome,
+    ) -> Progress<'a> {
         let PendingWrite { call, retry, .. } = write;
         let result = match outcome {
             Ok(reply) => reply.result,
             // The node has dropped the expired command before the connection's timer fired.
-            Err(Failure::Stopped) if call.is_expired() => return call.end(Err(status::deadline_exceeded())),
+            Err(Failure::Stopped) if call.is_expired() => {
+                return call.end(Err(status::deadline_exceeded()));
+            }
             Err(failure) => {
                 self.metrics.proposals_failed.fetch_add(1, Relaxed);
                 return call.end(Err(failure.into()));

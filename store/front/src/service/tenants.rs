@@ -30,15 +30,24 @@ impl<B: Backend> Service<B> {
             return Err(Status::new(Code::InvalidArgument, why));
         }
         if max_bytes.min(max_keys) < 0 || max_bytes.max(max_keys) == 0 {
-            let why = "synod: a quota needs max_bytes or max_keys above 0, and neither may be negative";
+            let why =
+                "synod: a quota needs max_bytes or max_keys above 0, and neither may be negative";
             return Err(Status::new(Code::InvalidArgument, why));
         }
-        self.change_quota(who, &prefix, QuotaLimits { bytes: max_bytes as u64, keys: max_keys as u64 })
-            .await?;
+        self.change_quota(
+            who,
+            &prefix,
+            QuotaLimits { bytes: max_bytes as u64, keys: max_keys as u64 },
+        )
+        .await?;
         Ok(Payload::encode(&self.quotas(|quota| quota.prefix == prefix)))
     }
 
-    pub(super) async fn quota_remove(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn quota_remove(
+        &self,
+        who: &Requester,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let pb::QuotaRemoveRequest { prefix } = decode(body)?;
         self.read_barrier_if_any().await?;
         let response = self.quotas(|quota| quota.prefix == prefix);
@@ -58,7 +67,12 @@ impl<B: Backend> Service<B> {
         Ok(Payload::encode(&self.quotas(|_| true)))
     }
 
-    async fn change_quota(&self, who: &Requester, prefix: &Bytes, limits: QuotaLimits) -> Result<(), Status> {
+    async fn change_quota(
+        &self,
+        who: &Requester,
+        prefix: &Bytes,
+        limits: QuotaLimits,
+    ) -> Result<(), Status> {
         let op = Op::PrefixQuota { prefix: prefix.clone(), limits };
         self.backend.store().read().precheck(&op)?;
         self.propose(who, op).await?;
@@ -79,7 +93,8 @@ impl<B: Backend> Service<B> {
         B::HAS_STORE && self.backend.store().read().would_raise_alarm(op)
     }
 
-    /// Keeps such a write out of the log if it would fail anyway, for example at the quota of its prefix.
+    /// Keeps such a write out of the log if it would fail anyway, for example at the quota of its
+    /// prefix.
     pub(super) async fn refuse_without_alarm(&self, op: &Op) -> Result<(), Status> {
         self.read_barrier_if_any().await?;
         Ok(self.backend.store().write().refuse_without_alarm(op)?)
@@ -87,8 +102,14 @@ impl<B: Backend> Service<B> {
 
     fn quotas(&self, is_wanted: impl Fn(&&Quota) -> bool) -> pb::QuotaResponse {
         let header = Some(self.header_now().message());
-        let quotas =
-            self.backend.store().read().prefix_quotas().filter(is_wanted).map(quota_message).collect();
+        let quotas = self
+            .backend
+            .store()
+            .read()
+            .prefix_quotas()
+            .filter(is_wanted)
+            .map(quota_message)
+            .collect();
         pb::QuotaResponse { header, quotas }
     }
 
@@ -126,7 +147,8 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// Names the quotas with more refusals than `known`: the client's error must be etcd's, which names none.
+/// Names the quotas with more refusals than `known`: the client's error must be etcd's, which names
+/// none.
 fn log_full_quotas(store: &Store, known: &mut BTreeMap<Bytes, u64>) {
     let before = std::mem::take(known);
     for Quota { prefix, limits, bytes, keys, refusals } in store.prefix_quotas() {
@@ -159,11 +181,14 @@ pub(super) fn quota_message(quota: &Quota) -> pb::Quota {
 pub(super) fn write_quota_metrics(store: &Store, page: &mut Page) {
     let mut family = |name, kind, help, value: fn(&Quota) -> Option<u64>| {
         page.family(name, kind, help);
-        for (quota, value) in store.prefix_quotas().filter_map(|quota| Some((quota, value(quota)?))) {
+        for (quota, value) in store.prefix_quotas().filter_map(|quota| Some((quota, value(quota)?)))
+        {
             page.sample(name, &[("prefix", &printable(&quota.prefix))], value);
         }
     };
-    family("synod_quota_used_bytes", Kind::Gauge, "Live data and history of a prefix.", |it| Some(it.bytes));
+    family("synod_quota_used_bytes", Kind::Gauge, "Live data and history of a prefix.", |it| {
+        Some(it.bytes)
+    });
     family("synod_quota_used_keys", Kind::Gauge, "Keys with a prefix.", |it| Some(it.keys));
     family("synod_quota_max_bytes", Kind::Gauge, "The quota of a prefix in bytes.", |it| {
         Some(it.limits.bytes).filter(|max| *max > 0)

@@ -66,12 +66,15 @@ impl<B: Backend> Service<B> {
     }
 }
 
-/// The quotas within or around a prefix. Their usage tells of all their keys, so the caller must be able to read those.
+/// The quotas within or around a prefix. Their usage tells of all their keys, so the caller must be
+/// able to read those.
 fn visible_quotas(store: &Store, who: &Requester, prefix: &[u8]) -> Vec<pb::Quota> {
     let may_read = |prefix: &Bytes| {
-        who.check(store, |auth, caller| match auth.usage_scope(caller, prefix.clone())?.is_partial() {
-            true => Err(OpError::PermissionDenied),
-            false => Ok(()),
+        who.check(store, |auth, caller| {
+            match auth.usage_scope(caller, prefix.clone())?.is_partial() {
+                true => Err(OpError::PermissionDenied),
+                false => Ok(()),
+            }
         })
     };
     let related = store

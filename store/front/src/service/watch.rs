@@ -1,9 +1,10 @@
 //! The Watch service: many watches on one stream.
 //!
-//! The hub guarantees order and completeness: its outputs for a stream are sent in order, one response each, and the
-//! fragments of a response without others in between. The stream reads from the hub only what its client can receive;
-//! the hub limits the rest, and a watcher that falls behind catches up from the history. A client that does not read
-//! the replies to its requests is not read from either.
+//! The hub guarantees order and completeness: its outputs for a stream are sent in order, one
+//! response each, and the fragments of a response without others in between. The stream reads from
+//! the hub only what its client can receive; the hub limits the rest, and a watcher that falls
+//! behind catches up from the history. A client that does not read the replies to its requests is
+//! not read from either.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,8 @@ const TAKEN_MAX: usize = 16;
 /// Bytes of events after which no more are read from the hub at a time.
 const TAKEN_BYTES: usize = 64 * 1024;
 
-/// Headroom of a response over the largest request; with fragments enabled, a larger response is split.
+/// Headroom of a response over the largest request; with fragments enabled, a larger response is
+/// split.
 const FRAGMENT_OVERHEAD: usize = 512 * 1024;
 
 /// A cache of the last encoded message: ten thousand watchers of one key get the same bytes.
@@ -48,7 +50,12 @@ struct Message {
 
 impl LastMessage {
     /// The cached message if the content is the same, otherwise a newly encoded one.
-    fn again_or_encoded(&mut self, header: Header, watch_id: i64, batches: Vec<Arc<EventBatch>>) -> Payload {
+    fn again_or_encoded(
+        &mut self,
+        header: Header,
+        watch_id: i64,
+        batches: Vec<Arc<EventBatch>>,
+    ) -> Payload {
         if let Some(last) = &self.0
             && (last.header, last.watch_id) == (header, watch_id)
             && last.batches.len() == batches.len()
@@ -91,7 +98,8 @@ impl<B: Backend> Service<B> {
         let mut asking = true;
         loop {
             let mut payloads = Vec::new();
-            let more = self.carry(stream, &mut LastMessage::default(), |payload| payloads.push(payload));
+            let more =
+                self.carry(stream, &mut LastMessage::default(), |payload| payloads.push(payload));
             for payload in payloads {
                 outbox.send(payload).await;
             }
@@ -197,7 +205,9 @@ impl<B: Backend> Service<B> {
                     Err(reason) => store.hub().refuse(stream, reason),
                 }
             }
-            Some(RequestUnion::CancelRequest(cancel)) => store.hub().cancel(stream, cancel.watch_id),
+            Some(RequestUnion::CancelRequest(cancel)) => {
+                store.hub().cancel(stream, cancel.watch_id)
+            }
             Some(RequestUnion::ProgressRequest(_)) => store.hub().progress(stream),
             // An empty request is ignored, as in etcd.
             None => {}
@@ -218,8 +228,13 @@ impl<B: Backend> Service<B> {
                     WatchRefusal::Denied(error) => Status::from(error).to_string(),
                     reason => reason.to_string(),
                 };
-                let refused =
-                    Watched { watch_id: -1, created: true, canceled: true, reason, ..Watched::default() };
+                let refused = Watched {
+                    watch_id: -1,
+                    created: true,
+                    canceled: true,
+                    reason,
+                    ..Watched::default()
+                };
                 (header(revision), refused)
             }
             WatchOutput::Canceled { watch_id, revision } => {
@@ -227,14 +242,21 @@ impl<B: Backend> Service<B> {
             }
             WatchOutput::TakenBack { watch_id, revision } => {
                 let reason = TAKEN_BACK.to_owned();
-                (header(revision), Watched { watch_id, canceled: true, reason, ..Watched::default() })
+                (
+                    header(revision),
+                    Watched { watch_id, canceled: true, reason, ..Watched::default() },
+                )
             }
             WatchOutput::Revoked { watch_id, revision, reason } => {
                 let reason = Status::from(reason).to_string();
-                (header(revision), Watched { watch_id, canceled: true, reason, ..Watched::default() })
+                (
+                    header(revision),
+                    Watched { watch_id, canceled: true, reason, ..Watched::default() },
+                )
             }
             WatchOutput::Compacted { watch_id, compact_revision } => {
-                let canceled = Watched { watch_id, canceled: true, compact_revision, ..Watched::default() };
+                let canceled =
+                    Watched { watch_id, canceled: true, compact_revision, ..Watched::default() };
                 (header(0), canceled)
             }
             WatchOutput::Progress { watch_id, revision } => {
@@ -250,7 +272,8 @@ impl<B: Backend> Service<B> {
                 let pieces = EventBatch::fragments(&batches, bytes_max);
                 let last = pieces.len() - 1;
                 for (place, piece) in pieces.into_iter().enumerate() {
-                    let watched = Watched { watch_id, fragment: place < last, ..Watched::default() };
+                    let watched =
+                        Watched { watch_id, fragment: place < last, ..Watched::default() };
                     put(reply::watch(&header, &watched, vec![piece]));
                 }
                 return;
@@ -303,7 +326,11 @@ mod tests {
     use bytes::Bytes;
 
     fn batch(text: &'static [u8]) -> Arc<EventBatch> {
-        Arc::new(EventBatch { revision: 7, bytes: Bytes::from_static(text), ends: vec![text.len() as u32] })
+        Arc::new(EventBatch {
+            revision: 7,
+            bytes: Bytes::from_static(text),
+            ends: vec![text.len() as u32],
+        })
     }
 
     fn whole(payload: Payload) -> Framed {
@@ -313,19 +340,25 @@ mod tests {
         }
     }
 
-    /// Equal responses share one encoded message; a difference in events, watch id or header needs a new one.
+    /// Equal responses share one encoded message; a difference in events, watch id or header needs
+    /// a new one.
     #[test]
     fn the_same_is_encoded_once() {
         let header = Header { cluster: 1, member: 2, revision: 7, term: 3 };
         let (one, other) = (batch(b"one"), batch(b"one"));
         let mut told = LastMessage::default();
         let mut say = |header, watch_id, batches: &[&Arc<EventBatch>]| {
-            whole(told.again_or_encoded(header, watch_id, batches.iter().map(|it| Arc::clone(it)).collect()))
+            whole(told.again_or_encoded(
+                header,
+                watch_id,
+                batches.iter().map(|it| Arc::clone(it)).collect(),
+            ))
         };
         let first = say(header, 0, &[&one]);
         assert_eq!(say(header, 0, &[&one]).as_ref().as_ptr(), first.as_ref().as_ptr());
         let later = Header { term: 4, ..header };
-        let others = [say(header, 0, &[&one, &other]), say(header, 5, &[&one]), say(later, 0, &[&one])];
+        let others =
+            [say(header, 0, &[&one, &other]), say(header, 5, &[&one]), say(later, 0, &[&one])];
         for framed in &others {
             assert_ne!(framed, &first);
         }

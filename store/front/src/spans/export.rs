@@ -1,4 +1,5 @@
-//! Sends spans to the collector, in batches: when one is full, or its first span has waited for some seconds.
+//! Sends spans to the collector, in batches: when one is full, or its first span has waited for
+//! some seconds.
 
 use std::time::Duration;
 
@@ -55,7 +56,13 @@ pub(super) async fn run(options: TraceOptions, mut told: mpsc::Receiver<Exporter
             && let Some(others) = failed.event()
         {
             let collector = &collector.options.collector;
-            tracing::warn!(collector, error, spans = batch.len(), others, "traces could not be sent");
+            tracing::warn!(
+                collector,
+                error,
+                spans = batch.len(),
+                others,
+                "traces could not be sent"
+            );
         }
         if let Some(done) = flushed {
             // Who asked may have given up.
@@ -120,8 +127,12 @@ impl Collector {
         let trailers = answer.trailers().await.map_err(broken)?.unwrap_or(head.headers);
         match trailers.get("grpc-status") {
             Some(status) if status != "0" => {
-                let why = trailers.get("grpc-message").map(|why| String::from_utf8_lossy(why.as_bytes()));
-                Err(format!("the collector refused them: gRPC status {status:?} {}", why.unwrap_or_default()))
+                let why =
+                    trailers.get("grpc-message").map(|why| String::from_utf8_lossy(why.as_bytes()));
+                Err(format!(
+                    "the collector refused them: gRPC status {status:?} {}",
+                    why.unwrap_or_default()
+                ))
             }
             _ => Ok(()),
         }
@@ -132,7 +143,9 @@ fn late() -> String {
     format!("no answer within {ANSWER_MAX:?}")
 }
 
-async fn connect(collector: &str) -> Result<SendRequest<Bytes>, Box<dyn std::error::Error + Send + Sync>> {
+async fn connect(
+    collector: &str,
+) -> Result<SendRequest<Bytes>, Box<dyn std::error::Error + Send + Sync>> {
     let stream = TcpStream::connect(collector).await?;
     stream.set_nodelay(true)?;
     let (requests, connection) = h2::client::handshake(stream).await?;

@@ -1,8 +1,9 @@
 //! Distributed tracing: one span for each call, sent to an OpenTelemetry collector.
 //!
-//! A call whose client is traced continues that trace, and is recorded if its client is. Of the others, a part is recorded:
-//! [`TraceOptions::per_million`]. Names and attributes are those of Go's `otelgrpc`, which etcd uses. Recorded spans wait in a
-//! bounded queue for `export`, on a thread of its own: when the collector is slow or away, spans are lost, and no call waits.
+//! A call whose client is traced continues that trace, and is recorded if its client is. Of the
+//! others, a part is recorded: [`TraceOptions::per_million`]. Names and attributes are those of
+//! Go's `otelgrpc`, which etcd uses. Recorded spans wait in a bounded queue for `export`, on a
+//! thread of its own: when the collector is slow or away, spans are lost, and no call waits.
 
 mod export;
 mod otlp;
@@ -55,7 +56,8 @@ impl Parent {
         };
         let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)? as u64, hex(2)?);
         // Later versions may append something.
-        let is_valid = version != 0xff && (version != 0 || parts.next().is_none()) && trace != 0 && span != 0;
+        let is_valid =
+            version != 0xff && (version != 0 || parts.next().is_none()) && trace != 0 && span != 0;
         is_valid.then_some(Parent { trace, span, is_recorded: flags & 1 == 1 })
     }
 }

@@ -1,4 +1,5 @@
-//! The part of OTLP that spans need (`opentelemetry/proto/collector/trace/v1`), and what a call's span says.
+//! The part of OTLP that spans need (`opentelemetry/proto/collector/trace/v1`), and what a call's
+//! span says.
 
 use std::time::UNIX_EPOCH;
 
@@ -121,7 +122,8 @@ pub(super) fn request(options: &TraceOptions, ended: &[FinishedSpan]) -> Request
     Request { resource_spans: vec![ResourceSpans { resource, scope_spans }] }
 }
 
-/// With the attributes of today's semantic conventions, and of those before 1.38, which dashboards still use.
+/// With the attributes of today's semantic conventions, and of those before 1.38, which dashboards
+/// still use.
 fn span(ended: &FinishedSpan) -> Span {
     let FinishedSpan { span, took, code } = ended;
     let name = span.method.path().trim_start_matches('/');
@@ -129,7 +131,11 @@ fn span(ended: &FinishedSpan) -> Span {
     Span {
         trace_id: span.trace.to_be_bytes().to_vec(),
         span_id: span.id.to_be_bytes().to_vec(),
-        parent_span_id: if span.parent == 0 { Vec::new() } else { span.parent.to_be_bytes().to_vec() },
+        parent_span_id: if span.parent == 0 {
+            Vec::new()
+        } else {
+            span.parent.to_be_bytes().to_vec()
+        },
         name: name.to_owned(),
         kind: SERVER,
         start_time_unix_nano: begun.as_nanos() as u64,

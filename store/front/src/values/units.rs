@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::ConfigError;
 
-/// Parses a Go duration: a sum of numbers with the units `ns us ms s m h`, or a bare `0`; never negative.
+/// Parses a Go duration: a sum of numbers with the units `ns us ms s m h`, or a bare `0`; never
+/// negative.
 ///
 /// # Errors
 /// One sentence with the allowed values.
@@ -59,7 +60,9 @@ pub fn boolean(flag: &str, text: &str) -> Result<bool, ConfigError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(ConfigError::new(format!("--{flag}={text}: not a boolean; expected true or false"))),
+        _ => {
+            Err(ConfigError::new(format!("--{flag}={text}: not a boolean; expected true or false")))
+        }
     }
 }
 

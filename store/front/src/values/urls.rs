@@ -3,8 +3,12 @@
 use synod_net::{Address, ConfigError};
 
 /// The flags with addresses for clients: port 0 leaves the choice to the system.
-const FREE_PORTS: [&str; 4] =
-    ["listen-client-urls", "advertise-client-urls", "listen-client-http-urls", "listen-metrics-urls"];
+const FREE_PORTS: [&str; 4] = [
+    "listen-client-urls",
+    "advertise-client-urls",
+    "listen-client-http-urls",
+    "listen-metrics-urls",
+];
 
 /// Parses a comma-separated list of URLs; an empty text is an empty list.
 ///
@@ -13,7 +17,8 @@ const FREE_PORTS: [&str; 4] =
 pub fn list(flag: &str, text: &str) -> Result<Vec<Address>, ConfigError> {
     let mut addresses = Vec::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        let parse = if FREE_PORTS.contains(&flag) { Address::parse_with_any_port } else { Address::parse };
+        let parse =
+            if FREE_PORTS.contains(&flag) { Address::parse_with_any_port } else { Address::parse };
         let address = parse(flag, part)?;
         if addresses.contains(&address) {
             return Err(ConfigError::new(format!("--{flag}: '{address}' is listed twice")));

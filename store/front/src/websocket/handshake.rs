@@ -19,7 +19,8 @@ const KEY_BYTES: usize = 16;
 /// The constant that the server appends to the key before it hashes it (RFC 6455, 1.3).
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// The decoder of keys. It ignores the unused bits of the last character, because the RFC's own example sets them.
+/// The decoder of keys. It ignores the unused bits of the last character, because the RFC's own
+/// example sets them.
 const KEY_DECODER: GeneralPurpose =
     GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
@@ -35,9 +36,12 @@ pub(crate) fn requested_method<B, T>(front: &Front<B>, request: &Request<T>) -> 
     (method.shape() != Shape::Unary).then_some(method)
 }
 
-/// The response to such a request. If its status is 101, `request` has become the call to [`serve`](super::serve).
+/// The response to such a request. If its status is 101, `request` has become the call to
+/// [`serve`](super::serve).
 pub(crate) fn handshake<B>(front: &Front<B>, request: &mut Request<()>) -> Response<Body> {
-    if let Some(refusal) = front.access.refuse_websocket(request).or_else(|| refuse_invalid(request)) {
+    if let Some(refusal) =
+        front.access.refuse_websocket(request).or_else(|| refuse_invalid(request))
+    {
         return refusal;
     }
     let Some(key) = valid_key(request.headers()) else {
@@ -60,11 +64,13 @@ pub(crate) fn handshake<B>(front: &Front<B>, request: &mut Request<()>) -> Respo
     response.body(Body::empty()).expect("valid headers")
 }
 
-/// The refusal of a request whose method, headers or version are not those of a handshake (RFC 6455, 4.2.1).
+/// The refusal of a request whose method, headers or version are not those of a handshake (RFC
+/// 6455, 4.2.1).
 fn refuse_invalid(request: &Request<()>) -> Option<Response<Body>> {
     let headers = request.headers();
     if request.method() != http::Method::GET {
-        let mut response = refusal(StatusCode::METHOD_NOT_ALLOWED, "a WebSocket handshake must use GET\n");
+        let mut response =
+            refusal(StatusCode::METHOD_NOT_ALLOWED, "a WebSocket handshake must use GET\n");
         response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, POST"));
         return Some(response);
     }
@@ -75,10 +81,13 @@ fn refuse_invalid(request: &Request<()>) -> Option<Response<Body>> {
         return Some(bad_request("a WebSocket handshake needs the header Connection: Upgrade\n"));
     }
     if !headers.contains_key(header::SEC_WEBSOCKET_VERSION) {
-        return Some(bad_request("a WebSocket handshake needs the header Sec-WebSocket-Version: 13\n"));
+        return Some(bad_request(
+            "a WebSocket handshake needs the header Sec-WebSocket-Version: 13\n",
+        ));
     }
     if !entries(headers, header::SEC_WEBSOCKET_VERSION).eq([VERSION]) {
-        let mut response = refusal(StatusCode::UPGRADE_REQUIRED, "only WebSocket version 13 is supported\n");
+        let mut response =
+            refusal(StatusCode::UPGRADE_REQUIRED, "only WebSocket version 13 is supported\n");
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         response.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("websocket"));
         return Some(response);
@@ -109,13 +118,14 @@ fn valid_key(headers: &HeaderMap) -> Option<&[u8]> {
     (decoded.len() == KEY_BYTES).then_some(key)
 }
 
-/// The token of a browser, which cannot set `Authorization`. It sends a cookie, or a subprotocol that is the token,
-/// alone or after `Bearer`.
+/// The token of a browser, which cannot set `Authorization`. It sends a cookie, or a subprotocol
+/// that is the token, alone or after `Bearer`.
 fn browser_token(request: &Request<()>) -> Option<HeaderValue> {
     let headers = request.headers();
     // Any page can make a browser send its cookies, so they count only for this server's own pages.
     if foreign_origin(request).is_none()
-        && let Some(token) = entries(headers, header::COOKIE).find_map(|cookie| cookie.strip_prefix("token="))
+        && let Some(token) =
+            entries(headers, header::COOKIE).find_map(|cookie| cookie.strip_prefix("token="))
     {
         return HeaderValue::from_str(token).ok();
     }

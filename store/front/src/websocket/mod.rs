@@ -1,8 +1,9 @@
-//! The JSON gateway over WebSocket (RFC 6455), as in etcd: one message for each request and each response.
+//! The JSON gateway over WebSocket (RFC 6455), as in etcd: one message for each request and each
+//! response.
 //!
-//! The crate `tokio_websockets` parses frames. It answers pings and most protocol errors by itself, through a queue
-//! without a limit. So the connection reads the next message only after everything queued has been written: a client
-//! that does not read is not read from either.
+//! The crate `tokio_websockets` parses frames. It answers pings and most protocol errors by itself,
+//! through a queue without a limit. So the connection reads the next message only after everything
+//! queued has been written: a client that does not read is not read from either.
 
 mod handshake;
 
@@ -59,7 +60,9 @@ pub(crate) async fn serve<B: Backend>(
 
     let is_stopping = *stopping.borrow();
     let farewell = match &outcome {
-        Ok(()) if is_stopping => Message::close(Some(CloseCode::GOING_AWAY), "the server is stopping"),
+        Ok(()) if is_stopping => {
+            Message::close(Some(CloseCode::GOING_AWAY), "the server is stopping")
+        }
         Ok(()) => Message::close(Some(CloseCode::NORMAL_CLOSURE), ""),
         Err(error) => Message::close(Some(close_code(error)), ""),
     };
@@ -68,7 +71,8 @@ pub(crate) async fn serve<B: Backend>(
     outcome
 }
 
-/// Passes the client's messages to the call and the call's responses to the client, until one of them ends.
+/// Passes the client's messages to the call and the call's responses to the client, until one of
+/// them ends.
 async fn relay(
     socket: &mut Socket,
     method: Method,
@@ -94,14 +98,16 @@ async fn relay(
             message = socket.next(), if waiting.is_none() => {
                 let Some(message) = message else { return Ok(()) };
                 waiting = request_in(message?)?;
-                // Such a call reads only one request. Waiting for it to read more would hide the client's close.
+                // Such a call reads only one request. Waiting for it to read more would hide the
+                // client's close.
                 if method.shape() == Shape::ServerStream && requests.capacity() == 0 {
                     waiting = None;
                 }
             }
         }
         socket.flush().await?;
-        // One read can bring thousands of tiny frames, and other connections must not wait for all of them.
+        // One read can bring thousands of tiny frames, and other connections must not wait for all
+        // of them.
         tokio::task::consume_budget().await;
     }
 }
@@ -147,12 +153,14 @@ fn close_code(error: &Error) -> CloseCode {
 /// Runs the closing handshake, and waits until the client has closed the connection.
 async fn close(mut socket: Socket, farewell: Message) -> Result<(), Error> {
     match socket.send(farewell).await {
-        // The parser has queued its own close frame: the echo of the client's, or the code of a protocol error.
+        // The parser has queued its own close frame: the echo of the client's, or the code of a
+        // protocol error.
         Ok(()) | Err(Error::AlreadyClosed) => {}
         Err(error) => return Err(error),
     }
     socket.close().await?;
-    // Closing a socket with unread data resets the connection, and the client could lose the close frame.
+    // Closing a socket with unread data resets the connection, and the client could lose the close
+    // frame.
     tokio::io::copy(socket.get_mut(), &mut tokio::io::sink()).await?;
     Ok(())
 }

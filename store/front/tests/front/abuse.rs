@@ -15,7 +15,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::calls::put;
-use crate::client::{Grpc, PATIENCE, ask, connect_with, framed, next_frame, preface, put_call, send, soon};
+use crate::client::{
+    Grpc, PATIENCE, ask, connect_with, framed, next_frame, preface, put_call, send, soon,
+};
 use crate::fake::Served;
 
 async fn still_serves(served: &Served) {
@@ -36,7 +38,8 @@ async fn malformed_messages() {
     assert_eq!(raw([whole.clone(), whole.clone()].concat().into()).await.failed().0, 13);
     assert_eq!(raw(framed(b"\xff\xff\xff\xff")).await.failed().0, 13);
     // A wrong wire type, a length past the end, a group.
-    for message in [&b"\x08\x01"[..], b"\x0a\x7fa", b"\x0b", b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"]
+    for message in
+        [&b"\x08\x01"[..], b"\x0a\x7fa", b"\x0b", b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"]
     {
         assert_eq!(raw(framed(message)).await.failed().0, 13, "{message:x?}");
     }
@@ -44,11 +47,17 @@ async fn malformed_messages() {
     assert_eq!(raw(framed(b"\x0a\x01a\xf8\x07\x01")).await.code, Some(0));
     let compressed: Bytes = [&b"\x01\0\0\0\x01"[..], b"x"].concat().into();
     let refused = raw(compressed).await;
-    assert_eq!(refused.failed(), (12, "grpc: compressed messages are not supported by this server"));
+    assert_eq!(
+        refused.failed(),
+        (12, "grpc: compressed messages are not supported by this server")
+    );
     let encoded = grpc.raw(path, &[("grpc-encoding", "gzip")], whole.clone()).await;
     assert_eq!(encoded.failed().0, 12);
     assert!(encoded.message.contains("gzip"));
-    assert_eq!(grpc.raw(path, &[("client-api-version", "\u{fc}\u{fc}")], whole).await.code, Some(0));
+    assert_eq!(
+        grpc.raw(path, &[("client-api-version", "\u{fc}\u{fc}")], whole).await.code,
+        Some(0)
+    );
     still_serves(&served).await;
 }
 
@@ -108,8 +117,14 @@ async fn wrong_kinds_of_requests() {
         let ended = grpc.raw(Method::Put.path(), &[("content-type", kind)], body).await;
         assert_eq!(ended.code, Some(0), "{kind}");
     }
-    let old =
-        ask(served.address, "POST", Method::Put.path(), &[("content-type", "application/grpc")], "").await;
+    let old = ask(
+        served.address,
+        "POST",
+        Method::Put.path(),
+        &[("content-type", "application/grpc")],
+        "",
+    )
+    .await;
     assert_eq!(old.status, 505);
     let large = ask(served.address, "GET", "/version", &[("x", &"x".repeat(1 << 20))], "").await;
     assert_eq!(large.status, 431);
@@ -148,10 +163,12 @@ async fn invalid_protocols() {
     still_serves(&served).await;
 }
 
-/// A connection without a complete request head is closed after a timeout; one that waits on an open stream is not.
+/// A connection without a complete request head is closed after a timeout; one that waits on an
+/// open stream is not.
 #[tokio::test]
 async fn slow_requests_time_out() {
-    let limits = ConnectionLimits { header_timeout: Duration::from_secs(1), ..ConnectionLimits::default() };
+    let limits =
+        ConnectionLimits { header_timeout: Duration::from_secs(1), ..ConnectionLimits::default() };
     let everybody = Access::new(vec![], vec![]);
     let served = Served::within(Options::default(), everybody, limits).await;
     let grpc = Grpc::connect(served.address).await;
@@ -165,7 +182,8 @@ async fn slow_requests_time_out() {
     assert_eq!(event.events.len(), 1);
 }
 
-/// On shutdown, the listener ends streams with a reason, completes calls in flight, and accepts no connections.
+/// On shutdown, the listener ends streams with a reason, completes calls in flight, and accepts no
+/// connections.
 #[tokio::test]
 async fn graceful_shutdown() {
     let (served, grpc) = Grpc::start().await;
@@ -181,7 +199,8 @@ async fn graceful_shutdown() {
     assert!(TcpStream::connect(address).await.is_err());
 }
 
-/// Long values, which are written in the background, arrive whole; so do those that a shutdown finds under way.
+/// Long values, which are written in the background, arrive whole; so do those that a shutdown
+/// finds under way.
 #[tokio::test]
 async fn long_values_arrive_whole() {
     let served = Served::start().await;
@@ -199,8 +218,11 @@ async fn long_values_arrive_whole() {
     };
     join_all((0..4).map(read_again_and_again)).await;
 
-    let range =
-        pb::RangeRequest { key: Bytes::from_static(b"k\0"), serializable: true, ..Default::default() };
+    let range = pb::RangeRequest {
+        key: Bytes::from_static(b"k\0"),
+        serializable: true,
+        ..Default::default()
+    };
     let mut calls = Vec::new();
     for _ in 0..8 {
         let mut call = grpc.open(Method::Range.path(), &[]).await;
@@ -218,8 +240,8 @@ async fn long_values_arrive_whole() {
     soon(served.listening).await.unwrap();
 }
 
-/// A client that has sent more than the server read gets the GOAWAY for its error, then the end of the stream and no
-/// reset.
+/// A client that has sent more than the server read gets the GOAWAY for its error, then the end of
+/// the stream and no reset.
 #[tokio::test]
 async fn an_error_closes_without_a_reset() {
     let served = Served::start().await;
@@ -243,7 +265,8 @@ async fn idle_clients_do_not_delay_a_shutdown() {
     soon(served.listening).await.unwrap();
 }
 
-/// A client that makes many requests at once, with large windows, and reads late gets all responses without delay.
+/// A client that makes many requests at once, with large windows, and reads late gets all responses
+/// without delay.
 #[tokio::test]
 async fn late_readers_get_everything() {
     const CALLS: u32 = 8000;
@@ -275,7 +298,8 @@ async fn late_readers_get_everything() {
     let mut socket = connect_with(served.address, &out).await;
     still_serves(&served).await;
 
-    // Within seconds: a response that the connection forgot to poll would only arrive with its next timer tick.
+    // Within seconds: a response that the connection forgot to poll would only arrive with its next
+    // timer tick.
     let data = soon(async {
         let (mut data, mut ended) = (0, 0);
         let mut read = BytesMut::new();

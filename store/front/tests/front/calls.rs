@@ -13,20 +13,32 @@ use crate::client::{Grpc, soon};
 use crate::fake::Served;
 
 pub(crate) fn put(key: &str, value: &str) -> pb::PutRequest {
-    pb::PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..Default::default() }
+    pb::PutRequest {
+        key: key.to_owned().into(),
+        value: value.to_owned().into(),
+        ..Default::default()
+    }
 }
 
 pub(crate) fn range(key: &str, end: &str) -> pb::RangeRequest {
-    pb::RangeRequest { key: key.to_owned().into(), range_end: end.to_owned().into(), ..Default::default() }
+    pb::RangeRequest {
+        key: key.to_owned().into(),
+        range_end: end.to_owned().into(),
+        ..Default::default()
+    }
 }
 
-/// A put gets the first revision after the empty store's, reads return it, and the headers name the member.
+/// A put gets the first revision after the empty store's, reads return it, and the headers name the
+/// member.
 #[tokio::test]
 async fn puts_and_reads() {
     let (_served, grpc) = Grpc::start().await;
     let reply: pb::PutResponse = grpc.call(Method::Put, &put("a", "1")).await.one();
     let header = reply.header.unwrap();
-    assert_eq!((header.cluster_id, header.member_id, header.revision, header.raft_term), (5, 7, 2, 3));
+    assert_eq!(
+        (header.cluster_id, header.member_id, header.revision, header.raft_term),
+        (5, 7, 2, 3)
+    );
     let with_prev = pb::PutRequest { prev_kv: true, ..put("a", "2") };
     let reply: pb::PutResponse = grpc.call(Method::Put, &with_prev).await.one();
     assert_eq!(reply.prev_kv.unwrap().value, "1");
@@ -47,7 +59,8 @@ async fn puts_and_reads() {
     assert_eq!(grpc.call(Method::Range, &old).await.failed(), compacted);
 }
 
-/// Reads that arrive together share fences, and each gets its own response: a value, a large one, nothing, an error.
+/// Reads that arrive together share fences, and each gets its own response: a value, a large one,
+/// nothing, an error.
 #[tokio::test]
 async fn reads_that_arrive_together() {
     let (served, grpc) = Grpc::start().await;
@@ -90,7 +103,8 @@ async fn large_ranges_are_whole() {
     let (_served, grpc) = Grpc::start().await;
     let value = "v".repeat(300);
     for number in 0..2000 {
-        let _: pb::PutResponse = grpc.call(Method::Put, &put(&format!("k{number:05}"), &value)).await.one();
+        let _: pb::PutResponse =
+            grpc.call(Method::Put, &put(&format!("k{number:05}"), &value)).await.one();
     }
     for (limit, keys_only) in [(0, false), (500, false), (600, false), (0, true), (1999, false)] {
         let all = pb::RangeRequest { limit, keys_only, ..range("\0", "\0") };
@@ -106,7 +120,8 @@ async fn large_ranges_are_whole() {
         let mut merged = pb::RangeStreamResponse::default();
         for (place, piece) in pieces.messages.iter().enumerate() {
             let last = place + 1 == pieces.messages.len();
-            let part = pb::RangeStreamResponse::decode(piece.clone()).unwrap().range_response.unwrap();
+            let part =
+                pb::RangeStreamResponse::decode(piece.clone()).unwrap().range_response.unwrap();
             assert_eq!(part.header.is_some(), last, "header in message {place}");
             merged.merge(piece.clone()).unwrap();
         }
@@ -119,7 +134,8 @@ async fn large_ranges_are_whole() {
     assert_eq!(grpc.call(Method::RangeStream, &sorted).await.failed(), refused);
 }
 
-/// A transaction returns every kind of response, including nested ones, with the same headers as etcd.
+/// A transaction returns every kind of response, including nested ones, with the same headers as
+/// etcd.
 #[tokio::test]
 async fn transactions() {
     use pb::request_op::Request;
@@ -132,14 +148,19 @@ async fn transactions() {
         target_union: Some(pb::compare::TargetUnion::CreateRevision(0)),
         ..Default::default()
     };
-    let nested =
-        pb::TxnRequest { success: vec![op(Request::RequestPut(put("c", "3")))], ..Default::default() };
+    let nested = pb::TxnRequest {
+        success: vec![op(Request::RequestPut(put("c", "3")))],
+        ..Default::default()
+    };
     let txn = pb::TxnRequest {
         compare: vec![compare],
         success: vec![
             op(Request::RequestPut(put("a", "1"))),
             op(Request::RequestRange(range("a", ""))),
-            op(Request::RequestDeleteRange(pb::DeleteRangeRequest { key: "z".into(), ..Default::default() })),
+            op(Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                key: "z".into(),
+                ..Default::default()
+            })),
             op(Request::RequestTxn(nested)),
         ],
         failure: vec![],
@@ -157,17 +178,26 @@ async fn transactions() {
             Response::ResponseTxn(txn),
         ] => {
             assert_eq!(put.header, only_revision(2));
-            assert_eq!((range.kvs.len(), range.kvs[0].mod_revision, range.header), (1, 2, only_revision(2)));
+            assert_eq!(
+                (range.kvs.len(), range.kvs[0].mod_revision, range.header),
+                (1, 2, only_revision(2))
+            );
             assert_eq!((delete.deleted, delete.header.is_some()), (0, true));
-            assert_eq!((txn.succeeded, txn.responses.len(), txn.header), (true, 1, only_revision(0)));
+            assert_eq!(
+                (txn.succeeded, txn.responses.len(), txn.header),
+                (true, 1, only_revision(0))
+            );
         }
         other => panic!("{other:?}"),
     }
-    let read_only =
-        pb::TxnRequest { success: vec![op(Request::RequestRange(range("a", "")))], ..Default::default() };
+    let read_only = pb::TxnRequest {
+        success: vec![op(Request::RequestRange(range("a", "")))],
+        ..Default::default()
+    };
     let reply: pb::TxnResponse = grpc.call(Method::Txn, &read_only).await.one();
     assert_eq!((reply.header.unwrap().revision, reply.responses.len()), (2, 1));
-    let empty_op = pb::TxnRequest { success: vec![pb::RequestOp { request: None }], ..Default::default() };
+    let empty_op =
+        pb::TxnRequest { success: vec![pb::RequestOp { request: None }], ..Default::default() };
     assert_eq!(grpc.call(Method::Txn, &empty_op).await.failed(), (3, "etcdserver: key not found"));
 }
 
@@ -194,7 +224,11 @@ async fn nesting_has_a_limit() {
     }
     for depth in [130, 1000, 10_000] {
         let ended = grpc.raw(Method::Txn.path(), &[], nested(depth)).await;
-        assert_eq!(ended.failed(), (3, "etcdserver: too many operations in txn request"), "depth {depth}");
+        assert_eq!(
+            ended.failed(),
+            (3, "etcdserver: too many operations in txn request"),
+            "depth {depth}"
+        );
     }
 }
 
@@ -211,27 +245,43 @@ async fn errors_are_etcds() {
     let range_of = |r: pb::RangeRequest| move || encoded(&|| r.encode_to_vec());
     let put_of = |p: pb::PutRequest| move || encoded(&|| p.encode_to_vec());
     let cases = [
-        (refused(Method::Range, &range_of(range("", ""))).await, (3, "etcdserver: key is not provided")),
         (
-            refused(Method::Range, &range_of(pb::RangeRequest { sort_order: 99, ..range("a", "") })).await,
+            refused(Method::Range, &range_of(range("", ""))).await,
+            (3, "etcdserver: key is not provided"),
+        ),
+        (
+            refused(
+                Method::Range,
+                &range_of(pb::RangeRequest { sort_order: 99, ..range("a", "") }),
+            )
+            .await,
             (3, "etcdserver: invalid sort option"),
         ),
         (
-            refused(Method::Range, &range_of(pb::RangeRequest { revision: 99, ..range("a", "") })).await,
+            refused(Method::Range, &range_of(pb::RangeRequest { revision: 99, ..range("a", "") }))
+                .await,
             (11, "etcdserver: mvcc: required revision is a future revision"),
         ),
         (refused(Method::Put, &put_of(put("", "x"))).await, (3, "etcdserver: key is not provided")),
         (
-            refused(Method::Put, &put_of(pb::PutRequest { ignore_value: true, ..put("a", "x") })).await,
+            refused(Method::Put, &put_of(pb::PutRequest { ignore_value: true, ..put("a", "x") }))
+                .await,
             (3, "etcdserver: value is provided"),
         ),
         (
-            refused(Method::Put, &put_of(pb::PutRequest { ignore_lease: true, lease: 1, ..put("a", "x") }))
-                .await,
+            refused(
+                Method::Put,
+                &put_of(pb::PutRequest { ignore_lease: true, lease: 1, ..put("a", "x") }),
+            )
+            .await,
             (3, "etcdserver: lease is provided"),
         ),
         (
-            refused(Method::Put, &put_of(pb::PutRequest { ignore_value: true, ..put("missing", "") })).await,
+            refused(
+                Method::Put,
+                &put_of(pb::PutRequest { ignore_value: true, ..put("missing", "") }),
+            )
+            .await,
             (3, "etcdserver: key not found"),
         ),
         (
@@ -242,14 +292,15 @@ async fn errors_are_etcds() {
     for ((code, text), expected) in cases {
         assert_eq!((code, &text[..]), expected);
     }
-    let put_bytes = async |bytes: usize| grpc.call(Method::Put, &put("k", &"v".repeat(bytes))).await;
+    let put_bytes =
+        async |bytes: usize| grpc.call(Method::Put, &put("k", &"v".repeat(bytes))).await;
     assert_eq!(put_bytes(1_572_864 - 64).await.code, Some(0));
     assert_eq!(put_bytes(1_572_864).await.failed(), (3, "etcdserver: request is too large"));
     assert_eq!(put_bytes(1_572_864 + 600_000).await.failed().0, 8);
 }
 
-/// Leases are granted with at least the minimum TTL, listed, renewed in order, and revoked; unknown ones are errors
-/// only where they are in etcd.
+/// Leases are granted with at least the minimum TTL, listed, renewed in order, and revoked; unknown
+/// ones are errors only where they are in etcd.
 #[tokio::test]
 async fn leases() {
     let (_served, grpc) = Grpc::start().await;
@@ -257,16 +308,20 @@ async fn leases() {
         grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest { ttl: 1, id: 0 }).await.one();
     assert!(granted.id > 0);
     assert_eq!(granted.ttl, 2);
-    let twice = grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest { ttl: 5, id: granted.id }).await;
+    let twice =
+        grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest { ttl: 5, id: granted.id }).await;
     assert_eq!(twice.failed(), (9, "etcdserver: lease already exists"));
-    let long = grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest { ttl: 9_000_000_001, id: 0 }).await;
+    let long =
+        grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest { ttl: 9_000_000_001, id: 0 }).await;
     assert_eq!(long.failed(), (11, "etcdserver: too large lease TTL"));
     let _: pb::PutResponse =
         grpc.call(Method::Put, &pb::PutRequest { lease: granted.id, ..put("k", "v") }).await.one();
     let ask = |id| pb::LeaseTimeToLiveRequest { id, keys: true };
-    let time: pb::LeaseTimeToLiveResponse = grpc.call(Method::LeaseTimeToLive, &ask(granted.id)).await.one();
+    let time: pb::LeaseTimeToLiveResponse =
+        grpc.call(Method::LeaseTimeToLive, &ask(granted.id)).await.one();
     assert_eq!((time.granted_ttl, &time.keys[..]), (2, &[Bytes::from("k")][..]));
-    let time: pb::LeaseTimeToLiveResponse = grpc.call(Method::LeaseTimeToLive, &ask(999)).await.one();
+    let time: pb::LeaseTimeToLiveResponse =
+        grpc.call(Method::LeaseTimeToLive, &ask(999)).await.one();
     assert_eq!((time.id, time.ttl, time.granted_ttl), (999, -1, 0));
     let leases: pb::LeaseLeasesResponse =
         grpc.call(Method::LeaseLeases, &pb::LeaseLeasesRequest {}).await.one();
@@ -301,7 +356,8 @@ async fn the_other_services() {
     assert_eq!(status.errors, ["memberID:7 alarm:NOSPACE"]);
     let full = grpc.call(Method::Put, &put("a", "b")).await;
     assert_eq!(full.failed(), (8, "etcdserver: mvcc: database space exceeded"));
-    let shown: pb::AlarmResponse = grpc.call(Method::Alarm, &pb::AlarmRequest::default()).await.one();
+    let shown: pb::AlarmResponse =
+        grpc.call(Method::Alarm, &pb::AlarmRequest::default()).await.one();
     assert_eq!(shown.alarms, raised.alarms);
     let disarm = pb::AlarmRequest { action: 2, ..raise };
     let _: pb::AlarmResponse = grpc.call(Method::Alarm, &disarm).await.one();
@@ -320,7 +376,8 @@ async fn the_other_services() {
     let moved: pb::MoveLeaderResponse =
         grpc.call(Method::MoveLeader, &pb::MoveLeaderRequest { target_id: 7 }).await.one();
     assert_eq!(moved.header, None);
-    let _: pb::DefragmentResponse = grpc.call(Method::Defragment, &pb::DefragmentRequest {}).await.one();
+    let _: pb::DefragmentResponse =
+        grpc.call(Method::Defragment, &pb::DefragmentRequest {}).await.one();
 
     let health: health::HealthCheckResponse =
         grpc.call(Method::HealthCheck, &health::HealthCheckRequest::default()).await.one();
@@ -334,7 +391,10 @@ async fn the_other_services() {
         grpc.open("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", &[]).await;
     let mut ask = async |message_request| {
         let host = String::new();
-        reflected.say(&reflection::ServerReflectionRequest { host, message_request: Some(message_request) });
+        reflected.say(&reflection::ServerReflectionRequest {
+            host,
+            message_request: Some(message_request),
+        });
         let reply: reflection::ServerReflectionResponse = reflected.read().await;
         reply.message_response.unwrap()
     };
@@ -345,19 +405,25 @@ async fn the_other_services() {
         other => panic!("{other:?}"),
     }
     match ask(MessageRequest::FileContainingSymbol("etcdserverpb.KV.Put".to_owned())).await {
-        MessageResponse::FileDescriptorResponse(files) => assert_eq!(files.file_descriptor_proto.len(), 3),
+        MessageResponse::FileDescriptorResponse(files) => {
+            assert_eq!(files.file_descriptor_proto.len(), 3)
+        }
         other => panic!("{other:?}"),
     }
 }
 
-/// A snapshot has whole sectors, ends with the hash of all data, and `remaining_bytes` counts down to zero.
+/// A snapshot has whole sectors, ends with the hash of all data, and `remaining_bytes` counts down
+/// to zero.
 #[tokio::test]
 async fn snapshots() {
     let (_served, grpc) = Grpc::start().await;
     let ended = grpc.call(Method::Snapshot, &pb::SnapshotRequest {}).await;
     assert_eq!(ended.code, Some(0));
-    let messages: Vec<_> =
-        ended.messages.into_iter().map(|message| pb::SnapshotResponse::decode(message).unwrap()).collect();
+    let messages: Vec<_> = ended
+        .messages
+        .into_iter()
+        .map(|message| pb::SnapshotResponse::decode(message).unwrap())
+        .collect();
     let (last, others) = messages.split_last().unwrap();
     let bytes: Vec<u8> = others.iter().flat_map(|message| message.blob.to_vec()).collect();
     assert_eq!(bytes.len() % 512, 0);
@@ -376,7 +442,8 @@ async fn no_method_is_forgotten() {
     for &method in Method::ALL {
         let mut call = grpc.open(method.path(), &[]).await;
         call.send.send_data(crate::client::framed(b""), true).unwrap();
-        // Watches, health watches and calls that wait for others may not end: it is enough that they start.
+        // Watches, health watches and calls that wait for others may not end: it is enough that
+        // they start.
         if method.shape() != Shape::Unary || method.waits_for_others() {
             continue;
         }
@@ -391,10 +458,12 @@ async fn no_method_is_forgotten() {
     );
 }
 
-/// Without a leader, calls that require one fail at once, local reads work, and other calls fail with the reason.
+/// Without a leader, calls that require one fail at once, local reads work, and other calls fail
+/// with the reason.
 #[tokio::test]
 async fn without_a_leader() {
-    let options = Options { election_timeout: std::time::Duration::from_millis(10), ..Options::default() };
+    let options =
+        Options { election_timeout: std::time::Duration::from_millis(10), ..Options::default() };
     let served = Served::with(options, Access::new(vec![], vec![])).await;
     let grpc = Grpc::connect(served.address).await;
     let insisting = [("hasleader", "true")];
@@ -433,7 +502,10 @@ async fn a_learner_answers_local_reads() {
     assert_eq!(grpc.call(Method::Put, &put("a", "b")).await.failed(), refused);
     assert_eq!(grpc.call(Method::Range, &range("a", "")).await.failed(), refused);
     assert_eq!(grpc.call(Method::Watch, &crate::watching::create("a", "")).await.failed(), refused);
-    assert_eq!(grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest::default()).await.failed(), refused);
+    assert_eq!(
+        grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest::default()).await.failed(),
+        refused
+    );
     let local = pb::RangeRequest { serializable: true, ..range("a", "") };
     assert_eq!(grpc.call(Method::Range, &local).await.code, Some(0));
     let status: pb::StatusResponse = grpc.call(Method::Status, &pb::StatusRequest {}).await.one();
@@ -457,18 +529,21 @@ async fn deadlines_are_honoured() {
     assert_eq!(nonsense.failed().0, 3);
 }
 
-/// Each call of a burst that takes long to decode, so that the connection reads ahead, is applied once.
+/// Each call of a burst that takes long to decode, so that the connection reads ahead, is applied
+/// once.
 #[tokio::test]
 async fn a_burst_of_large_transactions_is_served() {
     let (_served, grpc) = Grpc::start().await;
     let txn = |number: i64| {
-        let request =
-            |key| pb::request_op::Request::RequestPut(put(&format!("/{}/{key}", number % 3), "value"));
+        let request = |key| {
+            pb::request_op::Request::RequestPut(put(&format!("/{}/{key}", number % 3), "value"))
+        };
         let success = (0..128).map(|key| pb::RequestOp { request: Some(request(key)) }).collect();
         pb::TxnRequest { success, ..Default::default() }
     };
     let burst: Vec<_> = (0..300).map(txn).collect();
-    let ended = futures_util::future::join_all(burst.iter().map(|txn| grpc.call(Method::Txn, txn))).await;
+    let ended =
+        futures_util::future::join_all(burst.iter().map(|txn| grpc.call(Method::Txn, txn))).await;
     let mut revisions: Vec<_> =
         ended.iter().map(|call| call.one::<pb::TxnResponse>().header.unwrap().revision).collect();
     revisions.sort_unstable();

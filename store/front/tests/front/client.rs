@@ -1,4 +1,5 @@
-//! The tests' clients, all of which can send invalid data: gRPC, plain HTTP/1.1, and single HTTP/2 frames.
+//! The tests' clients, all of which can send invalid data: gRPC, plain HTTP/1.1, and single HTTP/2
+//! frames.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -84,7 +85,8 @@ impl Grpc {
             request = request.header("content-type", "application/grpc");
         }
         for (name, value) in headers {
-            request = request.header(*name, http::HeaderValue::from_bytes(value.as_bytes()).unwrap());
+            request =
+                request.header(*name, http::HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         let mut send = soon(self.send.clone().ready()).await.unwrap();
         let (response, body) = send.send_request(request.body(()).unwrap(), false).unwrap();
@@ -144,7 +146,8 @@ impl Call {
         loop {
             if self.held.len() >= 5 {
                 let length =
-                    u32::from_be_bytes([self.held[1], self.held[2], self.held[3], self.held[4]]) as usize;
+                    u32::from_be_bytes([self.held[1], self.held[2], self.held[3], self.held[4]])
+                        as usize;
                 if self.held.len() >= 5 + length {
                     let message = self.held.split_to(5 + length).freeze();
                     return Some(message.slice(5..));
@@ -235,7 +238,8 @@ pub(crate) async fn send(address: SocketAddr, request: impl AsRef<[u8]>) -> Plai
     Plain { status, head: head.to_ascii_lowercase(), body: body.to_owned() }
 }
 
-/// The text of an HTTP/1.1 request. `headers` may replace `host`, and `content-length` by `transfer-encoding`.
+/// The text of an HTTP/1.1 request. `headers` may replace `host`, and `content-length` by
+/// `transfer-encoding`.
 pub(crate) fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> String {
     let has = |wanted| headers.iter().any(|(name, _)| *name == wanted);
     let mut text = format!("{method} {path} HTTP/1.1\r\n");
@@ -289,7 +293,9 @@ pub(crate) fn put_call(out: &mut BytesMut, stream: u32, block: &[u8], message: &
 /// The head of the next frame; its payload is dropped. `buffer` keeps what was read beyond it.
 pub(crate) async fn next_frame(socket: &mut TcpStream, buffer: &mut BytesMut) -> Head {
     loop {
-        if let Some(head) = Head::read(buffer).filter(|head| buffer.len() >= frame::HEAD + head.length) {
+        if let Some(head) =
+            Head::read(buffer).filter(|head| buffer.len() >= frame::HEAD + head.length)
+        {
             buffer.advance(frame::HEAD + head.length);
             return head;
         }

@@ -48,7 +48,8 @@ pub(crate) async fn next_blocked(served: &Served) -> (Op, Waiter) {
     .await
 }
 
-/// Updates wait in their connection, and lists share fences; both have the responses of the general path.
+/// Updates wait in their connection, and lists share fences; both have the responses of the general
+/// path.
 #[tokio::test]
 async fn kubernetes_calls_take_the_fast_path() {
     let (served, grpc) = Grpc::start().await;
@@ -72,12 +73,18 @@ async fn kubernetes_calls_take_the_fast_path() {
     assert!(served.backend.barriers.load(Relaxed) < 60);
     served.backend.set_leader(None);
     let local = pb::RangeRequest { serializable: true, ..list };
-    assert_eq!(grpc.with(Method::Range, &fast, &local).await.failed(), (14, "etcdserver: no leader"));
-    assert_eq!(grpc.with(Method::Txn, &fast, &conflict).await.failed(), (14, "etcdserver: no leader"));
+    assert_eq!(
+        grpc.with(Method::Range, &fast, &local).await.failed(),
+        (14, "etcdserver: no leader")
+    );
+    assert_eq!(
+        grpc.with(Method::Txn, &fast, &conflict).await.failed(),
+        (14, "etcdserver: no leader")
+    );
 }
 
-/// Each call of a connection ends at its own deadline. An expired write is not proposed again, no longer counts as
-/// pending, and its late outcome is dropped.
+/// Each call of a connection ends at its own deadline. An expired write is not proposed again, no
+/// longer counts as pending, and its late outcome is dropped.
 #[tokio::test]
 async fn each_call_has_its_own_deadline() {
     let (served, grpc) = Grpc::start().await;
@@ -97,7 +104,8 @@ async fn each_call_has_its_own_deadline() {
         assert_eq!(grpc.with(Method::Put, &go_client("0n"), &pair).await.failed(), EXCEEDED);
         let page = get(served.address, "/metrics").await.body;
         assert!(page.contains("etcd_server_proposals_pending 1\n"));
-        let counted = |line: &&str| line.contains(r#"grpc_code="DeadlineExceeded",grpc_method="Put""#);
+        let counted =
+            |line: &&str| line.contains(r#"grpc_code="DeadlineExceeded",grpc_method="Put""#);
         assert!(page.lines().find(counted).unwrap().ends_with(" 2"));
         for (_, expired) in served.backend.blocked.lock().drain(..) {
             assert!(expired.is_gone());
@@ -109,7 +117,8 @@ async fn each_call_has_its_own_deadline() {
     assert_eq!(patient.one::<pb::PutResponse>().header.unwrap().revision, 2);
 }
 
-/// The node may drop an expired write before the connection's timer fires; the client learns of the deadline.
+/// The node may drop an expired write before the connection's timer fires; the client learns of the
+/// deadline.
 #[tokio::test]
 async fn a_write_that_the_node_drops_has_expired() {
     let (served, grpc) = Grpc::start().await;

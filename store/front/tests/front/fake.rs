@@ -10,7 +10,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Audience, NodeId, Role, Time};
 use synod_front::backend::{
-    Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus, SharedStore, Waiter,
+    Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus, SharedStore,
+    Waiter,
 };
 use synod_front::call::session::Place;
 use synod_front::call::wakers::WatchWakers;
@@ -242,21 +243,29 @@ pub(crate) struct Served {
 
 impl Served {
     pub(crate) async fn start() -> Served {
-        Served::with(Options::default(), Access::new(vec!["*".to_owned()], vec!["*".to_owned()])).await
+        Served::with(Options::default(), Access::new(vec!["*".to_owned()], vec!["*".to_owned()]))
+            .await
     }
 
     pub(crate) async fn with(options: Options, access: Access) -> Served {
         // A shutdown cuts off no call, however slow the machine is.
-        let limits = ConnectionLimits { drain: crate::client::PATIENCE, ..ConnectionLimits::default() };
+        let limits =
+            ConnectionLimits { drain: crate::client::PATIENCE, ..ConnectionLimits::default() };
         Served::within(options, access, limits).await
     }
 
-    pub(crate) async fn within(options: Options, access: Access, limits: ConnectionLimits) -> Served {
+    pub(crate) async fn within(
+        options: Options,
+        access: Access,
+        limits: ConnectionLimits,
+    ) -> Served {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let backend = Arc::new(Fake::new());
-        let service = Service::new(backend.clone(), options, Arc::new(Metrics::new(Detail::Extensive)));
-        let front = Arc::new(Front { service: service.clone(), access, limits, scope: Scope::Clients });
+        let service =
+            Service::new(backend.clone(), options, Arc::new(Metrics::new(Detail::Extensive)));
+        let front =
+            Arc::new(Front { service: service.clone(), access, limits, scope: Scope::Clients });
         let listening = tokio::spawn(serve_listener(front, listener, backend.stopping()));
         Served { address, backend, service, listening }
     }

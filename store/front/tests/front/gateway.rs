@@ -16,7 +16,8 @@ fn chunk(text: &str) -> String {
     format!("{:x}\r\n{text}\r\n", text.len())
 }
 
-/// Calls work as JSON, also below the older prefix and with a chunked body; zero values are omitted.
+/// Calls work as JSON, also below the older prefix and with a chunked body; zero values are
+/// omitted.
 #[tokio::test]
 async fn calls_as_json() {
     let served = Served::start().await;
@@ -34,16 +35,26 @@ async fn calls_as_json() {
     assert_eq!(members.json()["members"][0]["ID"], "7");
     let headers = [("transfer-encoding", "chunked"), ("expect", "100-continue")];
     let body = [r#"{"key":"#, r#""YQ=="}"#, ""].map(chunk).concat();
-    assert_eq!(ask(served.address, "POST", "/v3/kv/range", &headers, &body).await.json()["count"], "1");
+    assert_eq!(
+        ask(served.address, "POST", "/v3/kv/range", &headers, &body).await.json()["count"],
+        "1"
+    );
 }
 
-/// Errors have code and text under both names that clients look for, with the HTTP status of the code.
+/// Errors have code and text under both names that clients look for, with the HTTP status of the
+/// code.
 #[tokio::test]
 async fn errors_as_json() {
     let served = Served::start().await;
     for (path, body, status, code, text) in [
         ("/v3/kv/range", "{}", 400, 3, "etcdserver: key is not provided"),
-        ("/v3/kv/put", r#"{"key":"YQ==","lease":"9"}"#, 404, 5, "etcdserver: requested lease not found"),
+        (
+            "/v3/kv/put",
+            r#"{"key":"YQ==","lease":"9"}"#,
+            404,
+            5,
+            "etcdserver: requested lease not found",
+        ),
         (
             "/v3/kv/range",
             r#"{"key":"YQ==","revision":9}"#,
@@ -105,7 +116,8 @@ async fn malformed_json() {
     assert_eq!(post(served.address, "/v3/kv/range", "{\"key\":\"YQ==\"}").await.status, 200);
 }
 
-/// A watch over HTTP returns one line per response as it happens; the same body may contain further requests.
+/// A watch over HTTP returns one line per response as it happens; the same body may contain further
+/// requests.
 #[tokio::test]
 async fn watches_as_lines() {
     let served = Served::start().await;
@@ -140,8 +152,8 @@ async fn watches_as_lines() {
     );
 }
 
-/// A lease is renewed by one request with a response of one line, as Patroni does it; a stream that fails at once gets
-/// an HTTP status.
+/// A lease is renewed by one request with a response of one line, as Patroni does it; a stream that
+/// fails at once gets an HTTP status.
 #[tokio::test]
 async fn other_streams_as_lines() {
     let served = Served::start().await;
@@ -149,7 +161,8 @@ async fn other_streams_as_lines() {
     assert_eq!((granted["ID"].clone(), granted["TTL"].clone()), (json!("55"), json!("30")));
     let alive = post(served.address, "/v3/lease/keepalive", r#"{"ID":55}"#).await;
     assert!(
-        alive.body.contains(r#"{"result":{"header":{"#) && alive.body.contains(r#""ID":"55","TTL":"30"}}"#)
+        alive.body.contains(r#"{"result":{"header":{"#)
+            && alive.body.contains(r#""ID":"55","TTL":"30"}}"#)
     );
     served.backend.modest.store(true, Ordering::Relaxed);
     let refused = post(served.address, "/v3/election/observe", "{}").await;
@@ -160,7 +173,8 @@ async fn other_streams_as_lines() {
     assert!(snapshot.body.contains("\"remaining_bytes\":\""));
 }
 
-/// Health checks return the same as etcd's for a healthy member, one with an alarm, and one without a leader.
+/// Health checks return the same as etcd's for a healthy member, one with an alarm, and one without
+/// a leader.
 #[tokio::test]
 async fn probes() {
     let served = Served::start().await;
@@ -168,7 +182,10 @@ async fn probes() {
     assert_eq!((health.status, health.json()), (200, json!({ "health": "true", "reason": "" })));
     assert_eq!(get(served.address, "/readyz").await.body, "ok\n");
     let verbose = get(served.address, "/readyz?verbose&exclude=non_learner").await.body;
-    assert_eq!(verbose, "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n");
+    assert_eq!(
+        verbose,
+        "[+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n"
+    );
     assert_eq!(get(served.address, "/livez/serializable_read").await.body, "ok\n");
     assert_eq!(get(served.address, "/livez/nope").await.status, 404);
     assert_eq!(post(served.address, "/health", "").await.status, 405);
@@ -180,7 +197,10 @@ async fn probes() {
     )
     .await;
     let full = get(served.address, "/health").await;
-    assert_eq!((full.status, full.json()), (503, json!({ "health": "false", "reason": "ALARM NOSPACE" })));
+    assert_eq!(
+        (full.status, full.json()),
+        (503, json!({ "health": "false", "reason": "ALARM NOSPACE" }))
+    );
     assert_eq!(get(served.address, "/health?exclude=NOSPACE").await.status, 200);
 
     served.backend.set_leader(None);
@@ -196,11 +216,14 @@ async fn probes() {
     assert_eq!(ready.status, 503);
     assert!(ready.body.contains("[-]linearizable_read failed: etcdserver: no leader\n"));
     assert_eq!(get(served.address, "/livez").await.status, 200);
-    assert_eq!(get(served.address, "/readyz?exclude=linearizable%5Fread&exclude=").await.body, "ok\n");
+    assert_eq!(
+        get(served.address, "/readyz?exclude=linearizable%5Fread&exclude=").await.body,
+        "ok\n"
+    );
 }
 
-/// Under the CORRUPT alarm a member refuses writes and is not ready, but it is live and readable, and excluded checks
-/// are skipped.
+/// Under the CORRUPT alarm a member refuses writes and is not ready, but it is live and readable,
+/// and excluded checks are skipped.
 #[tokio::test]
 async fn a_corrupt_cluster_is_read_and_lives() {
     let served = Served::start().await;
@@ -209,7 +232,9 @@ async fn a_corrupt_cluster_is_read_and_lives() {
     post(served.address, "/v3/maintenance/alarm", alarm).await;
     let health = get(served.address, "/health").await;
     assert_eq!((health.status, health.json()["reason"].clone()), (503, json!("ALARM CORRUPT")));
-    for page in ["/health?exclude=CORRUPT", "/livez", "/readyz?exclude=data_corruption&exclude=none"] {
+    for page in
+        ["/health?exclude=CORRUPT", "/livez", "/readyz?exclude=data_corruption&exclude=none"]
+    {
         assert_eq!(get(served.address, page).await.status, 200, "{page}");
     }
     let ready = get(served.address, "/readyz?verbose").await;
@@ -254,7 +279,8 @@ async fn figures() {
     assert_eq!(get(served.address, "/nope").await.status, 404);
 }
 
-/// Requests for other hosts are refused, other origins get no permission, and CORS preflights are answered.
+/// Requests for other hosts are refused, other origins get no permission, and CORS preflights are
+/// answered.
 #[tokio::test]
 async fn hosts_and_origins() {
     let access = Access::new(vec!["localhost".to_owned()], vec!["https://good.example".to_owned()]);
@@ -263,7 +289,8 @@ async fn hosts_and_origins() {
         ask(served.address, method, "/v3/kv/range", headers, "").await
     };
     assert_eq!(call("POST", &[("host", "evil.example")]).await.status, 421);
-    let allowed = call("OPTIONS", &[("host", "localhost:2379"), ("origin", "https://good.example")]).await;
+    let allowed =
+        call("OPTIONS", &[("host", "localhost:2379"), ("origin", "https://good.example")]).await;
     assert_eq!(allowed.status, 200);
     assert!(allowed.head.contains("access-control-allow-origin: https://good.example"));
     assert!(allowed.head.contains("access-control-allow-methods: post, get, options, put, delete"));
@@ -271,7 +298,8 @@ async fn hosts_and_origins() {
     assert!(!foreign.head.contains("access-control"));
 }
 
-/// Deadlines work over HTTP, too, and an invalid value of a header that changes a call's meaning is an error.
+/// Deadlines work over HTTP, too, and an invalid value of a header that changes a call's meaning is
+/// an error.
 #[tokio::test]
 async fn metadata_as_headers() {
     let served = Served::start().await;

@@ -16,13 +16,14 @@ fn range() -> pb::RangeRequest {
     pb::RangeRequest { key: "a".into(), ..Default::default() }
 }
 
-/// A client that asks for tokens gets one with every response, in the trailers of streams, and may send several back;
-/// others get none.
+/// A client that asks for tokens gets one with every response, in the trailers of streams, and may
+/// send several back; others get none.
 #[tokio::test]
 async fn tokens_are_sent_on_request() {
     let (served, grpc) = Grpc::start().await;
     assert_eq!(grpc.call(Method::Put, &put()).await.token, None);
-    let first = grpc.with(Method::Put, &[("synod-session", "")], &put()).await.token.expect("a token");
+    let first =
+        grpc.with(Method::Put, &[("synod-session", "")], &put()).await.token.expect("a token");
     let session = [("synod-consistency", "sequential"), ("synod-session", first.as_str())];
     let read = grpc.with(Method::Range, &session, &range()).await;
     assert_eq!(read.code, Some(0), "{}", read.message);
@@ -34,8 +35,8 @@ async fn tokens_are_sent_on_request() {
     assert!(json.head.contains("\r\nsynod-session: "), "{}", json.head);
 }
 
-/// An invalid token, or one of another cluster or protocol, is an invalid argument; one of a future position is waited
-/// for.
+/// An invalid token, or one of another cluster or protocol, is an invalid argument; one of a future
+/// position is waited for.
 #[tokio::test]
 async fn foreign_tokens_are_refused_with_the_reason() {
     use synod_front::call::session::{Place, Token};
@@ -63,20 +64,24 @@ async fn foreign_tokens_are_refused_with_the_reason() {
             assert!(was == code && message.contains(why), "{method:?} {text}: {was} {message}");
         }
         let headers = [("synod-session", text.as_str())];
-        let plain = ask(served.address, "POST", "/v3/kv/range", &headers, r#"{"key":"YQ=="}"#).await;
-        assert!(plain.json()["message"].as_str().is_some_and(|said| said.contains(why)), "{plain:?}");
+        let plain =
+            ask(served.address, "POST", "/v3/kv/range", &headers, r#"{"key":"YQ=="}"#).await;
+        assert!(
+            plain.json()["message"].as_str().is_some_and(|said| said.contains(why)),
+            "{plain:?}"
+        );
     }
 }
 
-/// A missing guarantee is refused before any effect, over gRPC and JSON; calls that do not need it work.
+/// A missing guarantee is refused before any effect, over gRPC and JSON; calls that do not need it
+/// work.
 #[tokio::test]
 async fn the_contract_is_checked_first() {
     let served = Served::start().await;
     served.backend.modest.store(true, Ordering::Relaxed);
     let grpc = Grpc::connect(served.address).await;
     let lacks = async |method, message: &pb::RangeRequest| grpc.call(method, message).await;
-    let refused =
-        "synod: protocol raft does not give linearizable reads: there is no single order to read up to";
+    let refused = "synod: protocol raft does not give linearizable reads: there is no single order to read up to";
     assert_eq!(lacks(Method::Range, &range()).await.failed(), (9, refused));
     assert_eq!(lacks(Method::RangeStream, &range()).await.failed(), (9, refused));
     let local = pb::RangeRequest { serializable: true, ..range() };
@@ -85,12 +90,17 @@ async fn the_contract_is_checked_first() {
     let bounded = grpc.with(Method::Range, &[("synod-max-staleness", "1s")], &local).await;
     assert_eq!(bounded.failed().0, 9);
     let grant = grpc.call(Method::LeaseGrant, &pb::LeaseGrantRequest { ttl: 5, id: 1 }).await;
-    assert!(grant.failed().0 == 9 && grant.message.contains("nobody keeps the time"), "{}", grant.message);
+    assert!(
+        grant.failed().0 == 9 && grant.message.contains("nobody keeps the time"),
+        "{}",
+        grant.message
+    );
     let leased = grpc.call(Method::Put, &pb::PutRequest { lease: 1, ..put() }).await;
     assert_eq!(leased.failed().0, 9);
     let compare = pb::Compare { key: "a".into(), ..Default::default() };
     let inner = pb::TxnRequest { compare: vec![compare], ..Default::default() };
-    let nested = pb::RequestOp { request: Some(pb::request_op::Request::RequestTxn(inner.clone())) };
+    let nested =
+        pb::RequestOp { request: Some(pb::request_op::Request::RequestTxn(inner.clone())) };
     let outer = pb::TxnRequest { success: vec![nested], ..Default::default() };
     for txn in [inner, outer] {
         let ended = grpc.call(Method::Txn, &txn).await;
@@ -100,8 +110,9 @@ async fn the_contract_is_checked_first() {
     assert_eq!((json.status, json.json()["code"].clone()), (400, json!(9)));
 }
 
-/// Without final commits, every response to a write has its number of confirmations, over gRPC and JSON, also with
-/// repeated headers on one connection; responses to reads have none, and with final commits no response does.
+/// Without final commits, every response to a write has its number of confirmations, over gRPC and
+/// JSON, also with repeated headers on one connection; responses to reads have none, and with final
+/// commits no response does.
 #[tokio::test]
 async fn writes_report_their_confirmations() {
     let (served, grpc) = Grpc::start().await;

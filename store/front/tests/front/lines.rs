@@ -31,7 +31,12 @@ async fn until_so_many(grpc: &Grpc, count: usize) {
     }
 }
 
-async fn open(grpc: &Grpc, method: Method, headers: &[(&str, &str)], message: &impl prost::Message) -> Call {
+async fn open(
+    grpc: &Grpc,
+    method: Method,
+    headers: &[(&str, &str)],
+    message: &impl prost::Message,
+) -> Call {
     let mut call = grpc.open(method.path(), headers).await;
     let framed = crate::client::framed(&message.encode_to_vec());
     call.send.send_data(framed, true).unwrap();
@@ -72,7 +77,8 @@ async fn a_lock_is_granted_in_order() {
     );
 }
 
-/// A waiting client that goes leaves no key: by reset, by its deadline, or by closing an HTTP/1 connection.
+/// A waiting client that goes leaves no key: by reset, by its deadline, or by closing an HTTP/1
+/// connection.
 #[tokio::test]
 async fn cancelled_calls_leave_the_queue() {
     let (served, grpc) = Grpc::start().await;
@@ -81,11 +87,15 @@ async fn cancelled_calls_leave_the_queue() {
     until_so_many(&grpc, 2).await;
     drop(reset);
     until_so_many(&grpc, 1).await;
-    let late = grpc.with(Method::Lock, &[("grpc-timeout", "50m")], &lock(lease(&grpc, 6).await)).await;
+    let late =
+        grpc.with(Method::Lock, &[("grpc-timeout", "50m")], &lock(lease(&grpc, 6).await)).await;
     assert_eq!(late.failed(), (4, "context deadline exceeded"));
     until_so_many(&grpc, 1).await;
-    let plain =
-        connect_with(served.address, request("POST", "/v3/lock/lock", &[], r#"{"name":"Z2F0ZQ=="}"#)).await;
+    let plain = connect_with(
+        served.address,
+        request("POST", "/v3/lock/lock", &[], r#"{"name":"Z2F0ZQ=="}"#),
+    )
+    .await;
     until_so_many(&grpc, 2).await;
     drop(plain);
     until_so_many(&grpc, 1).await;
@@ -102,7 +112,12 @@ async fn cancelled_calls_leave_the_queue() {
     drop((call, other));
     until_so_many(&grpc, 1).await;
     assert_eq!(keys(&grpc, "gate/", "gate0").await, [holder.key]);
-    assert!(get(served.address, "/metrics").await.body.contains("etcd_debugging_mvcc_watcher_total 0\n"));
+    assert!(
+        get(served.address, "/metrics")
+            .await
+            .body
+            .contains("etcd_debugging_mvcc_watcher_total 0\n")
+    );
 }
 
 /// A waiting call ends with its lease, and at the member's shutdown.
@@ -114,7 +129,8 @@ async fn waiting_ends_with_the_lease_and_with_the_member() {
         (5, "etcdserver: requested lease not found")
     );
     let _: lock::LockResponse = grpc.call(Method::Lock, &lock(0)).await.one();
-    let campaign = |lease| election::CampaignRequest { name: "gate".into(), lease, value: "x".into() };
+    let campaign =
+        |lease| election::CampaignRequest { name: "gate".into(), lease, value: "x".into() };
     let locking = open(&grpc, Method::Lock, &[], &lock(lease(&grpc, 7).await)).await;
     let running = open(&grpc, Method::Campaign, &[], &campaign(lease(&grpc, 8).await)).await;
     until_so_many(&grpc, 3).await;
@@ -124,7 +140,8 @@ async fn waiting_ends_with_the_lease_and_with_the_member() {
     }
     assert_eq!(locking.end().await.failed(), (2, "mutex: session is expired"));
     assert_eq!(running.end().await.failed(), (2, "election: not leader"));
-    let leaderless = open(&grpc, Method::Lock, &[("hasleader", "true")], &lock(lease(&grpc, 9).await)).await;
+    let leaderless =
+        open(&grpc, Method::Lock, &[("hasleader", "true")], &lock(lease(&grpc, 9).await)).await;
     let waiting = open(&grpc, Method::Lock, &[], &lock(lease(&grpc, 10).await)).await;
     until_so_many(&grpc, 3).await;
     served.backend.set_leader(None);
@@ -134,7 +151,8 @@ async fn waiting_ends_with_the_lease_and_with_the_member() {
     soon(served.listening).await.unwrap();
 }
 
-/// Campaign, proclaim, observe, resign: every value of a leader is observed, then those of the next one.
+/// Campaign, proclaim, observe, resign: every value of a leader is observed, then those of the next
+/// one.
 #[tokio::test]
 async fn an_election() {
     let (served, grpc) = Grpc::start().await;
@@ -147,7 +165,8 @@ async fn an_election() {
         value: value.into(),
     };
     let (one, two) = (lease(&grpc, 0xa).await, lease(&grpc, 0xb).await);
-    let elected: election::CampaignResponse = grpc.call(Method::Campaign, &campaign(one, "one")).await.one();
+    let elected: election::CampaignResponse =
+        grpc.call(Method::Campaign, &campaign(one, "one")).await.one();
     let first = elected.leader.unwrap();
     assert_eq!((&first.key[..], first.lease, &first.name[..]), (&b"gate/a"[..], one, &b"gate"[..]));
     let seen: election::LeaderResponse = observing.read().await;
@@ -158,7 +177,8 @@ async fn an_election() {
         value: value.into(),
     };
     for word in ["again", "and again"] {
-        let _: election::ProclaimResponse = grpc.call(Method::Proclaim, &proclaim(&first, word)).await.one();
+        let _: election::ProclaimResponse =
+            grpc.call(Method::Proclaim, &proclaim(&first, word)).await.one();
     }
     for word in ["again", "and again"] {
         let seen: election::LeaderResponse = observing.read().await;
@@ -168,7 +188,8 @@ async fn an_election() {
     let next = open(&grpc, Method::Campaign, &[], &campaign(two, "two")).await;
     until_so_many(&grpc, 2).await;
     // The lease that leads already changes its value, and stays the leader.
-    let _: election::CampaignResponse = grpc.call(Method::Campaign, &campaign(one, "last")).await.one();
+    let _: election::CampaignResponse =
+        grpc.call(Method::Campaign, &campaign(one, "last")).await.one();
     let seen: election::LeaderResponse = observing.read().await;
     assert_eq!(&seen.kv.unwrap().value[..], b"last");
     let resign = election::ResignRequest { leader: Some(first.clone()) };
@@ -185,13 +206,20 @@ async fn an_election() {
     );
     let _: election::ResignResponse = grpc.call(Method::Resign, &resign).await.one();
     let missing = (2, "\"leader\" field must be provided");
-    assert_eq!(grpc.call(Method::Proclaim, &election::ProclaimRequest::default()).await.failed(), missing);
-    assert_eq!(grpc.call(Method::Resign, &election::ResignRequest::default()).await.failed(), missing);
+    assert_eq!(
+        grpc.call(Method::Proclaim, &election::ProclaimRequest::default()).await.failed(),
+        missing
+    );
+    assert_eq!(
+        grpc.call(Method::Resign, &election::ResignRequest::default()).await.failed(),
+        missing
+    );
     served.stop();
     assert_eq!(observing.end().await.failed(), (14, "etcdserver: server stopped"));
 }
 
-/// The gateway offers the same calls at etcd's paths, and a protocol without comparisons refuses them all.
+/// The gateway offers the same calls at etcd's paths, and a protocol without comparisons refuses
+/// them all.
 #[tokio::test]
 async fn over_json_and_refused() {
     let served = Served::start().await;
@@ -201,7 +229,9 @@ async fn over_json_and_refused() {
     let unlocked = post(served.address, "/v3/lock/unlock", &format!(r#"{{"key":"{key}"}}"#)).await;
     assert_eq!(unlocked.status, 200);
     let elected =
-        post(served.address, "/v3/election/campaign", r#"{"name":"YQ==","value":"djE="}"#).await.json();
+        post(served.address, "/v3/election/campaign", r#"{"name":"YQ==","value":"djE="}"#)
+            .await
+            .json();
     let leader = elected["leader"].clone();
     assert!(leader["rev"].is_string() && leader["lease"].is_string(), "{elected}");
     let proclaim = serde_json::json!({ "leader": leader, "value": "djI=" }).to_string();
@@ -215,7 +245,8 @@ async fn over_json_and_refused() {
     served.backend.modest.store(true, std::sync::atomic::Ordering::Relaxed);
     let grpc = Grpc::connect(served.address).await;
     let sentence = "synod: protocol raft does not give comparisons in transactions: there is no single order to compare in";
-    for method in [Method::Lock, Method::Unlock, Method::Campaign, Method::Leader, Method::Observe] {
+    for method in [Method::Lock, Method::Unlock, Method::Campaign, Method::Leader, Method::Observe]
+    {
         assert_eq!(grpc.call(method, &lock(0)).await.failed(), (9, sentence), "{method:?}");
     }
 }

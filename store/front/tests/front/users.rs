@@ -15,7 +15,8 @@ use crate::fake::Served;
 
 const DENIED: (u32, &str) = (7, "etcdserver: permission denied");
 
-/// A server with authentication, and the tokens of `root` and of `anna`, who may use the keys from `a` to `b`.
+/// A server with authentication, and the tokens of `root` and of `anna`, who may use the keys from
+/// `a` to `b`.
 struct Guarded {
     served: Served,
     grpc: Grpc,
@@ -26,17 +27,24 @@ struct Guarded {
 impl Guarded {
     async fn start() -> Guarded {
         let auth = AuthOptions { bcrypt_cost: 4, ..AuthOptions::default() };
-        let served = Served::with(Options { auth, ..Options::default() }, Access::new(vec![], vec![])).await;
+        let served =
+            Served::with(Options { auth, ..Options::default() }, Access::new(vec![], vec![])).await;
         let grpc = Grpc::connect(served.address).await;
         for name in ["root", "anna"] {
-            let user =
-                pb::AuthUserAddRequest { name: name.into(), password: "p".into(), ..Default::default() };
+            let user = pb::AuthUserAddRequest {
+                name: name.into(),
+                password: "p".into(),
+                ..Default::default()
+            };
             assert_ok(grpc.call(Method::UserAdd, &user).await);
-            assert_ok(grpc.call(Method::RoleAdd, &pb::AuthRoleAddRequest { name: name.into() }).await);
+            assert_ok(
+                grpc.call(Method::RoleAdd, &pb::AuthRoleAddRequest { name: name.into() }).await,
+            );
             let grant = pb::AuthUserGrantRoleRequest { user: name.into(), role: name.into() };
             assert_ok(grpc.call(Method::UserGrantRole, &grant).await);
         }
-        let perm = Some(authpb::Permission { perm_type: 2, key: "a".into(), range_end: "b".into() });
+        let perm =
+            Some(authpb::Permission { perm_type: 2, key: "a".into(), range_end: "b".into() });
         let grant = pb::AuthRoleGrantPermissionRequest { name: "anna".into(), perm };
         assert_ok(grpc.call(Method::RoleGrantPermission, &grant).await);
         assert_ok(grpc.call(Method::AuthEnable, &pb::AuthEnableRequest {}).await);
@@ -104,7 +112,8 @@ async fn denied_calls_stay_denied() {
         it.use_key(token, key).await.iter().for_each(|ended| assert_eq!(ended.failed(), refusal));
     }
     assert_ok(
-        it.call(&it.root, Method::RoleDelete, &pb::AuthRoleDeleteRequest { role: "anna".into() }).await,
+        it.call(&it.root, Method::RoleDelete, &pb::AuthRoleDeleteRequest { role: "anna".into() })
+            .await,
     );
     it.use_key(&it.anna, "a").await.iter().for_each(|ended| assert_eq!(ended.failed(), DENIED));
 }
@@ -117,6 +126,9 @@ async fn an_overtaken_write_is_judged_again() {
     let applied = it.put_behind(it.call(&it.root, Method::RoleAdd, &unrelated)).await;
     assert_eq!(applied.one::<pb::PutResponse>().header.unwrap().revision, 2);
     let revoke = pb::AuthRoleDeleteRequest { role: "anna".into() };
-    assert_eq!(it.put_behind(it.call(&it.root, Method::RoleDelete, &revoke)).await.failed(), DENIED);
+    assert_eq!(
+        it.put_behind(it.call(&it.root, Method::RoleDelete, &revoke)).await.failed(),
+        DENIED
+    );
     assert_eq!(it.served.backend.store().read().revision(), 2);
 }

@@ -1,4 +1,5 @@
-//! A busy connection that waits for its turn. The tests hold the turn themselves, so none of them depends on timing.
+//! A busy connection that waits for its turn. The tests hold the turn themselves, so none of them
+//! depends on timing.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -38,7 +39,8 @@ fn header_block(path: &str, content_type: &str) -> BytesMut {
     block
 }
 
-/// The same header block as the last one, from the server's table. It keeps a burst within one TCP segment.
+/// The same header block as the last one, from the server's table. It keeps a burst within one TCP
+/// segment.
 fn repeated_header_block() -> BytesMut {
     let mut block = BytesMut::new();
     for index in [66, 65, 64, 63, 62] {
@@ -88,7 +90,13 @@ impl Client {
 
     async fn open(&mut self, path: &str, content_type: &str) -> u32 {
         let stream = self.new_stream();
-        self.send_frame(kind::HEADERS, flag::END_HEADERS, stream, &header_block(path, content_type)).await;
+        self.send_frame(
+            kind::HEADERS,
+            flag::END_HEADERS,
+            stream,
+            &header_block(path, content_type),
+        )
+        .await;
         stream
     }
 
@@ -104,7 +112,10 @@ impl Client {
     }
 
     async fn await_message(&mut self, stream: u32) {
-        self.await_frame(|head| head.kind == kind::DATA && head.stream == stream && head.length > 0).await;
+        self.await_frame(|head| {
+            head.kind == kind::DATA && head.stream == stream && head.length > 0
+        })
+        .await;
     }
 
     /// Sends a request on an open stream, and waits for its response.
@@ -128,7 +139,8 @@ async fn start() -> (Served, Grpc, Turn) {
     (served, grpc, turn)
 }
 
-/// Makes the connection busy, and sends a put that has to wait for the turn. Returns the stream of that put.
+/// Makes the connection busy, and sends a put that has to wait for the turn. Returns the stream of
+/// that put.
 async fn make_busy(client: &mut Client) -> u32 {
     client.call(Method::Range, &range("absent", ""), BURST_CALLS).await;
     // Two round trips, because the first PING may be read together with the burst.
@@ -137,7 +149,8 @@ async fn make_busy(client: &mut Client) -> u32 {
     client.call(Method::Put, &put("deferred", "value"), 1).await
 }
 
-/// PINGs, renewals and events pass on a busy connection, on old and new streams. Its other calls wait for the turn.
+/// PINGs, renewals and events pass on a busy connection, on old and new streams. Its other calls
+/// wait for the turn.
 #[tokio::test]
 async fn renewals_events_and_pings_do_not_wait_for_the_turn() {
     let (served, other, turn) = start().await;
@@ -186,7 +199,8 @@ async fn streams_of_the_gateway_do_not_wait_for_the_turn() {
 #[tokio::test]
 async fn a_stalled_call_does_not_make_its_connection_busy() {
     let (served, grpc, _turn) = start().await;
-    // A reader that holds the store's lock stalls the event loop in the middle of a put, as preemption does.
+    // A reader that holds the store's lock stalls the event loop in the middle of a put, as
+    // preemption does.
     let store = served.backend.store().clone();
     for _ in 0..3 {
         let (locked, is_locked) = std::sync::mpsc::channel();

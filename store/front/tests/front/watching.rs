@@ -22,19 +22,24 @@ pub(crate) fn create(key: &str, end: &str) -> pb::WatchRequest {
 }
 
 fn cancel(watch_id: i64) -> pb::WatchRequest {
-    pb::WatchRequest { request_union: Some(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id })) }
+    pb::WatchRequest {
+        request_union: Some(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id })),
+    }
 }
 
 fn progress() -> pb::WatchRequest {
-    pb::WatchRequest { request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})) }
+    pb::WatchRequest {
+        request_union: Some(RequestUnion::ProgressRequest(pb::WatchProgressRequest {})),
+    }
 }
 
 async fn next(call: &mut Call) -> pb::WatchResponse {
     call.read().await
 }
 
-/// A watch sends `created` first, then the events in order with previous values and filters applied; a cancelled one
-/// sends nothing, an unknown one gets no response, and a progress notification follows all events.
+/// A watch sends `created` first, then the events in order with previous values and filters
+/// applied; a cancelled one sends nothing, an unknown one gets no response, and a progress
+/// notification follows all events.
 #[tokio::test]
 async fn a_stream_of_watches() {
     let (_served, grpc) = Grpc::start().await;
@@ -87,15 +92,18 @@ async fn a_stream_of_watches() {
     assert_eq!((come.watch_id, come.events.len(), come.header.unwrap().revision), (-1, 0, 5));
 }
 
-/// Invalid watches get etcd's responses: two messages for a compacted start revision, one for a bad range or a used id.
+/// Invalid watches get etcd's responses: two messages for a compacted start revision, one for a bad
+/// range or a used id.
 #[tokio::test]
 async fn refused_watches() {
     let (_served, grpc) = Grpc::start().await;
     for value in 0..4 {
         let _: pb::PutResponse = grpc.call(Method::Put, &put("a", &value.to_string())).await.one();
     }
-    let _: pb::CompactionResponse =
-        grpc.call(Method::Compact, &pb::CompactionRequest { revision: 4, physical: false }).await.one();
+    let _: pb::CompactionResponse = grpc
+        .call(Method::Compact, &pb::CompactionRequest { revision: 4, physical: false })
+        .await
+        .one();
     let mut watch = grpc.open(Method::Watch.path(), &[]).await;
     watch.say(&create_with(|create| {
         create.key = "a".into();
@@ -126,8 +134,8 @@ async fn refused_watches() {
     assert_eq!(negative.cancel_reason, "etcdserver: mvcc: required revision has been compacted");
 }
 
-/// A large revision is split into fragments without others in between if the client asked for that, and is one message
-/// otherwise.
+/// A large revision is split into fragments without others in between if the client asked for that,
+/// and is one message otherwise.
 #[tokio::test]
 async fn fragments_stay_together() {
     let (_served, grpc) = Grpc::start().await;
@@ -214,7 +222,8 @@ async fn idle_watches_get_progress() {
     }
 }
 
-/// A client that stops reading is sent only what its window allows; other streams, and writes, are not affected.
+/// A client that stops reading is sent only what its window allows; other streams, and writes, are
+/// not affected.
 #[tokio::test]
 async fn a_watcher_that_never_reads_blocks_no_other() {
     let (served, grpc) = Grpc::start().await;

@@ -66,7 +66,8 @@ impl Socket {
         self.0.write_all(&frame(kind, text.as_bytes())).await.unwrap();
     }
 
-    /// Reads a close frame, answers it, and waits for the end of the connection. Returns the close code.
+    /// Reads a close frame, answers it, and waits for the end of the connection. Returns the close
+    /// code.
     async fn expect_close(&mut self) -> Option<u16> {
         assert_eq!(soon(self.0.read_u8()).await.unwrap(), CLOSE);
         let mut payload = vec![0; self.0.read_u8().await.unwrap().into()];
@@ -89,7 +90,8 @@ impl Socket {
     }
 }
 
-/// Watches and keep-alives get a message for each response; pings, errors and the close are answered.
+/// Watches and keep-alives get a message for each response; pings, errors and the close are
+/// answered.
 #[tokio::test]
 async fn streams_work() {
     let served = Served::start().await;
@@ -117,12 +119,14 @@ async fn streams_work() {
     }
 }
 
-/// Hosts and origins are checked, and a token counts in each of its places, except in a foreign page's cookie.
+/// Hosts and origins are checked, and a token counts in each of its places, except in a foreign
+/// page's cookie.
 #[tokio::test]
 async fn access_is_checked() {
     let access = Access::new(vec!["localhost".to_owned()], vec!["http://friend".to_owned()]);
     let served = Served::with(Options::default(), access).await;
-    for (header, status) in [(("origin", "http://stranger"), " 403 "), (("host", "other"), " 421 ")] {
+    for (header, status) in [(("origin", "http://stranger"), " 403 "), (("host", "other"), " 421 ")]
+    {
         assert!(Socket::open(&served, "/v3/watch", &[header]).await.1.contains(status));
     }
     let root = r#"{"name":"root","password":"p","user":"root","role":"root"}"#;
@@ -138,7 +142,8 @@ async fn access_is_checked() {
         ("cookie", &format!("token={token}"), "http://friend", "error"),
     ] {
         let (mut lease, _) =
-            Socket::open(&served, "/v3/lease/keepalive", &[(name, value), ("origin", origin)]).await;
+            Socket::open(&served, "/v3/lease/keepalive", &[(name, value), ("origin", origin)])
+                .await;
         lease.send(TEXT, r#"{"ID":5}"#).await;
         assert!(lease.expect(TEXT).await[field].is_object(), "{name} from {origin}");
     }
@@ -182,8 +187,10 @@ async fn handshakes_are_checked() {
 #[tokio::test]
 async fn close_codes_name_the_reason() {
     let served = Served::start().await;
-    let close = |code: u16, reason: &[u8]| frame(CLOSE, &[&code.to_be_bytes()[..], reason].concat());
-    let fragments = |first: &[u8], last: &[u8]| [frame(TEXT_START, first), frame(END, last)].concat();
+    let close =
+        |code: u16, reason: &[u8]| frame(CLOSE, &[&code.to_be_bytes()[..], reason].concat());
+    let fragments =
+        |first: &[u8], last: &[u8]| [frame(TEXT_START, first), frame(END, last)].concat();
     let cases = [
         ("no mask", vec![TEXT, 0], Some(1002)),
         ("a reserved bit", frame(TEXT | 0x40, b"{}"), Some(1002)),
@@ -192,7 +199,11 @@ async fn close_codes_name_the_reason() {
         ("a fragmented ping", frame(PING & 0x0f, b""), Some(1002)),
         ("a long ping", frame(PING, &[0; 126]), Some(1002)),
         ("a continuation without a start", frame(END, b"{}"), Some(1002)),
-        ("a message within a message", [frame(TEXT_START, b"{"), frame(TEXT, b"{}")].concat(), Some(1002)),
+        (
+            "a message within a message",
+            [frame(TEXT_START, b"{"), frame(TEXT, b"{}")].concat(),
+            Some(1002),
+        ),
         ("invalid UTF-8", frame(TEXT, b"\xff"), Some(1007)),
         ("invalid UTF-8 across fragments", fragments(b"\xc3", b"a"), Some(1007)),
         ("an incomplete character", fragments(b"\xc3", b""), Some(1007)),
@@ -212,7 +223,8 @@ async fn close_codes_name_the_reason() {
     }
 }
 
-/// A request arrives whole wherever it is split, also within a character and with a ping between its fragments.
+/// A request arrives whole wherever it is split, also within a character and with a ping between
+/// its fragments.
 #[tokio::test]
 async fn fragments_are_joined() {
     let served = Served::start().await;
@@ -221,7 +233,8 @@ async fn fragments_are_joined() {
     let request = r#"{"unknown":"é€","create_request":{"key":"YQ=="}}"#.as_bytes();
     for split in 0..=request.len() {
         let (first, last) = request.split_at(split);
-        let frames = [frame(TEXT_START, first), frame(PING, b"7"), frame(MIDDLE, b""), frame(END, last)];
+        let frames =
+            [frame(TEXT_START, first), frame(PING, b"7"), frame(MIDDLE, b""), frame(END, last)];
         watch.0.write_all(&frames.concat()).await.unwrap();
         assert_eq!(watch.expect(PONG).await, 7);
         assert_eq!(watch.expect(TEXT).await["result"]["created"], true, "split at {split}");

@@ -1,4 +1,5 @@
-//! Changes of users and roles. Every effective change raises the auth revision; one without an effect does not.
+//! Changes of users and roles. Every effective change raises the auth revision; one without an
+//! effect does not.
 
 use bytes::Bytes;
 
@@ -99,7 +100,9 @@ impl std::fmt::Debug for AuthOp {
             AuthOp::UserRevoke { name, role } => write!(out, "UserRevoke({name:?}, {role:?})"),
             AuthOp::RoleAdd { role } => write!(out, "RoleAdd({role:?})"),
             AuthOp::RoleDelete { role } => write!(out, "RoleDelete({role:?})"),
-            AuthOp::RoleGrant { role, permission } => write!(out, "RoleGrant({role:?}, {permission:?})"),
+            AuthOp::RoleGrant { role, permission } => {
+                write!(out, "RoleGrant({role:?}, {permission:?})")
+            }
             AuthOp::RoleRevoke { role, key, range_end } => {
                 write!(out, "RoleRevoke({role:?}, {key:?}, {range_end:?})")
             }
@@ -164,7 +167,9 @@ impl AuthState {
         match op {
             AuthOp::Enable => self.enable(),
             AuthOp::Disable => Ok(std::mem::take(&mut self.enabled)),
-            AuthOp::UserAdd { name, password, no_password } => self.add_user(name, password, *no_password),
+            AuthOp::UserAdd { name, password, no_password } => {
+                self.add_user(name, password, *no_password)
+            }
             AuthOp::UserDelete { name } => {
                 self.spare_root(name == ROOT)?;
                 self.users.remove(name).map(|_| true).ok_or(OpError::UserNotFound)
@@ -249,8 +254,12 @@ impl AuthState {
         match held.iter_mut().find(|one| one.key == key && one.range_end == range_end) {
             Some(one) => one.access = *access,
             None => {
-                let place = held.partition_point(|one| (&one.key, &one.range_end) < (key, range_end));
-                held.insert(place, Permission { access: *access, key: own(key), range_end: own(range_end) });
+                let place =
+                    held.partition_point(|one| (&one.key, &one.range_end) < (key, range_end));
+                held.insert(
+                    place,
+                    Permission { access: *access, key: own(key), range_end: own(range_end) },
+                );
             }
         }
         Ok(true)

@@ -21,8 +21,8 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Takes over the users and roles of another state, and drops all logins, which may belong to other users
-    /// there. Returns whether anything changed.
+    /// Takes over the users and roles of another state, and drops all logins, which may belong to
+    /// other users there. Returns whether anything changed.
     pub(crate) fn replace(&mut self, state: AuthState) -> bool {
         let auth = Auth::from(state);
         let differs = *self.auth.state() != *auth.state();

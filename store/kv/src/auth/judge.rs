@@ -1,8 +1,8 @@
 //! Authorisation: checked by the services, and again when an operation is applied.
 //!
-//! A transaction needs the permissions for both of its branches and all nested ones, so that a refusal reveals
-//! nothing about the compares. A put with a lease needs write permission for all keys of that lease, because
-//! revoking the lease deletes them.
+//! A transaction needs the permissions for both of its branches and all nested ones, so that a
+//! refusal reveals nothing about the compares. A put with a lease needs write permission for all
+//! keys of that lease, because revoking the lease deletes them.
 
 use std::ops::Bound;
 
@@ -28,12 +28,19 @@ impl Auth {
     ///
     /// # Errors
     /// Without a user name; admitted at an earlier auth revision; without the permission.
-    pub fn touch(&self, caller: &Caller, touch: Touch, key: &[u8], range_end: &[u8]) -> Result<(), OpError> {
+    pub fn touch(
+        &self,
+        caller: &Caller,
+        touch: Touch,
+        key: &[u8],
+        range_end: &[u8],
+    ) -> Result<(), OpError> {
         if !self.state.enabled {
             return Ok(());
         }
         self.known(caller)?;
-        let allowed = self.rights(&caller.name).is_some_and(|rights| rights.allow(touch, key, range_end));
+        let allowed =
+            self.rights(&caller.name).is_some_and(|rights| rights.allow(touch, key, range_end));
         if allowed { Ok(()) } else { Err(OpError::PermissionDenied) }
     }
 
@@ -86,10 +93,12 @@ impl Auth {
         if !self.state.enabled || rights.is_some_and(Rights::is_root) {
             return Ok(UsageScope::of(prefix));
         }
-        UsageScope::within(prefix, rights.map_or(&[], Rights::readable)).ok_or(OpError::PermissionDenied)
+        UsageScope::within(prefix, rights.map_or(&[], Rights::readable))
+            .ok_or(OpError::PermissionDenied)
     }
 
-    /// Checks whether a caller may watch an interval; an empty key means the first of all, as in the hub.
+    /// Checks whether a caller may watch an interval; an empty key means the first of all, as in
+    /// the hub.
     ///
     /// # Errors
     /// As [`Auth::touch`].
@@ -102,7 +111,13 @@ impl Auth {
     ///
     /// # Errors
     /// As [`Auth::touch`].
-    pub fn lease(&self, caller: &Caller, touch: Touch, leases: &Leases, id: i64) -> Result<(), OpError> {
+    pub fn lease(
+        &self,
+        caller: &Caller,
+        touch: Touch,
+        leases: &Leases,
+        id: i64,
+    ) -> Result<(), OpError> {
         self.known(caller)?;
         let Some(lease) = leases.get(id).filter(|_| self.state.enabled) else { return Ok(()) };
         let first = |from: Bound<&[u8]>| leases.attached(lease, from).next();

@@ -1,10 +1,11 @@
 //! Users, roles and permissions, as in etcd: replicated state, and the checks of it.
 //!
-//! A user has roles, and a role has permissions for intervals of keys. While authentication is enabled, a
-//! client's operation carries its user's name and the auth revision at which it was admitted ([`Caller`]), and
-//! is checked again when it is applied. Every change of users and roles raises the auth revision, so all
-//! replicas refuse an operation that was in progress when a permission was revoked. An operation without a name
-//! is refused; operations of the members themselves are marked ([`Caller::member`]).
+//! A user has roles, and a role has permissions for intervals of keys. While authentication is
+//! enabled, a client's operation carries its user's name and the auth revision at which it was
+//! admitted ([`Caller`]), and is checked again when it is applied. Every change of users and roles
+//! raises the auth revision, so all replicas refuse an operation that was in progress when a
+//! permission was revoked. An operation without a name is refused; operations of the members
+//! themselves are marked ([`Caller::member`]).
 //!
 //! | file | contents |
 //! |---|---|

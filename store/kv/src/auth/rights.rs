@@ -1,7 +1,8 @@
 //! A user's permissions: those of its roles, merged.
 //!
-//! Overlapping and adjacent intervals are merged. So a request's interval is allowed exactly if a single merged
-//! one contains it, even if no single permission does; and a lookup is a binary search.
+//! Overlapping and adjacent intervals are merged. So a request's interval is allowed exactly if a
+//! single merged one contains it, even if no single permission does; and a lookup is a binary
+//! search.
 
 use std::ops::Bound;
 
@@ -63,7 +64,9 @@ impl Intervals {
     /// Whether all keys from `start` to `end` are included.
     fn hold(&self, start: &[u8], end: Option<&[u8]>) -> bool {
         let behind = self.0.partition_point(|(first, _)| first <= start);
-        let Some((_, last)) = behind.checked_sub(1).map(|place| &self.0[place]) else { return false };
+        let Some((_, last)) = behind.checked_sub(1).map(|place| &self.0[place]) else {
+            return false;
+        };
         last.as_ref().is_none_or(|last| start < last) && reaches(last.as_deref(), end)
     }
 
@@ -79,7 +82,8 @@ impl Intervals {
         self.end_around(key).is_some()
     }
 
-    /// Whether all keys of a set are included; `first` finds its first key from a bound on, once for each interval.
+    /// Whether all keys of a set are included; `first` finds its first key from a bound on, once
+    /// for each interval.
     fn hold_all<'k>(&self, first: impl Fn(Bound<&[u8]>) -> Option<&'k [u8]>) -> bool {
         let mut from = Bound::Unbounded;
         while let Some(key) = first(from) {
@@ -171,8 +175,8 @@ mod tests {
         Rights::of(&user, &AuthState { roles, ..AuthState::default() })
     }
 
-    /// Several permissions together allow an interval that none allows alone, and nothing more; reading and
-    /// writing are separate.
+    /// Several permissions together allow an interval that none allows alone, and nothing more;
+    /// reading and writing are separate.
     #[test]
     fn permissions_add_up() {
         let rights = rights(&[
@@ -215,19 +219,26 @@ mod tests {
     fn merging_changes_nothing() {
         let mut random = 7u64;
         let mut next = |below: u64| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            random = random
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (random >> 33) % below
         };
         for _ in 0..500 {
-            let held: Vec<(u8, u8)> = (0..next(6)).map(|_| (next(20) as u8, next(22) as u8)).collect();
+            let held: Vec<(u8, u8)> =
+                (0..next(6)).map(|_| (next(20) as u8, next(22) as u8)).collect();
             let intervals = held.iter().filter(|(start, end)| start < end);
-            let intervals = intervals
-                .map(|(start, end)| (vec![*start].into(), (*end < 21).then(|| Bytes::from(vec![*end]))));
+            let intervals = intervals.map(|(start, end)| {
+                (vec![*start].into(), (*end < 21).then(|| Bytes::from(vec![*end])))
+            });
             let merged = Intervals::merged(intervals.collect());
             let single = |key: u8| {
-                held.iter().any(|(start, end)| *start <= key && (key < *end || (*end == 21 && start < end)))
+                held.iter().any(|(start, end)| {
+                    *start <= key && (key < *end || (*end == 21 && start < end))
+                })
             };
-            let keys: BTreeSet<Box<[u8]>> = (0..next(5)).map(|_| Box::from([next(21) as u8])).collect();
+            let keys: BTreeSet<Box<[u8]>> =
+                (0..next(5)).map(|_| Box::from([next(21) as u8])).collect();
             assert_eq!(
                 merged.hold_all(|from| keys
                     .range::<[u8], _>((from, Bound::Unbounded))

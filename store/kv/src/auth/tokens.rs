@@ -1,9 +1,9 @@
 //! Login tokens.
 //!
-//! A simple token is a random string that a member returns to a user after a check of the password. The login
-//! goes through the log, so that every member knows the token, but only as a digest: neither the log nor a
-//! snapshot contains a usable token. Tokens are not replicated state, and do not survive a restart. Each member
-//! expires them by its own clock.
+//! A simple token is a random string that a member returns to a user after a check of the password.
+//! The login goes through the log, so that every member knows the token, but only as a digest:
+//! neither the log nor a snapshot contains a usable token. Tokens are not replicated state, and do
+//! not survive a restart. Each member expires them by its own clock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -76,11 +76,14 @@ impl Tokens {
 mod tests {
     use super::*;
 
-    /// A token lives as long as it is used, independent of sweeps in between; it ends with its user.
+    /// A token lives as long as it is used, independent of sweeps in between; it ends with its
+    /// user.
     #[test]
     fn tokens_end() {
         let mut tokens = Tokens::default();
-        let known = |tokens: &Tokens, token: u8, now| tokens.user(&[token; 32], now, 300).map(str::to_owned);
+        let known = |tokens: &Tokens, token: u8, now| {
+            tokens.user(&[token; 32], now, 300).map(str::to_owned)
+        };
         for (token, name) in [(1, "a"), (2, "b"), (3, "a")] {
             tokens.add([token; 32], name);
         }
@@ -106,9 +109,13 @@ mod tests {
         for number in 0..TOKENS_MAX {
             tokens.add(token(number), "a");
         }
-        assert!(tokens.user(&token(0), 9, 300).is_some() && tokens.user(&token(7), 5, 300).is_some());
+        assert!(
+            tokens.user(&token(0), 9, 300).is_some() && tokens.user(&token(7), 5, 300).is_some()
+        );
         tokens.add(token(TOKENS_MAX), "b");
         assert_eq!(tokens.0.len(), TOKENS_MAX);
-        assert!(tokens.user(&token(0), 9, 300).is_some() && tokens.user(&token(7), 9, 300).is_none());
+        assert!(
+            tokens.user(&token(0), 9, 300).is_some() && tokens.user(&token(7), 9, 300).is_none()
+        );
     }
 }

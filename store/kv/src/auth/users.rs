@@ -1,4 +1,5 @@
-//! Users, roles and permissions in a plain form, and the user on whose behalf an operation is ordered.
+//! Users, roles and permissions in a plain form, and the user on whose behalf an operation is
+//! ordered.
 
 use std::collections::BTreeMap;
 

@@ -105,7 +105,9 @@ impl Wire for AuthOp {
                 no_password: from.flag("no password")?,
             },
             USER_DELETE => AuthOp::UserDelete { name },
-            USER_PASSWORD => AuthOp::UserPassword { name, password: from.bytes("password's hash")? },
+            USER_PASSWORD => {
+                AuthOp::UserPassword { name, password: from.bytes("password's hash")? }
+            }
             USER_GRANT => AuthOp::UserGrant { name, role: text_from(from, "role")? },
             USER_REVOKE => AuthOp::UserRevoke { name, role: text_from(from, "role")? },
             ROLE_ADD => AuthOp::RoleAdd { role: name },
@@ -151,7 +153,8 @@ impl Wire for AuthState {
         let mut state = AuthState { enabled, revision, ..AuthState::default() };
         for _ in 0..from.count("users", LIST_MAX)? {
             let name = text_from(from, "user")?;
-            let (password, no_password) = (own(from.bytes("password's hash")?), from.flag("no password")?);
+            let (password, no_password) =
+                (own(from.bytes("password's hash")?), from.flag("no password")?);
             let mut roles = Vec::new();
             for _ in 0..from.count("user's roles", LIST_MAX)? {
                 roles.push(text_from(from, "role")?);
@@ -189,7 +192,8 @@ impl AuthState {
 pub(crate) fn samples() -> Vec<AuthOp> {
     let (name, role) = ("anna".to_owned(), "r\u{e4}te".to_owned());
     let password = Bytes::from_static(b"$2b$");
-    let permission = Permission { access: Access::ReadWrite, key: "k".into(), range_end: "\0".into() };
+    let permission =
+        Permission { access: Access::ReadWrite, key: "k".into(), range_end: "\0".into() };
     vec![
         AuthOp::Enable,
         AuthOp::Disable,

@@ -1,4 +1,5 @@
-//! Whether a write fits into the quotas of its keys. Only puts need room, so a deletion is never refused.
+//! Whether a write fits into the quotas of its keys. Only puts need room, so a deletion is never
+//! refused.
 
 use smallvec::SmallVec;
 
@@ -41,7 +42,8 @@ impl Ledger {
         quotas.all(|quota| quota.has_bytes(room_for(key, value_bytes)) && quota.has_keys(1))
     }
 
-    /// Refuses a write that would exceed a quota, with the error that etcd's clients know for a full store.
+    /// Refuses a write that would exceed a quota, with the error that etcd's clients know for a
+    /// full store.
     pub(crate) fn admit(&mut self, view: &View, writes: &Writes<'_>) -> Result<(), OpError> {
         let places = self.exceeded_by(view, writes);
         self.count_refusals(&places);
@@ -50,7 +52,8 @@ impl Ledger {
 
     /// The accounts that a write does not fit.
     pub(crate) fn exceeded_by(&self, view: &View, writes: &Writes<'_>) -> Places {
-        let mut places: Places = writes.puts.iter().flat_map(|(key, _)| self.covering(key)).collect();
+        let mut places: Places =
+            writes.puts.iter().flat_map(|(key, _)| self.covering(key)).collect();
         places.sort_unstable();
         places.dedup();
         places.retain(|place| !self.accounts[*place].fits(view, writes));
@@ -67,7 +70,8 @@ impl Ledger {
 impl Account {
     fn fits(&self, view: &View, writes: &Writes<'_>) -> bool {
         let puts = || writes.puts.iter().filter(|(key, _)| key.starts_with(&self.quota.prefix));
-        if !self.quota.has_bytes(puts().map(|(key, value_bytes)| room_for(key, *value_bytes)).sum()) {
+        if !self.quota.has_bytes(puts().map(|(key, value_bytes)| room_for(key, *value_bytes)).sum())
+        {
             return false;
         }
         // Far from the limit, no key has to be looked up.
@@ -81,8 +85,9 @@ impl Account {
 
     /// The number of this prefix's keys that these deletions remove. They may overlap.
     fn deleted_keys(&self, view: &View, deletes: &[&DeleteRange]) -> usize {
-        let parts =
-            deletes.iter().filter_map(|it| self.interval.intersection(&Interval::of(&it.key, &it.range_end)));
+        let parts = deletes
+            .iter()
+            .filter_map(|it| self.interval.intersection(&Interval::of(&it.key, &it.range_end)));
         let mut spans: Vec<_> = parts.map(|part| view.span(&part.from, part.range_end())).collect();
         spans.sort_unstable();
         let mut counted_to = view.index.first();

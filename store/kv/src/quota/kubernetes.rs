@@ -1,28 +1,35 @@
 //! The quotas that can stop a Kubernetes cluster once they are full.
 //!
-//! A quota refuses only puts, so that a client can always free space. But Kubernetes needs puts to delete some objects,
-//! to keep its nodes alive, and to compact. The keys here are those of an API server with the default `--etcd-prefix`.
+//! A quota refuses only puts, so that a client can always free space. But Kubernetes needs puts to
+//! delete some objects, to keep its nodes alive, and to compact. The keys here are those of an API
+//! server with the default `--etcd-prefix`.
 
 use super::QuotaLimits;
 
 /// Keys that Kubernetes must be able to write.
 struct VitalKeys {
     prefix: &'static str,
-    /// Whether Kubernetes must also create keys here. A limit on the number of keys never refuses an update.
+    /// Whether Kubernetes must also create keys here. A limit on the number of keys never refuses
+    /// an update.
     needs_new_keys: bool,
     /// What happens while the writes are refused.
     consequence: &'static str,
 }
 
 const VITAL_KEYS: [VitalKeys; 6] = [
-    // The API server updates this key in a transaction before each compaction. It is outside `--etcd-prefix`.
+    // The API server updates this key in a transaction before each compaction. It is outside
+    // `--etcd-prefix`.
     VitalKeys {
         prefix: "compact_rev_key",
         needs_new_keys: true,
         consequence: "compaction stops, so no space is freed",
     },
     // Deleting a pod or a namespace starts with an update that sets its deletion timestamp.
-    VitalKeys { prefix: "/registry/pods/", needs_new_keys: false, consequence: "pods cannot be deleted" },
+    VitalKeys {
+        prefix: "/registry/pods/",
+        needs_new_keys: false,
+        consequence: "pods cannot be deleted",
+    },
     VitalKeys {
         prefix: "/registry/namespaces/",
         needs_new_keys: false,
@@ -54,7 +61,8 @@ impl VitalKeys {
     }
 }
 
-/// A warning for the operator who sets a quota, if the quota covers keys that Kubernetes must be able to write.
+/// A warning for the operator who sets a quota, if the quota covers keys that Kubernetes must be
+/// able to write.
 #[must_use]
 pub fn warning(prefix: &[u8], limits: QuotaLimits) -> Option<String> {
     let mut consequences = Vec::new();
@@ -80,10 +88,13 @@ mod tests {
     const BYTES: QuotaLimits = QuotaLimits { bytes: 1, keys: 0 };
     const KEYS: QuotaLimits = QuotaLimits { bytes: 0, keys: 1 };
 
-    /// A quota is unsafe if it contains vital keys or lies among them; its warning names only what it can break.
+    /// A quota is unsafe if it contains vital keys or lies among them; its warning names only what
+    /// it can break.
     #[test]
     fn quotas_on_vital_keys_get_a_warning() {
-        let names = |prefix: &str, limits, words| warning(prefix.as_bytes(), limits).unwrap().contains(words);
+        let names = |prefix: &str, limits, words| {
+            warning(prefix.as_bytes(), limits).unwrap().contains(words)
+        };
         for prefix in ["", "/", "/reg", "/registry/", "/registry/pods", "/registry/pods/team/"] {
             assert!(names(prefix, BYTES, "pods cannot be deleted"), "{prefix}");
         }

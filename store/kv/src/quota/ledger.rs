@@ -14,11 +14,13 @@ use crate::weight::Weight;
 
 /// All quotas.
 ///
-/// Invariant: the accounts ascend by prefix, and each has the usage that [`Account::count`] would find.
+/// Invariant: the accounts ascend by prefix, and each has the usage that [`Account::count`] would
+/// find.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
     pub(super) accounts: Vec<Account>,
-    /// Whether a quota was ever set or removed: the log may then have a command that older releases do not know.
+    /// Whether a quota was ever set or removed: the log may then have a command that older releases
+    /// do not know.
     is_used: bool,
 }
 
@@ -41,9 +43,12 @@ impl Account {
         let live = view.weigh(prefix, interval.range_end());
         let prefix = Bytes::copy_from_slice(prefix);
         let superseded = view.superseded(view.span(&prefix, interval.range_end()));
-        let quota = Quota { prefix, limits, bytes: live.bytes, keys: live.keys as u64, refusals: 0 };
+        let quota =
+            Quota { prefix, limits, bytes: live.bytes, keys: live.keys as u64, refusals: 0 };
         let mut account = Account { quota, interval, parent: None, history: VecDeque::new() };
-        for (revision, version) in superseded.into_iter().filter(|(revision, _)| *revision > view.compacted) {
+        for (revision, version) in
+            superseded.into_iter().filter(|(revision, _)| *revision > view.compacted)
+        {
             account.quota.bytes += version.size;
             *account.freed_at(revision) += version.size;
         }
@@ -91,7 +96,8 @@ impl Ledger {
     pub(crate) fn of(table: Option<QuotaTable>, view: &View) -> Ledger {
         let Some(QuotaTable(table)) = table else { return Ledger::default() };
         let view = view.completed();
-        let accounts = table.iter().map(|(prefix, limits)| Account::count(&view, prefix, *limits)).collect();
+        let accounts =
+            table.iter().map(|(prefix, limits)| Account::count(&view, prefix, *limits)).collect();
         let mut ledger = Ledger { accounts, is_used: true };
         ledger.link();
         ledger
@@ -99,8 +105,9 @@ impl Ledger {
 
     /// The stored part; `None` if quotas were never used.
     pub(crate) fn table(&self) -> Option<QuotaTable> {
-        self.is_used
-            .then(|| QuotaTable(self.quotas().map(|quota| (quota.prefix.clone(), quota.limits)).collect()))
+        self.is_used.then(|| {
+            QuotaTable(self.quotas().map(|quota| (quota.prefix.clone(), quota.limits)).collect())
+        })
     }
 
     pub(crate) fn is_used(&self) -> bool {
@@ -112,14 +119,21 @@ impl Ledger {
     }
 
     /// Sets, changes or removes a quota.
-    pub(crate) fn set(&mut self, view: &View, prefix: &[u8], limits: QuotaLimits) -> Result<(), OpError> {
+    pub(crate) fn set(
+        &mut self,
+        view: &View,
+        prefix: &[u8],
+        limits: QuotaLimits,
+    ) -> Result<(), OpError> {
         match self.accounts.binary_search_by(|account| account.quota.prefix[..].cmp(prefix)) {
             Ok(place) if limits == QuotaLimits::NONE => drop(self.accounts.remove(place)),
             Ok(place) => self.accounts[place].quota.limits = limits,
             Err(_) if limits == QuotaLimits::NONE => {}
             Err(_) if self.accounts.len() >= QUOTAS_MAX => return Err(OpError::TooManyQuotas),
             Err(_) if prefix.len() > QUOTA_PREFIX_BYTES_MAX => return Err(OpError::Malformed),
-            Err(place) => self.accounts.insert(place, Account::count(&view.completed(), prefix, limits)),
+            Err(place) => {
+                self.accounts.insert(place, Account::count(&view.completed(), prefix, limits))
+            }
         }
         self.is_used = true;
         self.link();
@@ -128,7 +142,8 @@ impl Ledger {
 
     fn link(&mut self) {
         for place in 0..self.accounts.len() {
-            self.accounts[place].parent = self.innermost_before(place, &self.accounts[place].quota.prefix);
+            self.accounts[place].parent =
+                self.innermost_before(place, &self.accounts[place].quota.prefix);
         }
     }
 
@@ -157,8 +172,16 @@ impl Ledger {
         }
     }
 
-    /// Counts a deferred deletion, before the view has it: of the keys in an interval with `lease`, or of all for 0.
-    pub(crate) fn defer(&mut self, view: &View, main: i64, keys: &Interval, lease: i64, whole: Weight) {
+    /// Counts a deferred deletion, before the view has it: of the keys in an interval with `lease`,
+    /// or of all for 0.
+    pub(crate) fn defer(
+        &mut self,
+        view: &View,
+        main: i64,
+        keys: &Interval,
+        lease: i64,
+        whole: Weight,
+    ) {
         for account in &mut self.accounts {
             let Some(part) = account.interval.intersection(keys) else { continue };
             let deleted = if part == *keys {
@@ -166,8 +189,12 @@ impl Ledger {
             } else if lease == 0 {
                 view.weigh(&part.from, part.range_end())
             } else {
-                let records = view.live_span(&part.from, part.range_end()).map(|at| view.arena.record(at));
-                records.filter(|record| record.lease() == lease).map(|record| Weight::of(&record)).sum()
+                let records =
+                    view.live_span(&part.from, part.range_end()).map(|at| view.arena.record(at));
+                records
+                    .filter(|record| record.lease() == lease)
+                    .map(|record| Weight::of(&record))
+                    .sum()
             };
             account.delete(main, deleted);
         }

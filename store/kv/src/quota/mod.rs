@@ -1,11 +1,12 @@
 //! Quotas by key prefix, in bytes and in keys.
 //!
-//! The bytes of a prefix are those that the store's own quota counts: all versions and tombstones that are not
-//! compacted. So rewriting one key fills its prefix and not the store, and a deletion frees bytes at the next compaction.
+//! The bytes of a prefix are those that the store's own quota counts: all versions and tombstones
+//! that are not compacted. So rewriting one key fills its prefix and not the store, and a deletion
+//! frees bytes at the next compaction.
 //!
-//! Only the limits are stored. The usage follows from the versions: it is counted when a quota is set or a snapshot is
-//! read, and every write updates it (`ledger`). `check` decides whether a write fits.
-//! [`kubernetes`] warns of quotas that can stop a Kubernetes cluster.
+//! Only the limits are stored. The usage follows from the versions: it is counted when a quota is
+//! set or a snapshot is read, and every write updates it (`ledger`). `check` decides whether a
+//! write fits. [`kubernetes`] warns of quotas that can stop a Kubernetes cluster.
 
 pub(crate) mod check;
 pub mod kubernetes;
@@ -23,7 +24,8 @@ pub const QUOTAS_MAX: usize = 1024;
 /// Bytes of a prefix with a quota; a longer one is refused.
 pub const QUOTA_PREFIX_BYTES_MAX: usize = 512;
 
-/// The room that a put needs beyond its key and value: more than any version's numbers and overhead.
+/// The room that a put needs beyond its key and value: more than any version's numbers and
+/// overhead.
 pub const PUT_OVERHEAD_BYTES: u64 = 100;
 
 /// The limits of a prefix; 0 means no limit.

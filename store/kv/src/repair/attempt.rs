@@ -1,4 +1,5 @@
-//! One pass over the damaged runs of a frozen state, a group at a time. Most of its steps wait for the disk.
+//! One pass over the damaged runs of a frozen state, a group at a time. Most of its steps wait for
+//! the disk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -39,18 +40,23 @@ pub struct RepairReport {
 }
 
 impl RepairReport {
-    /// Leaves out the named values that a compaction has removed, perhaps during the attempt: nobody can miss them.
+    /// Leaves out the named values that a compaction has removed, perhaps during the attempt:
+    /// nobody can miss them.
     pub(super) fn forget_compacted(&mut self, View { arena, index, compacted, .. }: &View) {
         let is_compacted = |(key, revision): &mut (Bytes, i64)| {
             let versions = index.get(arena, key).into_iter().flat_map(|slot| slot.versions());
-            let kept = versions.map(|at| arena.record(at).main()).filter(|main| main <= compacted).max();
-            *revision <= *compacted && kept != Some(*revision) && !Mutant::RepairMissesCompacted.is_on()
+            let kept =
+                versions.map(|at| arena.record(at).main()).filter(|main| main <= compacted).max();
+            *revision <= *compacted
+                && kept != Some(*revision)
+                && !Mutant::RepairMissesCompacted.is_on()
         };
         self.missing -= self.named.extract_if(.., is_compacted).count();
     }
 }
 
-/// Invariant: each version of `group` is either in `missing` or in `found`, with a value that matches its checksum.
+/// Invariant: each version of `group` is either in `missing` or in `found`, with a value that
+/// matches its checksum.
 #[derive(Debug)]
 pub(super) struct Attempt {
     view: Arc<View>,
@@ -100,8 +106,9 @@ impl Attempt {
             for at in &versions {
                 let record = arena.record(*at);
                 let place = arena.values.find(record.rev());
-                let cached =
-                    || Copier::default().value(&record, &place).inspect(|_| self.has_used_cache = true);
+                let cached = || {
+                    Copier::default().value(&record, &place).inspect(|_| self.has_used_cache = true)
+                };
                 match from_disk.value(&record, &place).or_else(cached) {
                     Some(value) => _ = self.found.insert(record.rev(), value),
                     None => _ = self.missing.insert(name(record.rev()), *at),
@@ -147,9 +154,13 @@ impl Attempt {
         let stubs = || self.missing.values().map(|at| arena.record(*at));
         let (mut search, mut copier) = (Search::new(stubs()), Copier::waiting(Reader::salvaging()));
         // A put with `ignore_value` has its value from another version, and not from the log.
-        for (key, length) in stubs().map(|stub| (stub.key(), stub.value_len())).collect::<BTreeSet<_>>() {
+        for (key, length) in
+            stubs().map(|stub| (stub.key(), stub.value_len())).collect::<BTreeSet<_>>()
+        {
             let versions = index.get(arena, key).into_iter().flat_map(|slot| slot.versions());
-            for other in versions.map(|at| arena.record(at)).filter(|other| other.value_len() == length) {
+            for other in
+                versions.map(|at| arena.record(at)).filter(|other| other.value_len() == length)
+            {
                 if other.inline().is_some() {
                     search.offer(key, other.stored().value);
                 } else if let Some(value) = copier.value(&other, &arena.values.find(other.rev())) {

@@ -1,7 +1,7 @@
 //! The messages with which members copy values from one another.
 //!
-//! A revision names the same value on every member, and the version's checksum is in memory. So any peer can supply a
-//! value that cannot be read, and a wrong one is refused.
+//! A revision names the same value on every member, and the version's checksum is in memory. So any
+//! peer can supply a value that cannot be read, and a wrong one is refused.
 
 use bytes::Bytes;
 use synod_core::wire_enum;
@@ -9,7 +9,8 @@ use synod_core::wire_enum;
 use crate::arena::Rev;
 use crate::view::View;
 
-/// Bytes of values in one response to a member that repairs its files; a larger value travels alone.
+/// Bytes of values in one response to a member that repairs its files; a larger value travels
+/// alone.
 const SUPPLIED_BYTES_MAX: usize = 2 << 20;
 
 /// A revision on the wire.
@@ -34,7 +35,8 @@ impl View {
     /// The response to a peer's [`ValueMessage::Fetch`]. Waits for the disk.
     #[must_use]
     pub fn supply(&self, wanted: &[Name]) -> ValueMessage {
-        let from = wanted.first().and_then(|(main, _)| i64::try_from(*main).ok()).unwrap_or(i64::MAX);
+        let from =
+            wanted.first().and_then(|(main, _)| i64::try_from(*main).ok()).unwrap_or(i64::MAX);
         let (mut copies, mut bytes) = (Vec::new(), 0);
         for (_, record) in self.arena.history(from) {
             let name = name(record.rev());

@@ -1,8 +1,9 @@
 //! Repairs damaged files of long values while the store is in use.
 //!
-//! [`ValueRepair`] makes the decisions; the server and the simulator give it time and messages, and run its jobs. It looks
-//! for each value in the damaged file, the cache, the peers, the other files of values, the key's other versions, the log
-//! and the snapshots. Until what it found is durable, [the store keeps](synod_core::Tuning::log_need) all those files.
+//! [`ValueRepair`] makes the decisions; the server and the simulator give it time and messages, and
+//! run its jobs. It looks for each value in the damaged file, the cache, the peers, the other files
+//! of values, the key's other versions, the log and the snapshots. Until what it found is durable,
+//! [the store keeps](synod_core::Tuning::log_need) all those files.
 
 mod attempt;
 mod message;
@@ -81,7 +82,9 @@ impl Job {
                 attempt.finish_group();
                 WorkResult::Write(attempt)
             }
-            Work::Supply(to, view, wanted) => WorkResult::Supply(to, view.supply(&wanted).to_bytes()),
+            Work::Supply(to, view, wanted) => {
+                WorkResult::Supply(to, view.supply(&wanted).to_bytes())
+            }
         })
     }
 }
@@ -141,10 +144,12 @@ impl ValueRepair {
         self.attempts > 0
     }
 
-    /// Looks for files that are marked as damaged, and gives up on a silent peer. `peers` are the members whose revisions
-    /// mean the same as this one's.
+    /// Looks for files that are marked as damaged, and gives up on a silent peer. `peers` are the
+    /// members whose revisions mean the same as this one's.
     pub fn tick(&mut self, now: Time, store: &Store, peers: &[NodeId]) {
-        if let Some(Question { mut attempt, peer, .. }) = self.question.take_if(|it| it.expires <= now) {
+        if let Some(Question { mut attempt, peer, .. }) =
+            self.question.take_if(|it| it.expires <= now)
+        {
             attempt.report.silent.push(self.peers.remove(peer));
             return self.ask(now, attempt, peer, START);
         }
@@ -221,7 +226,8 @@ impl ValueRepair {
         if !attempt.is_over() {
             return self.run(Work::Read(attempt));
         }
-        // Other copies can be found again after a restart, so their snapshot waits until nothing is missing.
+        // Other copies can be found again after a restart, so their snapshot waits until nothing is
+        // missing.
         if attempt.has_used_cache && attempt.report.missing > 0 {
             self.effects.push_back(Effect::RewriteFiles);
         }

@@ -1,9 +1,10 @@
 //! The encoding of the whole replicated state.
 //!
-//! The encoding is canonical: two replicas at the same position write the same bytes, even if one still has
-//! compacted versions in memory. The records come first, in the order of the history, as they are in memory, so
-//! that writing and reading them is copying. Then come the keys in order, each with the numbers of its records,
-//! so that the index is built without a search. A CRC-32C ends it.
+//! The encoding is canonical: two replicas at the same position write the same bytes, even if one
+//! still has compacted versions in memory. The records come first, in the order of the history, as
+//! they are in memory, so that writing and reading them is copying. Then come the keys in order,
+//! each with the numbers of its records, so that the index is built without a search. A CRC-32C
+//! ends it.
 //!
 //! ```text
 //! magic 4 · format 1 · applied · revision · compacted + 1 · quota
@@ -15,13 +16,14 @@
 //! whose history · vector: count, (origin, deliveries, commands) · floor
 //! keys' marks: count, (key, mark) · ranges' marks: count, (key, end, mark) · members' marks: count, (node, mark)
 //! ```
-//! A store that has applied exactly-once requests has format 3, with their table and its length after the
-//! quota. A store that has ever had users has format 4: the same, with an empty table if there were no such
-//! requests, and then users and roles, with their length. A mark is a clock and an origin. Numbers are varints;
-//! the attributes carry their length. The input is not trusted: lengths and counts are bounded by the bytes
-//! that are there, and every invariant of the store is checked. Format 5 is in [`linked`](crate::linked).
-//! Format 6 is format 4, with the [lineage](synod_core::Lineage) and its length after the users.
-//! Format 7 is format 6, whose lineage may be empty, and then the [quotas](crate::quota) with their length.
+//! A store that has applied exactly-once requests has format 3, with their table and its length
+//! after the quota. A store that has ever had users has format 4: the same, with an empty table if
+//! there were no such requests, and then users and roles, with their length. A mark is a clock and
+//! an origin. Numbers are varints; the attributes carry their length. The input is not trusted:
+//! lengths and counts are bounded by the bytes that are there, and every invariant of the store is
+//! checked. Format 5 is in [`linked`](crate::linked). Format 6 is format 4, with the
+//! [lineage](synod_core::Lineage) and its length after the users. Format 7 is format 6, whose
+//! lineage may be empty, and then the [quotas](crate::quota) with their length.
 
 mod marks;
 mod read;

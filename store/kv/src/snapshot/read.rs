@@ -11,8 +11,8 @@ use synod_values::{Files, Reception, Table};
 
 use super::stream::Source;
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED, FORMAT_QUOTAS,
-    FORMAT_WISHES, MAGIC, REVISION_MAX, State, bad,
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED,
+    FORMAT_QUOTAS, FORMAT_WISHES, MAGIC, REVISION_MAX, State, bad,
 };
 use crate::arena::{Accounts, Arena, At, Record, Rev};
 use crate::auth::AuthState;
@@ -33,7 +33,8 @@ use crate::view::View;
 const KEYS_AHEAD: usize = 64;
 
 impl State {
-    /// Reads a whole snapshot. Long values go to `files`, where those of a linked snapshot are already.
+    /// Reads a whole snapshot. Long values go to `files`, where those of a linked snapshot are
+    /// already.
     ///
     /// # Errors
     /// If it cannot be read, or was not written by a store: every field is checked.
@@ -51,7 +52,8 @@ impl State {
             return Err(bad("too short"));
         }
         let mut from = Source::new(snapshot);
-        let (mut format, mut arena, mut sealed) = (from.format()?, Arena::new(files.cloned()), None);
+        let (mut format, mut arena, mut sealed) =
+            (from.format()?, Arena::new(files.cloned()), None);
         if format == FORMAT_LINKED {
             let files = files
                 .filter(|_| reception.is_none())
@@ -90,8 +92,9 @@ impl State {
         if u32::from_le_bytes(crc) != from.crc {
             return Err(bad("the checksum differs"));
         }
-        let can_be_linked =
-            sealed.is_none() && view.arena.values.has_runs() && files.is_some_and(|it| it.are_linked());
+        let can_be_linked = sealed.is_none()
+            && view.arena.values.has_runs()
+            && files.is_some_and(|it| it.are_linked());
         let (mvcc, origin) = (Mvcc::of(view, sum, quotas), (snapshot.bytes, from.crc));
         Ok(State {
             mvcc,
@@ -150,7 +153,8 @@ impl Head {
             return Err(bad("impossible revisions"));
         }
         let quota = from.number("quota")?;
-        let convergent = if format == FORMAT_CONVERGENT { Some(Convergent::read(from)?) } else { None };
+        let convergent =
+            if format == FORMAT_CONVERGENT { Some(Convergent::read(from)?) } else { None };
         let mut clients = Clients::default();
         if [FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
             clients = Clients::decode_all(from.part("clients")?).map_err(|_| bad("clients"))?;
@@ -164,8 +168,8 @@ impl Head {
         }
         let mut lineage = None;
         if [FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
-            let part =
-                Some(from.part("lineage")?).filter(|part| format == FORMAT_LINEAGE || !part.is_empty());
+            let part = Some(from.part("lineage")?)
+                .filter(|part| format == FORMAT_LINEAGE || !part.is_empty());
             lineage = part.map(Wire::decode_all).transpose().map_err(|_| bad("lineage"))?;
         }
         let mut quotas = None;
@@ -177,7 +181,8 @@ impl Head {
             let mut bytes = BytesMut::new();
             put_varint(&mut bytes, from.number("alarm")?);
             bytes.extend_from_slice(from.take(1)?);
-            alarms.insert(decode_alarm(&mut Reader::new(bytes.freeze())).map_err(|_| bad("alarm"))?);
+            alarms
+                .insert(decode_alarm(&mut Reader::new(bytes.freeze())).map_err(|_| bad("alarm"))?);
         }
         let mut members = BTreeMap::new();
         for _ in 0..from.count("members")? {
@@ -224,7 +229,8 @@ const LEASED: u8 = 1;
 /// A key refers to it.
 const TAKEN: u8 = 2;
 
-/// Reads the records into the arena, and sums up their sizes and digests. The files have the values up to `sealed`.
+/// Reads the records into the arena, and sums up their sizes and digests. The files have the values
+/// up to `sealed`.
 fn read_records(
     from: &mut Source<'_>,
     view: &mut View,
@@ -265,8 +271,8 @@ fn read_records(
 
 /// Reads the keys into the index, and attaches them to their leases.
 ///
-/// The records of neighbouring keys are scattered in memory. So the numbers of some keys are read ahead and
-/// their records prefetched together, which makes the cache misses overlap.
+/// The records of neighbouring keys are scattered in memory. So the numbers of some keys are read
+/// ahead and their records prefetched together, which makes the cache misses overlap.
 fn read_keys(
     from: &mut Source<'_>,
     view: &mut View,
@@ -291,7 +297,8 @@ fn read_keys(
             left -= versions;
             counts.push(versions);
             for _ in 0..versions {
-                let number = usize::try_from(from.number("number of a record")?).unwrap_or(usize::MAX);
+                let number =
+                    usize::try_from(from.number("number of a record")?).unwrap_or(usize::MAX);
                 let it = found.get_mut(number).filter(|it| it.state & TAKEN == 0);
                 it.ok_or_else(|| bad("a missing or duplicate record"))?.state |= TAKEN;
                 numbers.push(number);
@@ -319,7 +326,8 @@ fn read_keys(
     if left > 0 { Err(bad("records without a key")) } else { Ok(()) }
 }
 
-/// The slot of a key with these versions, oldest first; its newest record, and whether that has a lease.
+/// The slot of a key with these versions, oldest first; its newest record, and whether that has a
+/// lease.
 fn read_slot<'a, 'b>(
     arena: &'a Arena,
     compacted: i64,

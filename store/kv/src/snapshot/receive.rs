@@ -1,4 +1,5 @@
-//! Turns a peer's snapshot into a [linked](crate::linked) one, so that the disk holds each value once, compressed.
+//! Turns a peer's snapshot into a [linked](crate::linked) one, so that the disk holds each value
+//! once, compressed.
 
 use std::io;
 use std::sync::Arc;
@@ -33,7 +34,11 @@ impl State {
             quotas: self.mvcc.quotas.table(),
             lineage: self.lineage.clone(),
             view: self.mvcc.view.clone(),
-            leases: self.leases.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect(),
+            leases: self
+                .leases
+                .iter()
+                .map(|(id, lease)| (id, lease.ttl, lease.remaining))
+                .collect(),
             alarms: self.alarms.clone(),
             members: self.members.clone(),
             quota: self.quota,

@@ -1,5 +1,5 @@
-//! Finds the head and the records in a snapshot that may be damaged anywhere. A record carries its own checksum, so
-//! reading continues with the next intact one.
+//! Finds the head and the records in a snapshot that may be damaged anywhere. A record carries its
+//! own checksum, so reading continues with the next intact one.
 
 use std::ops::RangeInclusive;
 
@@ -9,7 +9,8 @@ use synod_core::{Index, SnapshotRef};
 use super::read::Head;
 use super::stream::Source;
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS, FORMAT_WISHES, MAGIC, REVISION_MAX,
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS, FORMAT_WISHES, MAGIC,
+    REVISION_MAX,
 };
 use crate::arena::{Record, Rev};
 
@@ -37,7 +38,8 @@ fn records(bytes: &[u8]) -> impl Iterator<Item = (usize, Record<'_>, &[u8])> {
     })
 }
 
-/// The head, the number of records, and their offset. A linked snapshot's table, which comes first, is not needed.
+/// The head, the number of records, and their offset. A linked snapshot's table, which comes first,
+/// is not needed.
 fn head(bytes: &Bytes) -> Option<(Head, usize, usize)> {
     let is_start = |it: &[u8]| {
         matches!(
@@ -57,13 +59,17 @@ fn head(bytes: &Bytes) -> Option<(Head, usize, usize)> {
 
 impl<'a> Remains<'a> {
     pub(crate) fn of(bytes: &'a Bytes) -> Remains<'a> {
-        let (head, count, start) = head(bytes).map_or((None, None, 0), |it| (Some(it.0), Some(it.1), it.2));
+        let (head, count, start) =
+            head(bytes).map_or((None, None, 0), |it| (Some(it.0), Some(it.1), it.2));
         let mut remains = Remains { head, records: Vec::new(), gaps: Vec::new() };
-        let (mut found, mut last, mut end) = (records(&bytes[start..]).peekable(), Rev::default(), 0);
+        let (mut found, mut last, mut end) =
+            (records(&bytes[start..]).peekable(), Rev::default(), 0);
         while let Some((at, record, raw)) = found.next() {
             let rev = record.rev();
-            // The revision of a stub or a tombstone is not checked yet. One that is too high must not hide the rest.
-            let is_outlier = found.peek().is_some_and(|(_, next, _)| last < next.rev() && next.rev() <= rev);
+            // The revision of a stub or a tombstone is not checked yet. One that is too high must
+            // not hide the rest.
+            let is_outlier =
+                found.peek().is_some_and(|(_, next, _)| last < next.rev() && next.rev() <= rev);
             if rev <= last || rev.main > REVISION_MAX || is_outlier {
                 continue;
             }

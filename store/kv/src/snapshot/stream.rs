@@ -113,7 +113,8 @@ impl<'a> Source<'a> {
             self.next = 0;
             // Allocates only as bytes are really read, independent of the claimed length.
             let old = self.buffer.len();
-            let more = READ_BYTES.max(old).min(usize::try_from(self.unfetched()).unwrap_or(usize::MAX));
+            let more =
+                READ_BYTES.max(old).min(usize::try_from(self.unfetched()).unwrap_or(usize::MAX));
             self.buffer.resize(old + more, 0);
             self.snapshot.source.read_at(self.fetched, &mut self.buffer[old..])?;
             self.crc = crc32c::crc32c_append(self.crc, &self.buffer[old..]);
@@ -173,6 +174,10 @@ impl<'a> Source<'a> {
     /// A count of elements that take at least one byte each.
     pub(super) fn count(&mut self, what: &'static str) -> io::Result<usize> {
         let count = self.number(what)?;
-        if count > self.remaining() { Err(bad(what)) } else { usize::try_from(count).map_err(|_| bad(what)) }
+        if count > self.remaining() {
+            Err(bad(what))
+        } else {
+            usize::try_from(count).map_err(|_| bad(what))
+        }
     }
 }

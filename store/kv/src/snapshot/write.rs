@@ -8,8 +8,8 @@ use synod_values::Table;
 
 use super::stream::{WRITE_BYTES, Writer};
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED, FORMAT_QUOTAS,
-    FORMAT_WISHES, FrozenStore, MAGIC,
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED,
+    FORMAT_QUOTAS, FORMAT_WISHES, FrozenStore, MAGIC,
 };
 use crate::arena::Rev;
 use crate::copier::Copier;
@@ -29,7 +29,8 @@ impl Frozen for FrozenStore {
 }
 
 impl FrozenStore {
-    /// Writes the state: with a table, without the values up to that revision. Returns length and checksum.
+    /// Writes the state: with a table, without the values up to that revision. Returns length and
+    /// checksum.
     pub(super) fn write(
         &self,
         linked: Option<(Table, Rev)>,
@@ -85,7 +86,8 @@ impl FrozenStore {
                 to.number(*number as u64)?;
             }
         }
-        let (records, left_out) = self.write_versions(&mut to, linked.as_ref().map(|(_, sealed)| *sealed))?;
+        let (records, left_out) =
+            self.write_versions(&mut to, linked.as_ref().map(|(_, sealed)| *sealed))?;
         if linked.is_some() {
             let whole = to.offset() - start + left_out + CHECKSUM_BYTES as u64;
             to.bytes([records.start, records.end, whole].map(u64::to_le_bytes).as_flattened())?;
@@ -93,19 +95,26 @@ impl FrozenStore {
         to.finish()
     }
 
-    /// Writes records and keys, with stubs up to `sealed`. Returns where the records are, and the bytes that stubs saved.
-    fn write_versions(&self, to: &mut Writer<'_>, sealed: Option<Rev>) -> io::Result<(Range<u64>, u64)> {
+    /// Writes records and keys, with stubs up to `sealed`. Returns where the records are, and the
+    /// bytes that stubs saved.
+    fn write_versions(
+        &self,
+        to: &mut Writer<'_>,
+        sealed: Option<Rev>,
+    ) -> io::Result<(Range<u64>, u64)> {
         let view = self.view.completed();
         let View { arena, index, compacted, .. } = &*view;
         let holds = Mutant::SnapshotHoldsCompacted.is_on();
         // Each key that has versions left, with the number of its compacted ones.
         let keys = || {
             let slots = index.slots(index.first(), index.end());
-            let slots = slots.map(|(_, slot)| (slot, if holds { 0 } else { slot.doomed(arena, *compacted) }));
+            let slots = slots
+                .map(|(_, slot)| (slot, if holds { 0 } else { slot.doomed(arena, *compacted) }));
             slots.filter(|(slot, doomed)| *doomed < slot.len())
         };
         let mut count = 0;
-        let versions = keys().inspect(|_| count += 1).flat_map(|(slot, doomed)| slot.versions().skip(doomed));
+        let versions =
+            keys().inspect(|_| count += 1).flat_map(|(slot, doomed)| slot.versions().skip(doomed));
         let kept = Kept::of(arena, versions);
         to.number(kept.count() as u64)?;
         let (start, mut left_out) = (to.offset(), 0);
@@ -117,7 +126,9 @@ impl FrozenStore {
                 left_out += (record.whole_len() - raw.len()) as u64;
                 to.bytes(raw)?;
             } else {
-                arena.put_whole_record(&record, &mut copier, &mut to.buffer).map_err(io::Error::other)?;
+                arena
+                    .put_whole_record(&record, &mut copier, &mut to.buffer)
+                    .map_err(io::Error::other)?;
                 to.flush_if(WRITE_BYTES)?;
             }
         }

@@ -40,8 +40,9 @@ impl Store {
         self.directory.switch.clone()
     }
 
-    /// Replaces all users and roles, and drops all logins if anything differs. Only for a new store, or together with
-    /// the rest of the state: in a running cluster the other replicas would differ.
+    /// Replaces all users and roles, and drops all logins if anything differs. Only for a new
+    /// store, or together with the rest of the state: in a running cluster the other replicas would
+    /// differ.
     pub fn set_auth(&mut self, state: AuthState) {
         if self.directory.replace(state) {
             self.revoke_watchers();

@@ -1,7 +1,8 @@
 //! Paces the cleanup after a compaction while clients write.
 //!
-//! All members clean up at the same time, on their event loops. At full speed that takes the CPU from the clients for
-//! seconds, so each step is followed by a pause. It needs no timer: the next write or heartbeat ends it.
+//! All members clean up at the same time, on their event loops. At full speed that takes the CPU
+//! from the clients for seconds, so each step is followed by a pause. It needs no timer: the next
+//! write or heartbeat ends it.
 
 use std::time::Duration;
 
@@ -46,7 +47,9 @@ mod tests {
     fn steps(revision_at: impl Fn(i64) -> i64) -> usize {
         let mut pace = CleanupPace::default();
         (0..1000)
-            .filter(|millis| pace.allows_step(Time(*millis as u64 * 1_000_000), revision_at(*millis)))
+            .filter(|millis| {
+                pace.allows_step(Time(*millis as u64 * 1_000_000), revision_at(*millis))
+            })
             .count()
     }
 

@@ -1,27 +1,30 @@
-//! A convergent store for causal broadcast: replicas apply writes in different orders and end up with the same
-//! keys.
+//! A convergent store for causal broadcast: replicas apply writes in different orders and end up
+//! with the same keys.
 //!
-//! Two replicas may apply two concurrent puts of a key in either order. So each write carries a mark, its
-//! hybrid logical clock and its origin, and a key keeps the write with the greatest mark: last writer wins. A
-//! write that loses counts as a revision and changes nothing. This makes causal consistency *convergent* (CCv;
-//! Bouajjani et al., POPL'17): without it, replicas that saw concurrent writes in different orders would differ
-//! for ever.
+//! Two replicas may apply two concurrent puts of a key in either order. So each write carries a
+//! mark, its hybrid logical clock and its origin, and a key keeps the write with the greatest mark:
+//! last writer wins. A write that loses counts as a revision and changes nothing. This makes causal
+//! consistency *convergent* (CCv; Bouajjani et al., POPL'17): without it, replicas that saw
+//! concurrent writes in different orders would differ for ever.
 //!
-//! Deletions are writes, too. A deleted key keeps its mark, and a deleted range leaves a mark on the whole
-//! range. Otherwise an older put that arrives later would restore what was deleted.
+//! Deletions are writes, too. A deleted key keeps its mark, and a deleted range leaves a mark on
+//! the whole range. Otherwise an older put that arrives later would restore what was deleted.
 //!
-//! **The floor bounds memory.** With each delivery the protocol gives a clock that every future delivery
-//! exceeds ([`Stamp::floor`]). A mark at or below it can no longer win or lose, so it is dropped, for live and
-//! deleted keys alike. So only recent writes have marks, and all marks are gone once every member has delivered
-//! everything. The marks that a disconnected member holds up count against the quota.
+//! **The floor bounds memory.** With each delivery the protocol gives a clock that every future
+//! delivery exceeds ([`Stamp::floor`]). A mark at or below it can no longer win or lose, so it is
+//! dropped, for live and deleted keys alike. So only recent writes have marks, and all marks are
+//! gone once every member has delivered everything. The marks that a disconnected member holds up
+//! count against the quota.
 //!
-//! **Revisions are local to a replica.** Each delivered command counts one, whether it wins or loses. So a
-//! revision never decreases at a replica, and replicas that delivered the same commands have the same revision;
-//! before that, the same number at two replicas means different states. A snapshot of another replica brings
-//! that replica's history: the local one ends, and watchers are told that it was compacted.
+//! **Revisions are local to a replica.** Each delivered command counts one, whether it wins or
+//! loses. So a revision never decreases at a replica, and replicas that delivered the same commands
+//! have the same revision; before that, the same number at two replicas means different states. A
+//! snapshot of another replica brings that replica's history: the local one ends, and watchers are
+//! told that it was compacted.
 //!
-//! [`Op::needs_one_order`] refuses operations that need a total order. It looks at the request alone: a replica
-//! must not refuse what another carries out, so the decision cannot depend on state.
+//! [`Op::needs_one_order`] refuses operations that need a total order. It looks at the request
+//! alone: a replica must not refuse what another carries out, so the decision cannot depend on
+//! state.
 
 use bytes::Bytes;
 use synod_core::{Audience, Command, Index, NodeId, Stamp, Vector, Wire};
@@ -40,22 +43,20 @@ use crate::txn::Writer;
 
 /// The reasons for refusals, for people.
 mod sentences {
-    pub(super) const COMPARES: &str =
-        "causal broadcast has no total order of writes: a transaction cannot compare before it writes";
+    pub(super) const COMPARES: &str = "causal broadcast has no total order of writes: a transaction cannot compare before it writes";
     pub(super) const IGNORE: &str = "causal broadcast has no total order of writes: a put cannot keep a value or lease that other replicas may not have";
     pub(super) const LEASES: &str =
         "causal broadcast has no leader to expire a lease, and no total order for the expiry";
     pub(super) const ALARMS: &str = "causal broadcast has no total order: each member enforces its own quota, and alarms cannot be raised or disarmed";
     pub(super) const AUTH: &str = "causal broadcast has no total order: replicas would disagree on which writes preceded the revocation of a permission";
     pub(super) const QUOTAS: &str = "causal broadcast has no total order: replicas would disagree on which writes exceed the quota of a prefix";
-    pub(super) const WISHES: &str =
-        "causal broadcast has no total order of writes: replicas would answer the same request differently";
+    pub(super) const WISHES: &str = "causal broadcast has no total order of writes: replicas would answer the same request differently";
     pub(super) const REVISION: &str = "under causal broadcast revisions belong to one replica: a replicated transaction cannot read at a revision";
 }
 
 impl Op {
-    /// Refuses an operation that cannot be carried out without a total order of writes. Looks at nothing but
-    /// the request.
+    /// Refuses an operation that cannot be carried out without a total order of writes. Looks at
+    /// nothing but the request.
     ///
     /// # Errors
     /// [`OpError::NeedsOneOrder`] with the reason.
@@ -110,7 +111,8 @@ fn txn_needs_one_order(txn: &Txn) -> Result<(), OpError> {
 }
 
 impl Store {
-    /// An empty store that converges with others of its kind in any order of delivery; `node` is its replica.
+    /// An empty store that converges with others of its kind in any order of delivery; `node` is
+    /// its replica.
     #[must_use]
     pub fn convergent(node: NodeId) -> Store {
         let mut store = Store::new();
@@ -118,15 +120,15 @@ impl Store {
         store
     }
 
-    /// The number of applied deliveries of each origin, which session tokens are made of. `None` for a store
-    /// with a total order.
+    /// The number of applied deliveries of each origin, which session tokens are made of. `None`
+    /// for a store with a total order.
     #[must_use]
     pub fn vector(&self) -> Option<&Vector> {
         self.convergent.as_ref().map(|convergent| &convergent.vector)
     }
 
-    /// The clock that all future writes exceed, according to the last delivery. A write below it may win
-    /// although it should lose.
+    /// The clock that all future writes exceed, according to the last delivery. A write below it
+    /// may win although it should lose.
     #[must_use]
     pub fn floor(&self) -> u64 {
         self.convergent.as_ref().map_or(0, |convergent| convergent.floor)
@@ -135,11 +137,13 @@ impl Store {
     /// The number of marks of keys and ranges that are kept to resolve conflicts with later writes.
     #[must_use]
     pub fn marks_held(&self) -> usize {
-        self.convergent.as_ref().map_or(0, |convergent| convergent.keys.len() + convergent.ranges.len())
+        self.convergent
+            .as_ref()
+            .map_or(0, |convergent| convergent.keys.len() + convergent.ranges.len())
     }
 
-    /// Whether there is room for an operation. Checked before a command is broadcast, because every replica
-    /// must carry out what was broadcast.
+    /// Whether there is room for an operation. Checked before a command is broadcast, because every
+    /// replica must carry out what was broadcast.
     ///
     /// # Errors
     /// [`OpError::NoSpace`] at the quota.
@@ -147,23 +151,26 @@ impl Store {
         if self.is_over_quota(op) { Err(OpError::NoSpace) } else { Ok(()) }
     }
 
-    /// A digest of the keys and values, without their history: equal for replicas that have delivered the same
-    /// writes in different orders. Reads everything.
+    /// A digest of the keys and values, without their history: equal for replicas that have
+    /// delivered the same writes in different orders. Reads everything.
     #[must_use]
     pub fn contents_digest(&self) -> u64 {
         let view = &self.mvcc.view;
         let mut sum = 0;
         for at in view.live_span(&[], NO_END) {
             let record = view.arena.record(at);
-            let mut add =
-                |part: &[u8]| sum = mix(sum ^ u64::from(crc32c::crc32c(part)) << 32 ^ part.len() as u64);
+            let mut add = |part: &[u8]| {
+                sum = mix(sum ^ u64::from(crc32c::crc32c(part)) << 32 ^ part.len() as u64)
+            };
             add(record.key());
             // A value that cannot be read makes the digest differ.
             let _ = view.arena.with_value(&record, add);
         }
         for (node, attributes) in self.members() {
             sum = mix(sum ^ node);
-            sum = mix(sum ^ u64::from(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes())));
+            sum = mix(
+                sum ^ u64::from(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes()))
+            );
         }
         sum
     }
@@ -194,7 +201,10 @@ impl Store {
         self.applied = at;
         let convergent = self.convergent.as_mut().expect("only a convergent store takes stamps");
         let mark = Mark::of(stamp);
-        debug_assert!(mark.clock > convergent.floor, "nothing comes at or below the floor: {mark:?}");
+        debug_assert!(
+            mark.clock > convergent.floor,
+            "nothing comes at or below the floor: {mark:?}"
+        );
         let commands = convergent.commands.get(stamp.origin) + 1;
         convergent.commands.raise(stamp.origin, commands);
         let is_own = stamp.origin == convergent.node;
@@ -224,12 +234,16 @@ impl Store {
         audience: Audience,
     ) -> Result<OpReply, OpError> {
         match op {
-            Op::Put(put) => Ok(OpReply::Put(
-                self.write_stamped(audience, |writer, convergent| convergent.put(writer, put, mark)),
-            )),
-            Op::DeleteRange(delete) => Ok(OpReply::DeleteRange(
-                self.write_stamped(audience, |writer, convergent| convergent.delete(writer, delete, mark)),
-            )),
+            Op::Put(put) => {
+                Ok(OpReply::Put(self.write_stamped(audience, |writer, convergent| {
+                    convergent.put(writer, put, mark)
+                })))
+            }
+            Op::DeleteRange(delete) => {
+                Ok(OpReply::DeleteRange(self.write_stamped(audience, |writer, convergent| {
+                    convergent.delete(writer, delete, mark)
+                })))
+            }
             Op::Txn(txn) => Ok(OpReply::Txn(self.write_stamped(audience, |writer, convergent| {
                 let mut reply = convergent.txn(writer, txn, mark, audience);
                 reply.revision = writer.next_revision();
@@ -300,7 +314,11 @@ impl Convergent {
         };
         let key = Bytes::copy_from_slice(&delete.key);
         if !delete.range_end.is_empty() {
-            self.sweep(DeletedRange { key, range_end: Bytes::copy_from_slice(&delete.range_end), mark });
+            self.sweep(DeletedRange {
+                key,
+                range_end: Bytes::copy_from_slice(&delete.range_end),
+                mark,
+            });
         } else if self.wins(&key, mark) {
             self.note(key, mark);
         }
@@ -315,13 +333,21 @@ impl Convergent {
         }
     }
 
-    fn txn(&mut self, writer: &mut Writer<'_>, txn: &Txn, mark: Mark, audience: Audience) -> TxnReply {
+    fn txn(
+        &mut self,
+        writer: &mut Writer<'_>,
+        txn: &Txn,
+        mark: Mark,
+        audience: Audience,
+    ) -> TxnReply {
         let listened = audience == Audience::Client;
         let mut responses = Vec::new();
         for op in &txn.success {
             let response = match op {
                 TxnOp::Put(put) => TxnOpReply::Put(self.put(writer, put, mark)),
-                TxnOp::DeleteRange(delete) => TxnOpReply::DeleteRange(self.delete(writer, delete, mark)),
+                TxnOp::DeleteRange(delete) => {
+                    TxnOpReply::DeleteRange(self.delete(writer, delete, mark))
+                }
                 TxnOp::Txn(inner) => TxnOpReply::Txn(self.txn(writer, inner, mark, audience)),
                 TxnOp::Range(range) if listened => writer.range(range),
                 TxnOp::Range(_) | TxnOp::Empty => continue,

@@ -1,5 +1,5 @@
-//! Work that is done in small steps between commands: tombstones of large deletions (see `deletion`), events for
-//! lagging watchers, and freeing memory. No reply depends on its progress.
+//! Work that is done in small steps between commands: tombstones of large deletions (see
+//! `deletion`), events for lagging watchers, and freeing memory. No reply depends on its progress.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -59,8 +59,8 @@ impl Deferred {
 }
 
 impl Store {
-    /// Sets how many keys of one revision are handled in one step, by a deletion and for lagging watchers. Results do
-    /// not depend on it; a small number lets tests reach the deferred work.
+    /// Sets how many keys of one revision are handled in one step, by a deletion and for lagging
+    /// watchers. Results do not depend on it; a small number lets tests reach the deferred work.
     pub fn limit_keys_at_once(&mut self, keys_max: usize) {
         self.deferred.keys_max = keys_max;
         self.hub.limit_versions_at_once(keys_max);
@@ -72,20 +72,26 @@ impl Store {
         if Mutant::LeaseLeavesKeys.is_on() {
             return Ok(OpReply::LeaseRevoke);
         }
-        if self.mvcc.view.defers(lease.weight, self.deferred.keys_max) && self.leases.has_all_keys(id) {
+        if self.mvcc.view.defers(lease.weight, self.deferred.keys_max)
+            && self.leases.has_all_keys(id)
+        {
             self.defer_revocation(id, lease);
         } else {
-            self.write(Audience::None, |writer| lease.keys.iter().for_each(|key| writer.delete(key)));
+            self.write(Audience::None, |writer| {
+                lease.keys.iter().for_each(|key| writer.delete(key))
+            });
         }
         Ok(OpReply::LeaseRevoke)
     }
 
     fn defer_revocation(&mut self, id: i64, lease: Lease) {
         let View { arena, index, .. } = &self.mvcc.view;
-        let weigh =
-            |key: &[u8]| Weight::of(&arena.record(index.get(arena, key).expect("a lease's key").head));
+        let weigh = |key: &[u8]| {
+            Weight::of(&arena.record(index.get(arena, key).expect("a lease's key").head))
+        };
         let weight = self.leases.attached_weight(&lease, weigh);
-        let (Some(first), Some(last), 1..) = (lease.keys.first(), lease.keys.last(), weight.keys) else {
+        let (Some(first), Some(last), 1..) = (lease.keys.first(), lease.keys.last(), weight.keys)
+        else {
             return self.deferred.garbage.push(lease.keys);
         };
         let keys = Interval { from: first.clone(), to: Some(successor(last)) };
@@ -93,8 +99,8 @@ impl Store {
         self.write(Audience::None, |writer| writer.defer(keys, id, weight));
     }
 
-    /// Passes the write that was just applied to the watchers. Those that a deferred deletion concerns get the whole
-    /// revision from the history, once it is there.
+    /// Passes the write that was just applied to the watchers. Those that a deferred deletion
+    /// concerns get the whole revision from the history, once it is there.
     pub(super) fn publish(&mut self, changes: &[Change]) {
         let view = &self.mvcc.view;
         for deletion in view.deletions.iter().rev().take_while(|it| it.rev.main == view.revision) {
@@ -109,7 +115,9 @@ impl Store {
 
     /// One step of the oldest deferred deletion.
     fn write_tombstones(&mut self, budget: usize) {
-        let Some(lease) = self.mvcc.view.deletions.front().map(|deletion| deletion.lease) else { return };
+        let Some(lease) = self.mvcc.view.deletions.front().map(|deletion| deletion.lease) else {
+            return;
+        };
         let before = self.mvcc.view.deletions.len();
         let candidates = self.deferred.revoked.front_mut().filter(|_| lease != 0);
         self.mvcc.write_tombstones(budget, candidates, |deleted| {
@@ -125,7 +133,8 @@ impl Store {
         }
     }
 
-    /// Sends events to watchers that lag behind, reading about `budget` versions. Returns true if there is more to do.
+    /// Sends events to watchers that lag behind, reading about `budget` versions. Returns true if
+    /// there is more to do.
     pub fn catch_up(&mut self, budget: usize) -> bool {
         if self.hub.is_lagging() {
             // They may wait for these.
@@ -134,8 +143,9 @@ impl Store {
         self.hub.catch_up(&self.mvcc.view, budget)
     }
 
-    /// Completes large deletions and frees compacted versions: one step that reads `budget` keys, or moves about a
-    /// megabyte at most. Returns true if there is more to do. No reply depends on it.
+    /// Completes large deletions and frees compacted versions: one step that reads `budget` keys,
+    /// or moves about a megabyte at most. Returns true if there is more to do. No reply depends on
+    /// it.
     pub fn scrub(&mut self, budget: usize) -> bool {
         if self.is_deleting() {
             self.write_tombstones(budget);
@@ -149,8 +159,8 @@ impl Store {
         self.is_scrubbing()
     }
 
-    /// As [`Store::scrub`], but returns false during a pause. There is none if watchers wait for tombstones, or if the
-    /// next compaction has come already.
+    /// As [`Store::scrub`], but returns false during a pause. There is none if watchers wait for
+    /// tombstones, or if the next compaction has come already.
     pub(super) fn scrub_paced(&mut self, now: Time, budget: usize) -> bool {
         if self.scrub.is_idle() || self.scrub.is_behind() || self.is_deleting() {
             self.deferred.pace = CleanupPace::default();
@@ -166,7 +176,8 @@ impl Store {
         self.is_deleting() || !self.deferred.garbage.is_empty() || !self.scrub.is_idle()
     }
 
-    /// Whether tombstones of a large deletion are still to be written. [`Store::digest`] is expensive until they are.
+    /// Whether tombstones of a large deletion are still to be written. [`Store::digest`] is
+    /// expensive until they are.
     #[must_use]
     pub fn is_deleting(&self) -> bool {
         !self.mvcc.view.deletions.is_empty()

@@ -9,8 +9,8 @@ use crate::quota::ledger::Ledger;
 use crate::version::Accounts;
 
 impl Store {
-    /// A digest of the whole replicated state: equal states have equal digests on every machine. Cheap enough
-    /// to compare after every command, except while [`Store::is_deleting`].
+    /// A digest of the whole replicated state: equal states have equal digests on every machine.
+    /// Cheap enough to compare after every command, except while [`Store::is_deleting`].
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.digest_with(self.mvcc.accounts(), &self.mvcc.quotas)

@@ -1,5 +1,5 @@
-//! The store's side of the files that hold its long values: reading them ahead, reclaiming their space, and asking for
-//! the snapshot that lets the old files go. No reply depends on any of it.
+//! The store's side of the files that hold its long values: reading them ahead, reclaiming their
+//! space, and asking for the snapshot that lets the old files go. No reply depends on any of it.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::operands::Operands;
 use crate::prefetched::Prefetched;
 use crate::view::View;
 
-/// Compactions must have removed this much, and twice what a snapshot writes, before they are a reason for one.
+/// Compactions must have removed this much, and twice what a snapshot writes, before they are a
+/// reason for one.
 const STALE_BYTES_MIN: u64 = 32 << 20;
 
 /// Bytes of commands between two measurements of the free disk space.
@@ -25,7 +26,8 @@ const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
 const ENTRY_BYTES: usize = 16;
 const SNAPSHOT_ENTRIES_MIN: usize = 16;
 
-/// Checks for work, of which a server makes two a second, between two failed attempts to reclaim space.
+/// Checks for work, of which a server makes two a second, between two failed attempts to reclaim
+/// space.
 const RECLAIM_PAUSE_MAX: u32 = 64;
 
 /// What compactions have left to do.
@@ -78,13 +80,13 @@ impl Rounds {
 pub struct Reclaim(View, Pace);
 
 impl Reclaim {
-    /// Rewrites the files that hold mostly compacted values, for [`Store::reclaimed`]. Waits for the disk.
+    /// Rewrites the files that hold mostly compacted values, for [`Store::reclaimed`]. Waits for
+    /// the disk.
     #[must_use]
     pub fn run(self) -> Reclaimed {
-        self.0
-            .arena
-            .values
-            .reclaim(self.1, || self.0.stubs().map(|(_, record)| (record.rev(), record.value_len())))
+        self.0.arena.values.reclaim(self.1, || {
+            self.0.stubs().map(|(_, record)| (record.rev(), record.value_len()))
+        })
     }
 }
 
@@ -101,7 +103,8 @@ impl Store {
         self.mvcc.view.arena.values.files()
     }
 
-    /// Reads the values that a batch compares or keeps, or returns the job that does if they are cold.
+    /// Reads the values that a batch compares or keeps, or returns the job that does if they are
+    /// cold.
     pub(super) fn prefetch_operands(&mut self, batch: &[Command]) -> Option<ReadJob> {
         self.prefetched = None;
         if !self.view().has_values_on_disk() {
@@ -109,7 +112,9 @@ impl Store {
         }
         let mut operands = Operands::default();
         let others = batch.iter().filter(|command| Op::plain_put(&command.payload).is_none());
-        others.flat_map(|command| Op::decode_all(command.payload.clone())).for_each(|op| operands.add(&op));
+        others
+            .flat_map(|command| Op::decode_all(command.payload.clone()))
+            .for_each(|op| operands.add(&op));
         if operands.is_empty() {
             return None;
         }
@@ -126,10 +131,12 @@ impl Store {
         self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(Prefetched::NONE)
     }
 
-    /// Counts an applied command, and measures the volume before a burst of them can take its reserve.
+    /// Counts an applied command, and measures the volume before a burst of them can take its
+    /// reserve.
     #[inline]
     pub(super) fn count_logged(&mut self, bytes: usize) {
-        self.upkeep.unmeasured_bytes_left = self.upkeep.unmeasured_bytes_left.saturating_sub(bytes as u64);
+        self.upkeep.unmeasured_bytes_left =
+            self.upkeep.unmeasured_bytes_left.saturating_sub(bytes as u64);
         if self.upkeep.unmeasured_bytes_left == 0 {
             self.estimate_snapshot();
             let allowed = self.files().map_or(u64::MAX, |files| files.refresh_space());
@@ -140,20 +147,23 @@ impl Store {
     fn estimate_snapshot(&self) {
         let arena = &self.mvcc.view.arena;
         if let Some(files) = arena.values.files() {
-            let entries =
-                arena.values.run_count() + self.leases.len() + 4 * self.members.len() + SNAPSHOT_ENTRIES_MIN;
+            let entries = arena.values.run_count()
+                + self.leases.len()
+                + 4 * self.members.len()
+                + SNAPSHOT_ENTRIES_MIN;
             files.expect_snapshots_of(
                 (arena.bytes_held() + arena.values.open_bytes() + entries * ENTRY_BYTES) as u64,
             );
         }
     }
 
-    /// The work that a compaction has left, once its versions are out of memory. Call it regularly: the work may take
-    /// several rounds.
+    /// The work that a compaction has left, once its versions are out of memory. Call it regularly:
+    /// the work may take several rounds.
     pub fn take_reclaim(&mut self) -> Option<Reclaim> {
         self.estimate_snapshot();
         if let Some(files) = self.mvcc.view.arena.values.files() {
-            self.upkeep.is_reclaim_due |= self.upkeep.rounds.is_due(files) && !Mutant::ReclaimsOnce.is_on();
+            self.upkeep.is_reclaim_due |=
+                self.upkeep.rounds.is_due(files) && !Mutant::ReclaimsOnce.is_on();
         }
         let is_due = !self.is_scrubbing() && std::mem::take(&mut self.upkeep.is_reclaim_due);
         is_due.then(|| Reclaim(self.mvcc.view.clone(), self.upkeep.rounds.pace))
@@ -171,7 +181,8 @@ impl Store {
         }
     }
 
-    /// Whether unused files of values may be deleted: not while a repair may find a last copy in one.
+    /// Whether unused files of values may be deleted: not while a repair may find a last copy in
+    /// one.
     #[must_use]
     pub fn may_sweep(&self) -> bool {
         self.values().log_need() != synod_core::repair::LogNeed::LastCopy

@@ -1,11 +1,12 @@
 //! Starts a new cluster from the snapshot of another one.
 //!
-//! Keys, their history and leases stay as they were. Members, alarms, the lineage and the table of exactly-once requests
-//! belong to the old cluster and are dropped.
+//! Keys, their history and leases stay as they were. Members, alarms, the lineage and the table of
+//! exactly-once requests belong to the old cluster and are dropped.
 //!
-//! Clients of the old cluster may have seen revisions that are newer than the snapshot. The new cluster can
-//! start above them, with all earlier history compacted: watches from the old cluster then end with a
-//! compaction error, instead of waiting for revisions that have another meaning now.
+//! Clients of the old cluster may have seen revisions that are newer than the snapshot. The new
+//! cluster can start above them, with all earlier history compacted: watches from the old cluster
+//! then end with a compaction error, instead of waiting for revisions that have another meaning
+//! now.
 
 use std::io;
 
@@ -16,12 +17,12 @@ use crate::once::Clients;
 use crate::snapshot::{FrozenStore, REVISION_MAX, State, bad};
 
 impl FrozenStore {
-    /// Returns the state of `snapshot` for a new cluster, as of the delivery at `at`. Its revision is raised by
-    /// `bump` and, unless that is zero, compacted there.
+    /// Returns the state of `snapshot` for a new cluster, as of the delivery at `at`. Its revision
+    /// is raised by `bump` and, unless that is zero, compacted there.
     ///
     /// # Errors
-    /// If the snapshot cannot be read or decoded, or was written without a total order; if the revision would
-    /// be too high.
+    /// If the snapshot cannot be read or decoded, or was written without a total order; if the
+    /// revision would be too high.
     pub fn founding(snapshot: &SnapshotRef, at: Index, bump: u64) -> io::Result<FrozenStore> {
         let mut store = Store::new();
         store.become_state(State::read(snapshot, None)?)?;
@@ -44,7 +45,8 @@ impl Store {
         self.clients = Clients::default();
         self.applied = at;
         if bump > 0 {
-            let raised = i64::try_from(bump).ok().and_then(|bump| self.mvcc.view.revision.checked_add(bump));
+            let raised =
+                i64::try_from(bump).ok().and_then(|bump| self.mvcc.view.revision.checked_add(bump));
             let raised = raised.filter(|raised| *raised <= REVISION_MAX);
             let raised = raised.ok_or_else(|| bad("the revision would be too high"))?;
             self.mvcc.view.revision = raised;

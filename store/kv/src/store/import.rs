@@ -1,4 +1,5 @@
-//! Changes that another cluster has committed already, for a copy that follows it. They are never in a log.
+//! Changes that another cluster has committed already, for a copy that follows it. They are never
+//! in a log.
 
 use synod_core::Audience;
 
@@ -8,8 +9,8 @@ use crate::lease::Lease;
 use crate::op::Txn;
 
 impl Store {
-    /// Applies the changes of one revision. Unlike a request, they may put and delete the same key: the check of
-    /// requests misses a range that is open at its end, so a history can contain both.
+    /// Applies the changes of one revision. Unlike a request, they may put and delete the same key:
+    /// the check of requests misses a range that is open at its end, so a history can contain both.
     ///
     /// # Errors
     /// For a lease that does not exist.

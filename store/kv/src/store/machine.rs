@@ -108,7 +108,13 @@ impl Merging<Reply, FrozenStore> for Store {
         self.take_stamp(stamp);
     }
 
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Reply {
+    fn apply_stamped(
+        &mut self,
+        at: Index,
+        stamp: &Stamp,
+        command: &Command,
+        audience: Audience,
+    ) -> Reply {
         self.apply_stamped_command(at, stamp, command, audience)
     }
 
@@ -124,7 +130,9 @@ impl Store {
     /// If only one of the two states has a total order; nothing has changed then.
     pub fn become_state(&mut self, state: State) -> io::Result<()> {
         if state.convergent.is_some() != self.convergent.is_some() {
-            return Err(bad("a store cannot switch between protocols with and without a total order"));
+            return Err(bad(
+                "a store cannot switch between protocols with and without a total order",
+            ));
         }
         self.mvcc = state.mvcc;
         self.prefetched = None;
@@ -139,11 +147,9 @@ impl Store {
         self.alarms = state.alarms;
         self.needless_alarm = None;
         self.members = state.members.into();
-        if state
-            .convergent
-            .as_ref()
-            .is_none_or(|theirs| self.convergent.as_ref().is_some_and(|own| own.node == theirs.node))
-        {
+        if state.convergent.as_ref().is_none_or(|theirs| {
+            self.convergent.as_ref().is_some_and(|own| own.node == theirs.node)
+        }) {
             // The quota of a convergent store is local.
             self.quota = state.quota;
         }
@@ -152,12 +158,15 @@ impl Store {
         self.clients = state.clients;
         self.set_auth(state.auth);
         self.scrub = Scrub::default();
-        self.upkeep =
-            Upkeep { is_reclaim_due: true, wants_snapshot: state.can_be_linked, ..Upkeep::default() };
+        self.upkeep = Upkeep {
+            is_reclaim_due: true,
+            wants_snapshot: state.can_be_linked,
+            ..Upkeep::default()
+        };
         self.deferred.abandon();
         self.frozen = Weak::new();
-        // A leader never restores another replica's snapshot. If this replica leads after all, it is promoted
-        // again.
+        // A leader never restores another replica's snapshot. If this replica leads after all, it
+        // is promoted again.
         self.lessor = Default::default();
         match state.convergent {
             None => self.hub.history_replaced(&self.mvcc.view),
@@ -166,8 +175,9 @@ impl Store {
         Ok(())
     }
 
-    /// Takes over the marks of a snapshot. If the snapshot is this replica's own, from before a restart, its
-    /// history continues. Otherwise the local history has ended, and watchers cannot continue in the other one.
+    /// Takes over the marks of a snapshot. If the snapshot is this replica's own, from before a
+    /// restart, its history continues. Otherwise the local history has ended, and watchers cannot
+    /// continue in the other one.
     fn take_over(&mut self, mut theirs: Convergent) {
         let own = self.convergent.take().expect("the caller compared the kinds");
         let goes_on = theirs.node == own.node && own.vector.is_empty();

@@ -1,4 +1,5 @@
-//! The store as the state of a node: the table of members, alarms of removed ones, background work and leases.
+//! The store as the state of a node: the table of members, alarms of removed ones, background work
+//! and leases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::space::{Room, SpaceAlarm, SpaceStatus};
 use synod_core::{
-    Command, Index, LeaseKeeper, Level, Lineage, Managed, MemberAttributes, NodeCommand, NodeId, Renewal,
-    Time, Vector, Wire,
+    Command, Index, LeaseKeeper, Level, Lineage, Managed, MemberAttributes, NodeCommand, NodeId,
+    Renewal, Time, Vector, Wire,
 };
 
 use super::Store;
@@ -16,14 +17,16 @@ use crate::mutants::Mutant;
 use crate::op::{Alarm, AlarmAction, AlarmKind, ClientRequest, Op, OpReply, Reply};
 use crate::op_wire::MARK;
 
-/// A write that may use the reserve of a nearly full volume, as the quota counts it. Kubernetes needs one to compact.
+/// A write that may use the reserve of a nearly full volume, as the quota counts it. Kubernetes
+/// needs one to compact.
 const RESERVE_WRITE_BYTES_MAX: u64 = 512;
 
 impl Store {
     /// Adds a command to the lineage. Returns the reply of a mark, which has no other effect.
     #[inline]
     pub(super) fn extend_lineage(&mut self, at: Index, command: &Command) -> Option<Reply> {
-        let Some(Ok(number)) = command.payload.strip_prefix(&[MARK]).map(<[u8; 8]>::try_from) else {
+        let Some(Ok(number)) = command.payload.strip_prefix(&[MARK]).map(<[u8; 8]>::try_from)
+        else {
             self.lineage.add_command(at, command);
             return None;
         };
@@ -49,8 +52,12 @@ impl Managed for Store {
     fn encode(command: NodeCommand) -> Bytes {
         let op = match command {
             NodeCommand::Noop => Op::LeaseCheckpoint { remaining: Vec::new() },
-            NodeCommand::Publish(node, attributes) => Op::MemberPublish { node: node.0, attributes },
-            NodeCommand::Mark(number) => return [&[MARK][..], &number.to_le_bytes()].concat().into(),
+            NodeCommand::Publish(node, attributes) => {
+                Op::MemberPublish { node: node.0, attributes }
+            }
+            NodeCommand::Mark(number) => {
+                return [&[MARK][..], &number.to_le_bytes()].concat().into();
+            }
             NodeCommand::Forget(node) => Op::MemberForget { node: node.0 },
         };
         op.payload()
@@ -69,7 +76,8 @@ impl Managed for Store {
         alarms.map(|alarm| Op::Alarm(AlarmAction::Deactivate(*alarm)).payload()).collect()
     }
 
-    /// The budget counts the versions that lagging watchers read; the scrubber checks a quarter as many.
+    /// The budget counts the versions that lagging watchers read; the scrubber checks a quarter as
+    /// many.
     fn background_work(&mut self, now: Time, budget: usize) -> bool {
         // Leases that this flush has granted or renewed start now.
         self.lessor.advance(now);
@@ -106,7 +114,9 @@ impl Managed for Store {
     fn space_alarm_command(&self, member: NodeId, wanted: SpaceAlarm) -> Option<Bytes> {
         let alarm = Alarm { member: member.0, kind: AlarmKind::NoSpace };
         let action = match (wanted, self.alarms.contains(&alarm)) {
-            (SpaceAlarm::Raised, false) if self.convergent.is_none() => AlarmAction::Activate(alarm),
+            (SpaceAlarm::Raised, false) if self.convergent.is_none() => {
+                AlarmAction::Activate(alarm)
+            }
             (SpaceAlarm::Cleared, true) => AlarmAction::Deactivate(alarm),
             _ => return None,
         };
@@ -163,7 +173,8 @@ impl LeaseKeeper for Store {
     }
 
     fn renewal_command(&self, leases: &[i64]) -> Bytes {
-        Op::LeaseCheckpoint { remaining: leases.iter().map(|lease| (*lease, 0)).collect() }.payload()
+        Op::LeaseCheckpoint { remaining: leases.iter().map(|lease| (*lease, 0)).collect() }
+            .payload()
     }
 
     fn time_left(&self, lease: i64, now: Time) -> Option<(Duration, i64)> {

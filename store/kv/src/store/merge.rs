@@ -1,12 +1,13 @@
 //! Merges the states of two replicas that have each discarded messages which the other one needs.
 //!
-//! Usually a replica adopts another's snapshot and then delivers again what it had beyond it. After a long
-//! partition both sides may have discarded broadcasts that the other one needs. No snapshot holds everything
-//! then, and the two states are merged key by key, by the marks of the last writes:
+//! Usually a replica adopts another's snapshot and then delivers again what it had beyond it. After
+//! a long partition both sides may have discarded broadcasts that the other one needs. No snapshot
+//! holds everything then, and the two states are merged key by key, by the marks of the last
+//! writes:
 //!
 //! - if both have a mark, the greater one wins;
-//! - a state without a mark for a key has seen all writes up to its floor. So it wins against a mark at or
-//!   below its floor, and loses against a greater one;
+//! - a state without a mark for a key has seen all writes up to its floor. So it wins against a
+//!   mark at or below its floor, and loses against a greater one;
 //! - if neither has a mark, the state with the higher floor wins.
 //!
 //! The history does not survive: the merged state has one revision, at which all keys were put.
@@ -25,7 +26,8 @@ use crate::record::KeyValue;
 use crate::snapshot::State;
 
 impl Store {
-    /// Merges this state with another one of the same cluster. The result belongs to no replica's history yet.
+    /// Merges this state with another one of the same cluster. The result belongs to no replica's
+    /// history yet.
     pub(crate) fn merged(&self, other: State, at: Index) -> io::Result<Store> {
         let (Some(ours), Some(theirs)) = (&self.convergent, &other.convergent) else {
             return Err(io::ErrorKind::InvalidData.into());
@@ -35,19 +37,23 @@ impl Store {
         both.commands.join(&theirs.commands);
         let mut merged = Store::convergent(ours.node);
         self.files().into_iter().for_each(|files| merged.keep_values_in(files.clone()));
-        // No replica with this many commands was ever at a lower revision: the merged history begins here.
+        // No replica with this many commands was ever at a lower revision: the merged history
+        // begins here.
         let revision = merged.revision() + both.commands.total() as i64;
         let mut keys: BTreeSet<Bytes> = BTreeSet::new();
         for view in [&self.mvcc.view, &other.mvcc.view] {
             keys.extend(
-                view.live_span(&[], NO_END).map(|at| Bytes::copy_from_slice(view.arena.record(at).key())),
+                view.live_span(&[], NO_END)
+                    .map(|at| Bytes::copy_from_slice(view.arena.record(at).key())),
             );
         }
         for (sub, key) in (0u32..).zip(&keys) {
             let view = if ours.decides(theirs, key) { &self.mvcc.view } else { &other.mvcc.view };
             if let Some(record) = view.live(key) {
                 let rev = Rev { main: revision, sub };
-                let put = |value: &[u8]| merged.mvcc.put(rev, KeyValue { key, value, ..KeyValue::default() });
+                let put = |value: &[u8]| {
+                    merged.mvcc.put(rev, KeyValue { key, value, ..KeyValue::default() })
+                };
                 view.arena.with_value(&record, put).map_err(io::Error::other)?;
             }
         }
@@ -61,7 +67,9 @@ impl Store {
     }
 
     fn merge_members(&mut self, ours: &Store, theirs: &State, both: &mut Convergent) {
-        let (Some(our_marks), Some(their_marks)) = (&ours.convergent, &theirs.convergent) else { return };
+        let (Some(our_marks), Some(their_marks)) = (&ours.convergent, &theirs.convergent) else {
+            return;
+        };
         let nodes: BTreeSet<u64> =
             our_marks.members.keys().chain(their_marks.members.keys()).copied().collect();
         for node in nodes {
@@ -90,7 +98,8 @@ impl Convergent {
     }
 
     fn take_marks(&mut self, other: &Convergent) {
-        // Future writes are above both floors, because each state has seen everything at or below its own.
+        // Future writes are above both floors, because each state has seen everything at or below
+        // its own.
         let floor = self.floor.max(other.floor);
         for (key, mark) in &other.keys {
             if self.keys.get(key).is_none_or(|known| mark > known) {

@@ -1,12 +1,13 @@
 //! The store: a state machine of versions, leases, alarms, members' attributes and watchers.
 //!
-//! [`Store::apply_op`] judges all changes. It first calls `Store::admit`, the only place that refuses for alarms
-//! and the quota, in log order and by replicated state alone; then it executes the operation, and finally passes
-//! the changes to the watchers. Reads use [`Store::view`] and its copies.
+//! [`Store::apply_op`] judges all changes. It first calls `Store::admit`, the only place that
+//! refuses for alarms and the quota, in log order and by replicated state alone; then it executes
+//! the operation, and finally passes the changes to the watchers. Reads use [`Store::view`] and its
+//! copies.
 //!
-//! Replicated state: versions, leases, alarms, members' attributes, the quotas, the last applied position, the
-//! table of exactly-once requests, users and roles. Local state: watchers, the expiry of leases, logins, and
-//! the progress of deferred work.
+//! Replicated state: versions, leases, alarms, members' attributes, the quotas, the last applied
+//! position, the table of exactly-once requests, users and roles. Local state: watchers, the expiry
+//! of leases, logins, and the progress of deferred work.
 //!
 //! While authentication is enabled, the caller is checked before that: see [`auth`](crate::auth).
 //!
@@ -59,8 +60,8 @@ use crate::mutants::Mutant;
 use crate::mvcc::{Change, Mvcc};
 use crate::once::{Answered, Clients};
 use crate::op::{
-    Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest, Reply, Txn,
-    TxnReply,
+    Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest,
+    Reply, Txn, TxnReply,
 };
 use crate::prefetched::Prefetched;
 use crate::quota::Quota;
@@ -175,8 +176,8 @@ impl Store {
             Ok(op) => op,
             Err(error) => return self.reply(Err(error)),
         };
-        // Commands in the log are not trusted: those that would break the store's invariants are refused here
-        // again.
+        // Commands in the log are not trusted: those that would break the store's invariants are
+        // refused here again.
         if let Err(error) = op.validate(usize::MAX).and_then(|()| self.admit(op, origin)) {
             return self.reply(Err(error));
         }
@@ -223,7 +224,8 @@ impl Store {
         self.reply_to(audience, result)
     }
 
-    /// The reply to an applied operation: none without a client, and a complete one unless reads are put off.
+    /// The reply to an applied operation: none without a client, and a complete one unless reads
+    /// are put off.
     fn reply_to(&self, audience: Audience, result: Result<OpReply, OpError>) -> Reply {
         self.reply(match audience {
             Audience::Client if self.puts_off_reads => result,
@@ -236,8 +238,8 @@ impl Store {
         Reply { revision: self.revision(), result }
     }
 
-    /// Whether an operation may be applied: checks alarms, then the quota. Exceeding the quota raises the alarm
-    /// of the replica that proposed the operation.
+    /// Whether an operation may be applied: checks alarms, then the quota. Exceeding the quota
+    /// raises the alarm of the replica that proposed the operation.
     fn admit(&mut self, op: &Op, origin: NodeId) -> Result<(), OpError> {
         self.check_alarms(op)?;
         if self.is_over_quota(op) {
@@ -259,7 +261,9 @@ impl Store {
             // A read-only transaction changes nothing and is allowed.
             Op::Txn(txn) => (!txn.is_read_only(), op.cost()),
             Op::Put(_) | Op::DeleteRange(_) => (true, op.cost()),
-            Op::Compact { .. } | Op::LeaseRevoke { .. } | Op::LeaseGrant { .. } => (true, op.cost()),
+            Op::Compact { .. } | Op::LeaseRevoke { .. } | Op::LeaseGrant { .. } => {
+                (true, op.cost())
+            }
             Op::Alarm(_)
             | Op::MemberPublish { .. }
             | Op::MemberForget { .. }
@@ -286,14 +290,14 @@ impl Store {
         cost > 0 && self.quota > 0 && self.size().saturating_add(cost) >= self.quota
     }
 
-    /// An early check before the server proposes an operation: refuses what applying would refuse now. Applying
-    /// checks again.
+    /// An early check before the server proposes an operation: refuses what applying would refuse
+    /// now. Applying checks again.
     ///
     /// # Errors
-    /// [`OpError::Corrupt`] or [`OpError::NoSpace`] while their alarms are active. A write that would exceed
-    /// the quota passes while there is no alarm, because applying it raises the alarm. A convergent store
-    /// checks the quota here, because applying may not refuse anything, and also refuses operations that need a
-    /// total order ([`OpError::NeedsOneOrder`]).
+    /// [`OpError::Corrupt`] or [`OpError::NoSpace`] while their alarms are active. A write that
+    /// would exceed the quota passes while there is no alarm, because applying it raises the alarm.
+    /// A convergent store checks the quota here, because applying may not refuse anything, and also
+    /// refuses operations that need a total order ([`OpError::NeedsOneOrder`]).
     pub fn precheck(&self, op: &Op) -> Result<(), OpError> {
         if self.convergent.is_some() {
             op.needs_one_order()?;
@@ -302,18 +306,20 @@ impl Store {
         self.check_alarms(op)
     }
 
-    /// From now on, replies leave reads of many keys and of values on disk to [`OpReply::read`], so that they do not
-    /// delay the thread that applies commands.
+    /// From now on, replies leave reads of many keys and of values on disk to [`OpReply::read`], so
+    /// that they do not delay the thread that applies commands.
     pub fn put_off_reads(&mut self) {
         self.puts_off_reads = true;
     }
 
-    /// Runs a write. If it changed anything, it gets the next revision, and its events go to the watchers.
+    /// Runs a write. If it changed anything, it gets the next revision, and its events go to the
+    /// watchers.
     fn write<R>(&mut self, audience: Audience, work: impl FnOnce(&mut Writer<'_>) -> R) -> R {
         let mut changes = std::mem::take(&mut self.changes);
         let (puts_off, keys_max) = (self.puts_off_reads, self.deferred.keys_max);
-        let mut writer = Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience)
-            .putting_off(puts_off);
+        let mut writer =
+            Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience)
+                .putting_off(puts_off);
         let reply = work(&mut writer);
         if writer.count() > 0 {
             self.mvcc.view.revision += 1;
@@ -349,7 +355,8 @@ impl Store {
         let kept = Vec::from_iter(txn::kept_value(&self.mvcc.view, self.prefetched(), put)?);
         let value_bytes = kept.first().unwrap_or(&put.value).len();
         if !self.mvcc.quotas.has_room(&put.key, value_bytes) {
-            let writes = Writes { puts: smallvec![(&put.key[..], value_bytes)], deletes: Vec::new() };
+            let writes =
+                Writes { puts: smallvec![(&put.key[..], value_bytes)], deletes: Vec::new() };
             self.mvcc.quotas.admit(&self.mvcc.view, &writes)?;
         }
         Ok(OpReply::Put(self.write(audience, |writer| writer.keeping(kept).put(put))))
@@ -445,8 +452,8 @@ impl Store {
         &self.mvcc.view
     }
 
-    /// An immutable copy of the current state, for reads on other threads while writes continue. Copies of the
-    /// same moment are shared.
+    /// An immutable copy of the current state, for reads on other threads while writes continue.
+    /// Copies of the same moment are shared.
     pub fn freeze_view(&mut self) -> Arc<View> {
         let now = (self.revision(), self.compacted());
         match self.frozen.upgrade().filter(|view| (view.revision, view.compacted) == now) {
@@ -459,8 +466,8 @@ impl Store {
         }
     }
 
-    /// Keeps the hashes of compacted revisions from now on. [`Store::due_hash`] must be asked again and again: until its
-    /// hash is there, the state before the compaction stays in memory.
+    /// Keeps the hashes of compacted revisions from now on. [`Store::due_hash`] must be asked again
+    /// and again: until its hash is there, the state before the compaction stays in memory.
     pub fn keep_compaction_hashes(&mut self) {
         self.compaction_hashes.get_or_insert_default();
     }
@@ -478,7 +485,8 @@ impl Store {
         }
     }
 
-    /// The hash of a revision from before its compaction; `None` if it was not compacted, or long ago.
+    /// The hash of a revision from before its compaction; `None` if it was not compacted, or long
+    /// ago.
     #[must_use]
     pub fn compaction_hash(&self, revision: i64) -> Option<CompactionHash> {
         self.compaction_hashes.as_ref()?.get(revision)
@@ -538,14 +546,15 @@ impl Store {
         self.mvcc.quotas.quotas()
     }
 
-    /// The size of all versions that are not compacted, with a fixed overhead for each. It is equal on all
-    /// replicas, and limited by the quota.
+    /// The size of all versions that are not compacted, with a fixed overhead for each. It is equal
+    /// on all replicas, and limited by the quota.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.mvcc.size() + self.convergent.as_ref().map_or(0, Convergent::bytes)
     }
 
-    /// The size of all records and values of this replica before compression, with compacted ones that it still holds.
+    /// The size of all records and values of this replica before compression, with compacted ones
+    /// that it still holds.
     #[must_use]
     pub fn size_held(&self) -> u64 {
         let arena = &self.mvcc.view.arena;
@@ -566,8 +575,8 @@ impl Store {
 }
 
 impl Op {
-    /// The most that this can add to the store's size, for the quota; 0 for operations that add nothing or free
-    /// space.
+    /// The most that this can add to the store's size, for the quota; 0 for operations that add
+    /// nothing or free space.
     #[must_use]
     pub fn cost(&self) -> u64 {
         match self {

@@ -1,13 +1,15 @@
-//! Keeps a write that would store nothing from raising the NOSPACE alarm, which stops the writes of all clients.
+//! Keeps a write that would store nothing from raising the NOSPACE alarm, which stops the writes of
+//! all clients.
 //!
-//! Applying a write compares its largest possible size with the store's quota before it checks anything else. That
-//! order is replicated: every release must reach the same state from the same log, so it cannot change. Instead, the
-//! member that receives the write takes two measures:
+//! Applying a write compares its largest possible size with the store's quota before it checks
+//! anything else. That order is replicated: every release must reach the same state from the same
+//! log, so it cannot change. Instead, the member that receives the write takes two measures:
 //!
 //! 1. Before it proposes a write that would exceed the quota, it tries the write without effect
 //!    ([`Store::refuse_without_alarm`]). A write that fails this trial never enters the log.
-//! 2. Concurrent writes can change the outcome between the trial and the write's place in the log. Then applying the
-//!    write raises the alarm, and notes that it was needless ([`Store::needless_alarm`]). The member disarms it.
+//! 2. Concurrent writes can change the outcome between the trial and the write's place in the log.
+//!    Then applying the write raises the alarm, and notes that it was needless
+//!    ([`Store::needless_alarm`]). The member disarms it.
 
 use smallvec::smallvec;
 use synod_core::NodeId;
@@ -32,18 +34,19 @@ impl From<OpError> for Refusal {
 }
 
 impl Store {
-    /// Whether applying an operation now would raise the NOSPACE alarm. This is cheap enough to ask for every write.
+    /// Whether applying an operation now would raise the NOSPACE alarm. This is cheap enough to ask
+    /// for every write.
     #[must_use]
     pub fn would_raise_alarm(&self, op: &Op) -> bool {
         self.is_over_quota(op) && self.convergent.is_none() && self.check_alarms(op).is_ok()
     }
 
-    /// Refuses an operation that would raise the NOSPACE alarm although it would not fill the store. Call it after a
-    /// read barrier, so that the refusal is linearizable.
+    /// Refuses an operation that would raise the NOSPACE alarm although it would not fill the
+    /// store. Call it after a read barrier, so that the refusal is linearizable.
     ///
     /// # Errors
-    /// The error that the operation would get from a store with enough room. [`OpError::NoSpace`] for a transaction
-    /// that exceeds the quota only with a branch that would not run.
+    /// The error that the operation would get from a store with enough room. [`OpError::NoSpace`]
+    /// for a transaction that exceeds the quota only with a branch that would not run.
     pub fn refuse_without_alarm(&mut self, op: &Op) -> Result<(), OpError> {
         if !self.would_raise_alarm(op) {
             return Ok(());
@@ -64,7 +67,8 @@ impl Store {
         is_active.then_some(alarm)
     }
 
-    /// Tries a valid operation that exceeds the store's quota. `Ok` means that only the lack of room stops it.
+    /// Tries a valid operation that exceeds the store's quota. `Ok` means that only the lack of
+    /// room stops it.
     pub(super) fn try_without_effect(&self, op: &Op) -> Result<(), Refusal> {
         let view = &self.mvcc.view;
         let writes = match op {
@@ -87,7 +91,8 @@ impl Store {
         if !full_prefixes.is_empty() {
             return Err(Refusal { error: OpError::NoSpace, full_prefixes });
         }
-        // The branch that runs may fit. The transaction still fails, because applying it would count the larger one.
+        // The branch that runs may fit. The transaction still fails, because applying it would
+        // count the larger one.
         if !self.exceeds_quota(txn::cost_of(&writes)) {
             return Err(OpError::NoSpace.into());
         }

@@ -1,5 +1,5 @@
-//! Applies exactly-once requests, and keeps their replies for clients that trust no single replica; see
-//! [`once`](crate::once).
+//! Applies exactly-once requests, and keeps their replies for clients that trust no single replica;
+//! see [`once`](crate::once).
 
 use bytes::Bytes;
 use synod_core::{Audience, NodeId};
@@ -39,7 +39,10 @@ impl Store {
             ClientRequest::Lease(id) => {
                 let lease = self.leases().get(*id);
                 let lease = lease.map(|lease| {
-                    (lease.ttl, self.leases.keys_after(*id, b"").map(Bytes::copy_from_slice).collect())
+                    (
+                        lease.ttl,
+                        self.leases.keys_after(*id, b"").map(Bytes::copy_from_slice).collect(),
+                    )
                 });
                 self.reply(Ok(OpReply::Lease(lease)))
             }
@@ -49,7 +52,11 @@ impl Store {
             }
         };
         if let Some(answers) = &mut self.answers {
-            answers.push(Answered { client: once.client, number: once.number, reply: reply.clone() });
+            answers.push(Answered {
+                client: once.client,
+                number: once.number,
+                reply: reply.clone(),
+            });
         }
         reply
     }
@@ -101,8 +108,8 @@ mod tests {
         copy
     }
 
-    /// A request that two replicas had ordered is applied once, even with a snapshot in between, and both
-    /// replicas have its reply.
+    /// A request that two replicas had ordered is applied once, even with a snapshot in between,
+    /// and both replicas have its reply.
     #[test]
     fn a_wish_is_carried_out_once() {
         let mut store = Store::new();
@@ -138,8 +145,11 @@ mod tests {
         let reply = store.apply_op(&Op::Once(Box::new(once.clone())), NodeId(1), Audience::Client);
         assert_eq!(reply.result, Err(OpError::Malformed));
         assert!(store.clients.is_empty());
-        let nested =
-            Once { request: ClientRequest::Op(Op::Once(Box::new(once))), client: ClientId(1), number: 1 };
+        let nested = Once {
+            request: ClientRequest::Op(Op::Once(Box::new(once))),
+            client: ClientId(1),
+            number: 1,
+        };
         assert!(Once::decode_all(nested.to_bytes()).is_err());
     }
 }

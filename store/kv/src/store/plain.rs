@@ -1,7 +1,8 @@
 //! Applies plain puts, without a lease or an option, straight from the bytes of their command.
 //!
-//! Nearly all commands are of this kind, and every member applies each. Decoding one into an [`Op`] and judging it by the
-//! rules for all operations would take as long as storing it. Whatever might be refused is left to those rules.
+//! Nearly all commands are of this kind, and every member applies each. Decoding one into an [`Op`]
+//! and judging it by the rules for all operations would take as long as storing it. Whatever might
+//! be refused is left to those rules.
 
 use synod_core::Audience;
 
@@ -10,7 +11,8 @@ use crate::op::{Op, OpReply, PutReply, Reply};
 use crate::txn::put_cost;
 
 impl Store {
-    /// The same as [`Store::apply_op`]; `None`, with nothing changed, unless this is a plain put that must succeed.
+    /// The same as [`Store::apply_op`]; `None`, with nothing changed, unless this is a plain put
+    /// that must succeed.
     pub(super) fn apply_plain(&mut self, payload: &[u8], audience: Audience) -> Option<Reply> {
         let pair = Op::plain_put(payload)?;
         if pair.key.is_empty()
@@ -23,7 +25,9 @@ impl Store {
         }
         self.write(audience, |writer| writer.set(pair));
         Some(self.reply(Ok(match audience {
-            Audience::Client => OpReply::Put(PutReply { revision: self.revision(), ..PutReply::default() }),
+            Audience::Client => {
+                OpReply::Put(PutReply { revision: self.revision(), ..PutReply::default() })
+            }
             Audience::None => OpReply::Silent,
         })))
     }
@@ -53,11 +57,12 @@ mod tests {
         }
     }
 
-    /// Replies and states are those of decoded operations: at the quota, under alarms, over leased keys, with users,
-    /// and for payloads that are cut off or too long.
+    /// Replies and states are those of decoded operations: at the quota, under alarms, over leased
+    /// keys, with users, and for payloads that are cut off or too long.
     #[test]
     fn the_short_way_changes_nothing() {
-        let (mut short, mut long, mut rng, mut taken) = (Store::new(), Store::new(), Rng::new(1), 0);
+        let (mut short, mut long, mut rng, mut taken) =
+            (Store::new(), Store::new(), Rng::new(1), 0);
         for number in 0..20_000 {
             let mut payload = any_op(&mut rng, &long).to_bytes().to_vec();
             if rng.below(20) == 0 {
@@ -66,14 +71,16 @@ mod tests {
             let is_guarded = rng.below(20) == 0;
             (short.directory.is_guarded, long.directory.is_guarded) = (is_guarded, is_guarded);
             let audience = [Audience::Client, Audience::None][rng.below(2) as usize];
-            let command = Command { id: CommandId { origin: NodeId(1), number }, payload: payload.into() };
+            let command =
+                Command { id: CommandId { origin: NodeId(1), number }, payload: payload.into() };
             let expected = match Op::decode_all(command.payload.clone()) {
                 Ok(op) => long.apply_op(&op, NodeId(1), audience),
                 Err(error) => long.reply(Err(error.into())),
             };
             let plain = short.apply_plain(&command.payload, audience);
             taken += usize::from(plain.is_some());
-            let reply = plain.unwrap_or_else(|| short.apply_command(Index::ZERO, &command, audience));
+            let reply =
+                plain.unwrap_or_else(|| short.apply_command(Index::ZERO, &command, audience));
             assert_eq!(reply, expected, "command {number}");
         }
         assert!(taken > 1_000, "only {taken} took the short way");

@@ -1,11 +1,12 @@
 //! Catches lagging watchers up from the history.
 //!
-//! One pass takes the watchers that lag most, walks the history once from the first revision that any of them
-//! misses, and queues the matching events for each. A pass ends after [`PASS_REVISIONS_MAX`] revisions, or when
-//! its budget of versions or of bytes is used up, but always at the end of a revision. So the work of one call
-//! is bounded, and a watcher that lags by a million revisions catches up in many passes, with other work in
-//! between. Within a very large revision, a pass is suspended, and the next call continues it. A pass stops before a
-//! revision whose tombstones are not written yet.
+//! One pass takes the watchers that lag most, walks the history once from the first revision that
+//! any of them misses, and queues the matching events for each. A pass ends after
+//! [`PASS_REVISIONS_MAX`] revisions, or when its budget of versions or of bytes is used up, but
+//! always at the end of a revision. So the work of one call is bounded, and a watcher that lags by
+//! a million revisions catches up in many passes, with other work in between. Within a very large
+//! revision, a pass is suspended, and the next call continues it. A pass stops before a revision
+//! whose tombstones are not written yet.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -56,7 +57,8 @@ impl Hub {
         self.versions_at_once = versions;
     }
 
-    /// Sends events to lagging watchers, reading about `budget` versions; returns true if some still lag.
+    /// Sends events to lagging watchers, reading about `budget` versions; returns true if some
+    /// still lag.
     pub(crate) fn catch_up(&mut self, view: &View, budget: usize) -> bool {
         let mut left = budget.max(1);
         while left > 0
@@ -67,7 +69,8 @@ impl Hub {
         !self.lagging.is_empty()
     }
 
-    /// Begins or continues a pass; returns the number of versions read, or `None` if this call is to do no more.
+    /// Begins or continues a pass; returns the number of versions read, or `None` if this call is
+    /// to do no more.
     fn pass(&mut self, view: &View, budget: usize) -> Option<usize> {
         let mut pass = match self.suspended.take().filter(|_| self.is_lagging()) {
             Some(pass) => pass,
@@ -127,7 +130,11 @@ impl Hub {
     }
 
     /// The lagging watchers from `first` on that see the same history as it does.
-    fn shares(&self, view: &View, first: (i64, WatcherId)) -> HashMap<GroupId, Vec<Share>, FixedState> {
+    fn shares(
+        &self,
+        view: &View,
+        first: (i64, WatcherId),
+    ) -> HashMap<GroupId, Vec<Share>, FixedState> {
         let mut shares: HashMap<GroupId, Vec<Share>, FixedState> = HashMap::default();
         let compacted = self.compacted_for(view, first.1);
         let taken = self.lagging.range(first..).take(PASS_WATCHERS_MAX);
@@ -136,18 +143,23 @@ impl Hub {
             // The list is sorted, so equal starts are adjacent.
             match of_group.last_mut() {
                 Some(share) if share.next == *next => share.watchers.push(*id),
-                _ => of_group.push(Share { next: *next, batcher: Batcher::default(), watchers: vec![*id] }),
+                _ => of_group.push(Share {
+                    next: *next,
+                    batcher: Batcher::default(),
+                    watchers: vec![*id],
+                }),
             }
         }
         shares
     }
 
-    /// Walks the history, and adds matching events to every batch; returns the number of versions read and the last
-    /// complete revision, or `None` if the pass is suspended.
+    /// Walks the history, and adds matching events to every batch; returns the number of versions
+    /// read and the last complete revision, or `None` if the pass is suspended.
     fn walk(&self, view: &View, pass: &mut Pass, budget: usize) -> Option<(usize, i64)> {
         let Pass { shares, from, compacted, next } = pass;
         let (from, compacted) = (*from, *compacted);
-        let incomplete = view.deletions.iter().map(|deletion| deletion.rev.main).find(|main| *main >= from);
+        let incomplete =
+            view.deletions.iter().map(|deletion| deletion.rev.main).find(|main| *main >= from);
         let until = incomplete.map_or(view.revision, |main| main - 1);
         let (start, offset) = next.unwrap_or((Rev { main: from, sub: 0 }, 0));
         // A pass that was suspended ends with its revision.
@@ -221,14 +233,18 @@ impl Hub {
     fn overtaken(&mut self, id: WatcherId, compact_revision: i64) {
         let watcher = &self.watchers[id];
         let (stream, watch_id) = (watcher.stream, watcher.watch_id);
-        self.streams.get_mut(stream).expect("a watcher's stream is open").watchers.remove(&watch_id);
+        self.streams
+            .get_mut(stream)
+            .expect("a watcher's stream is open")
+            .watchers
+            .remove(&watch_id);
         self.forget(id);
         self.say(stream, WatchOutput::Compacted { watch_id, compact_revision });
     }
 }
 
-/// Whether a version of the history is kept. At the compacted revision itself, memory may still hold removed
-/// versions, which must make no difference.
+/// Whether a version of the history is kept. At the compacted revision itself, memory may still
+/// hold removed versions, which must make no difference.
 fn is_kept(view: &View, compacted: i64, at: At, record: &Record<'_>) -> bool {
     if record.tombstone && record.main() == compacted && Mutant::WatchLosesDeletion.is_on() {
         return false;

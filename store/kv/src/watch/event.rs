@@ -30,8 +30,8 @@ pub struct EventBatch {
 }
 
 impl EventBatch {
-    /// Splits the events of several batches into fragments of at most `bytes_max` bytes where possible: a
-    /// fragment holds at least one event. For watchers with the `fragment` option.
+    /// Splits the events of several batches into fragments of at most `bytes_max` bytes where
+    /// possible: a fragment holds at least one event. For watchers with the `fragment` option.
     #[must_use]
     pub fn fragments(batches: &[Arc<EventBatch>], bytes_max: usize) -> Vec<Bytes> {
         if let [batch] = batches {
@@ -53,7 +53,8 @@ impl EventBatch {
         pieces
     }
 
-    /// [`EventBatch::fragments`] without copying: the batch of a large deletion may have hundreds of megabytes.
+    /// [`EventBatch::fragments`] without copying: the batch of a large deletion may have hundreds
+    /// of megabytes.
     fn slices(&self, bytes_max: usize) -> Vec<Bytes> {
         let (mut pieces, mut start, mut ends) = (Vec::new(), 0, &self.ends[..]);
         while !ends.is_empty() {
@@ -158,7 +159,8 @@ impl Batcher {
 
     pub(super) fn finish(self, revision: i64) -> Queued {
         let holes = self.copier.finish();
-        let unread = (!holes.is_empty()).then(|| Arc::new(Unread { holes, filled: OnceLock::new() }));
+        let unread =
+            (!holes.is_empty()).then(|| Arc::new(Unread { holes, filled: OnceLock::new() }));
         Queued {
             batch: Arc::new(EventBatch { revision, bytes: self.bytes.freeze(), ends: self.ends }),
             unread,

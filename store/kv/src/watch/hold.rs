@@ -1,8 +1,8 @@
 //! Watchers that wait for the tombstones of a deferred deletion.
 //!
-//! They lag through no fault of their own, so they are *held*: until they have caught up with the revision at which the
-//! deletion was completed, later compactions neither cancel them nor take previous pairs from their events. The store
-//! frees no version meanwhile.
+//! They lag through no fault of their own, so they are *held*: until they have caught up with the
+//! revision at which the deletion was completed, later compactions neither cancel them nor take
+//! previous pairs from their events. The store frees no version meanwhile.
 
 use super::stream::WatcherId;
 use super::{Hub, State};
@@ -29,7 +29,9 @@ impl Hub {
         self.hold.until = view.revision;
         let groups = self.groups.values().filter(|group| {
             let (key, range_end) = group.key.span.bounds();
-            group.key.wants(true) && !group.synced.is_empty() && concerns(&Interval::of(key, &range_end))
+            group.key.wants(true)
+                && !group.synced.is_empty()
+                && concerns(&Interval::of(key, &range_end))
         });
         let mut held: Vec<WatcherId> = groups.flat_map(|group| &group.synced).copied().collect();
         held.retain(|id| self.watchers[*id].next <= view.revision);

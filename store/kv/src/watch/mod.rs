@@ -1,21 +1,22 @@
 //! The watch hub: watchers, their progress and their queued events.
 //!
-//! A watcher is *synced* once everything up to the current revision has been queued for it; then each write is
-//! queued as it is applied. Otherwise it *lags*, and `Hub::catch_up` sends it the history, some revisions at
-//! a time. A watcher on a stream with a full queue starts to lag, and is parked until there is room: it uses at
-//! most its queue (bounded by [`WATCH_QUEUE_BYTES_MAX`], and all queues together by [`WATCH_TOTAL_BYTES_MAX`]),
-//! and delays no other watcher.
+//! A watcher is *synced* once everything up to the current revision has been queued for it; then
+//! each write is queued as it is applied. Otherwise it *lags*, and `Hub::catch_up` sends it the
+//! history, some revisions at a time. A watcher on a stream with a full queue starts to lag, and is
+//! parked until there is room: it uses at most its queue (bounded by [`WATCH_QUEUE_BYTES_MAX`], and
+//! all queues together by [`WATCH_TOTAL_BYTES_MAX`]), and delays no other watcher.
 //!
-//! Watchers with the same range, filters and `prev_kv` option form a group. Events are encoded once for a
-//! group, and its watchers share the bytes.
+//! Watchers with the same range, filters and `prev_kv` option form a group. Events are encoded once
+//! for a group, and its watchers share the bytes.
 //!
-//! etcd's guarantees, and how they are kept: *ordered, unique, reliable, resumable*: `Watcher::next` is the
-//! first revision not queued yet, and only events that begin there are queued; *atomic*: batches hold whole
-//! revisions; *bookmarkable*: progress notifications use the same queue, after the events; *filter, prev_kv,
-//! is-create*: decided when an event is encoded, from the versions themselves.
+//! etcd's guarantees, and how they are kept: *ordered, unique, reliable, resumable*:
+//! `Watcher::next` is the first revision not queued yet, and only events that begin there are
+//! queued; *atomic*: batches hold whole revisions; *bookmarkable*: progress notifications use the
+//! same queue, after the events; *filter, prev_kv, is-create*: decided when an event is encoded,
+//! from the versions themselves.
 //!
-//! The server opens a stream, creates watchers, and polls the streams that [`Hub::take_ready`] returns until
-//! they have no more messages.
+//! The server opens a stream, creates watchers, and polls the streams that [`Hub::take_ready`]
+//! returns until they have no more messages.
 
 mod cancel;
 mod catch_up;
@@ -38,7 +39,9 @@ pub use event::{EventBatch, Queued};
 pub use owners::WatchOwner;
 use spans::{GroupId, Span, Spans};
 use stream::{Stream, WatcherId};
-pub use stream::{StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WATCH_REPLIES_MAX, WatchOutput, WatchRefusal};
+pub use stream::{
+    StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WATCH_REPLIES_MAX, WatchOutput, WatchRefusal,
+};
 
 use crate::error::OpError;
 use crate::mutants::Mutant;
@@ -46,8 +49,8 @@ use crate::mvcc::Change;
 use crate::tombstones::DELETED_AT_ONCE_MAX;
 use crate::view::{COMPACTED_NEVER, REVISION_FIRST, View};
 
-/// The bytes of events that wait on all streams together; shared bytes count for each stream. Beyond it, only
-/// streams with an empty queue get more; the others catch up later.
+/// The bytes of events that wait on all streams together; shared bytes count for each stream.
+/// Beyond it, only streams with an empty queue get more; the others catch up later.
 pub const WATCH_TOTAL_BYTES_MAX: usize = 256 << 20;
 
 /// A request to create a watcher.
@@ -128,8 +131,8 @@ struct Watcher {
 pub struct Hub {
     revision: i64,
     compacted: i64,
-    /// Streams and watchers are stored in the order of their creation, so that a write to ten thousand of them
-    /// reads memory sequentially.
+    /// Streams and watchers are stored in the order of their creation, so that a write to ten
+    /// thousand of them reads memory sequentially.
     streams: SlotMap<StreamId, Stream>,
     watchers: SlotMap<WatcherId, Watcher>,
     groups: HashMap<GroupId, Group, FixedState>,
@@ -234,7 +237,12 @@ impl Hub {
     }
 
     /// [`Hub::create`] for a user.
-    pub fn create_for(&mut self, owner: Option<&WatchOwner>, stream: StreamId, request: &WatchRequest) {
+    pub fn create_for(
+        &mut self,
+        owner: Option<&WatchOwner>,
+        stream: StreamId,
+        request: &WatchRequest,
+    ) {
         self.owners.next = owner.cloned();
         self.create(stream, request);
         self.owners.next = None;
@@ -260,7 +268,8 @@ impl Hub {
                 self.next_group
             }
         };
-        let next = if request.start_revision == 0 { self.revision + 1 } else { request.start_revision };
+        let next =
+            if request.start_revision == 0 { self.revision + 1 } else { request.start_revision };
         let watcher = Watcher {
             stream,
             watch_id,
@@ -291,24 +300,25 @@ impl Hub {
         }
     }
 
-    /// Replies to a progress request: one message for the stream, after the queued events, if all its watchers
-    /// are synced. If not, or if it has no watchers, there is no reply.
+    /// Replies to a progress request: one message for the stream, after the queued events, if all
+    /// its watchers are synced. If not, or if it has no watchers, there is no reply.
     pub fn progress(&mut self, stream: StreamId) {
         let Some(it) = self.streams.get(stream) else { return };
-        let current =
-            it.watchers.values().all(|id| self.is_current(*id)) || Mutant::WatchProgressAhead.is_on();
+        let current = it.watchers.values().all(|id| self.is_current(*id))
+            || Mutant::WatchProgressAhead.is_on();
         if !it.watchers.is_empty() && current {
             self.say(stream, WatchOutput::Progress { watch_id: -1, revision: self.revision });
         }
     }
 
-    /// Sends one round of progress notifications to every synced watcher that asked for them and got nothing
-    /// since the last round. The server calls this periodically.
+    /// Sends one round of progress notifications to every synced watcher that asked for them and
+    /// got nothing since the last round. The server calls this periodically.
     pub fn notify_progress(&mut self) {
         let mut quiet: Vec<(WatcherId, StreamId, i64)> = Vec::new();
         for (id, watcher) in &mut self.watchers {
             let heard = std::mem::take(&mut watcher.heard);
-            let current = matches!(watcher.state, State::Synced(_)) && watcher.next <= self.revision + 1;
+            let current =
+                matches!(watcher.state, State::Synced(_)) && watcher.next <= self.revision + 1;
             // A client that does not read would otherwise collect one notification in every round.
             let has_room = self.streams[watcher.stream].has_room_for_replies();
             if watcher.flags.progress_notify && current && !heard && has_room {
@@ -321,15 +331,16 @@ impl Hub {
         }
     }
 
-    /// Whether everything up to the current revision has been queued for a watcher; false for one that begins
-    /// in the future.
+    /// Whether everything up to the current revision has been queued for a watcher; false for one
+    /// that begins in the future.
     fn is_current(&self, id: WatcherId) -> bool {
         let watcher = &self.watchers[id];
         matches!(watcher.state, State::Synced(_)) && watcher.next <= self.revision + 1
     }
 
-    /// `None` unless the next message of a stream waits for values on disk. Then the batches to [read](Queued::read) on
-    /// another thread before the stream is polled again; each is returned once.
+    /// `None` unless the next message of a stream waits for values on disk. Then the batches to
+    /// [read](Queued::read) on another thread before the stream is polled again; each is returned
+    /// once.
     pub fn take_unread(&mut self, stream: StreamId) -> Option<Vec<Queued>> {
         self.streams.get_mut(stream)?.take_unread()
     }
@@ -342,7 +353,8 @@ impl Hub {
         self.bytes -= before - it.bytes;
         if it.bytes < self.queue_bytes_max / 2 && !it.parked.is_empty() {
             for id in std::mem::take(&mut it.parked) {
-                let watcher = self.watchers.get_mut(id).expect("a watcher leaves this list when it goes");
+                let watcher =
+                    self.watchers.get_mut(id).expect("a watcher leaves this list when it goes");
                 watcher.state = State::Lagging;
                 self.lagging.insert((watcher.next, id));
             }
@@ -361,8 +373,8 @@ impl Hub {
         self.streams.get(stream).is_some_and(|it| !it.is_empty())
     }
 
-    /// Whether fewer than [`WATCH_REPLIES_MAX`] replies wait on a stream. If not, the server must stop reading its
-    /// requests.
+    /// Whether fewer than [`WATCH_REPLIES_MAX`] replies wait on a stream. If not, the server must
+    /// stop reading its requests.
     #[must_use]
     pub fn has_room_for_replies(&self, stream: StreamId) -> bool {
         self.streams.get(stream).is_none_or(Stream::has_room_for_replies)
@@ -374,8 +386,8 @@ impl Hub {
         !self.ready.is_empty()
     }
 
-    /// Lowers the limit of [`WATCH_QUEUE_BYTES_MAX`] for each stream: to save memory, and to simulate slow
-    /// clients.
+    /// Lowers the limit of [`WATCH_QUEUE_BYTES_MAX`] for each stream: to save memory, and to
+    /// simulate slow clients.
     pub fn limit_queues(&mut self, bytes_max: usize) {
         self.queue_bytes_max = bytes_max.min(WATCH_QUEUE_BYTES_MAX);
     }
@@ -514,12 +526,14 @@ impl Hub {
                     continue;
                 }
                 let record = view.arena.record(change.at);
-                let before = change.before.filter(|_| group.key.prev_kv).map(|at| view.arena.record(at));
+                let before =
+                    change.before.filter(|_| group.key.prev_kv).map(|at| view.arena.record(at));
                 batcher.push(
                     &view.arena,
                     &record,
                     match before {
-                        // The previous pair is that before the whole write, not before an earlier change in it.
+                        // The previous pair is that before the whole write, not before an earlier
+                        // change in it.
                         Some(before) if before.main() == view.revision => {
                             view.before(&record, view.compacted)
                         }
@@ -537,11 +551,15 @@ impl Hub {
 
     fn fan_out(&mut self, group: GroupId, batch: &Queued) {
         // Taking the list out for the loop means one lookup for each watcher and nothing else.
-        let synced =
-            self.groups.get_mut(&group).map(|group| std::mem::take(&mut group.synced)).unwrap_or_default();
+        let synced = self
+            .groups
+            .get_mut(&group)
+            .map(|group| std::mem::take(&mut group.synced))
+            .unwrap_or_default();
         let (mut slow, revision) = (Vec::new(), batch.batch.revision);
         for id in &synced {
-            let begins_later = self.watchers[*id].next > revision && !Mutant::WatchHearsThePast.is_on();
+            let begins_later =
+                self.watchers[*id].next > revision && !Mutant::WatchHearsThePast.is_on();
             if !begins_later && !self.offer(*id, batch, revision + 1) {
                 slow.push(*id);
             }

@@ -1,4 +1,5 @@
-//! The owners of watchers, while authentication is enabled: a user who loses a permission loses its watchers.
+//! The owners of watchers, while authentication is enabled: a user who loses a permission loses its
+//! watchers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

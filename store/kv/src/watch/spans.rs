@@ -1,9 +1,9 @@
 //! Finds the groups of watchers that match a key.
 //!
-//! Most watchers name one key or a prefix, so these are hashed: a key is looked up itself, and its prefix of
-//! each length that has watchers. Watchers with an open end are sorted by their beginning, and a key matches
-//! all that begin at or before it. The remaining intervals are searched one by one, as far as they begin at or
-//! before the key.
+//! Most watchers name one key or a prefix, so these are hashed: a key is looked up itself, and its
+//! prefix of each length that has watchers. Watchers with an open end are sorted by their
+//! beginning, and a key matches all that begin at or before it. The remaining intervals are
+//! searched one by one, as far as they begin at or before the key.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -151,16 +151,18 @@ impl Spans {
 mod tests {
     use super::*;
 
-    /// For every key and every pair of bounds over a small alphabet, the groups found are exactly those whose
-    /// interval contains the key.
+    /// For every key and every pair of bounds over a small alphabet, the groups found are exactly
+    /// those whose interval contains the key.
     #[test]
     fn spans_agree_with_their_definition() {
-        let letters = [&b""[..], b"\0", b"a", b"ab", b"abc", b"b", b"a\xff", b"\xff", b"\xff\xff", b"c"];
+        let letters =
+            [&b""[..], b"\0", b"a", b"ab", b"abc", b"b", b"a\xff", b"\xff", b"\xff\xff", b"c"];
         let mut spans = Spans::default();
         let mut all = Vec::new();
         for key in letters {
             for end in letters {
-                let Some(span) = Span::of(&Bytes::from_static(key), &Bytes::from_static(end)) else {
+                let Some(span) = Span::of(&Bytes::from_static(key), &Bytes::from_static(end))
+                else {
                     continue;
                 };
                 spans.insert(&span, all.len() as GroupId);
@@ -183,7 +185,9 @@ mod tests {
                 let expected: Vec<GroupId> = all.iter().enumerate().filter_map(holds).collect();
                 assert_eq!(found, expected, "key {key:?}");
             }
-            for (id, (span, _, _)) in all.iter().enumerate().filter(|(id, _)| round == 0 && id % 2 == 1) {
+            for (id, (span, _, _)) in
+                all.iter().enumerate().filter(|(id, _)| round == 0 && id % 2 == 1)
+            {
                 spans.remove(span, id as GroupId);
             }
         }

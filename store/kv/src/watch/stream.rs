@@ -43,7 +43,8 @@ pub enum WatchOutput {
         /// For the response header.
         revision: i64,
     },
-    /// The watcher was not created: to be sent as created and canceled in one response, with the ID -1.
+    /// The watcher was not created: to be sent as created and canceled in one response, with the ID
+    /// -1.
     Refused {
         /// For the response header.
         revision: i64,
@@ -75,15 +76,16 @@ pub enum WatchOutput {
         /// The lowest readable revision.
         compact_revision: i64,
     },
-    /// The watcher was canceled because applied commands were undone, and its events may be void. To be sent
-    /// with the reason [`TAKEN_BACK`].
+    /// The watcher was canceled because applied commands were undone, and its events may be void.
+    /// To be sent with the reason [`TAKEN_BACK`].
     TakenBack {
         /// Its ID.
         watch_id: i64,
         /// For the response header: the revision after the rewind.
         revision: i64,
     },
-    /// The watcher is gone, because its owner may not see these keys any more, or a value cannot be read.
+    /// The watcher is gone, because its owner may not see these keys any more, or a value cannot be
+    /// read.
     Revoked {
         /// Its name.
         watch_id: i64,
@@ -105,11 +107,12 @@ pub enum WatchOutput {
 pub const TAKEN_BACK: &str = "synod: a reorganisation or a failover rolled back applied writes, so events sent to this watch may be \
  invalid: read again, then watch from the revision of that read";
 
-/// The bytes of events that wait on a stream before its watchers have to catch up from the history later. An
-/// empty queue accepts a batch of any size.
+/// The bytes of events that wait on a stream before its watchers have to catch up from the history
+/// later. An empty queue accepts a batch of any size.
 pub const WATCH_QUEUE_BYTES_MAX: usize = 1 << 20;
 
-/// Messages other than events that wait on a watch stream; with more, the client's further requests are not read.
+/// Messages other than events that wait on a watch stream; with more, the client's further requests
+/// are not read.
 pub const WATCH_REPLIES_MAX: usize = 1024;
 
 /// The overhead of a queued message, without its shared bytes.
@@ -175,12 +178,14 @@ impl Stream {
         let first = unread(self.queue.front()?)?;
         Some(match std::mem::replace(&mut self.is_being_read, true) {
             true => Vec::new(),
-            false => std::iter::once(first).chain(self.queue.iter().skip(1).filter_map(unread)).collect(),
+            false => {
+                std::iter::once(first).chain(self.queue.iter().skip(1).filter_map(unread)).collect()
+            }
         })
     }
 
-    /// The next message; adjacent events of one watcher are joined. If a value cannot be read, its watcher's events are
-    /// dropped, and the message is the watcher's end.
+    /// The next message; adjacent events of one watcher are joined. If a value cannot be read, its
+    /// watcher's events are dropped, and the message is the watcher's end.
     pub(super) fn pop(&mut self) -> Option<Result<WatchOutput, (i64, OpError)>> {
         let (watch_id, fragment, queued) = match self.queue.pop_front()? {
             Item::Ready(output) => {

@@ -1,13 +1,13 @@
-//! Random operations on two replicas of the store and on a naive model. After every step all replies, digests,
-//! hashes, snapshots and watch streams must agree.
+//! Random operations on two replicas of the store and on a naive model. After every step all
+//! replies, digests, hashes, snapshots and watch streams must agree.
 //!
 //! A failure names its seed: `SEED=n cargo test -p synod-kv against_model` runs that one alone.
 
 use bytes::{Bytes, BytesMut};
 use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef};
 use synod_kv::op::{
-    Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, OpReply, Put, PutFlags, RangeReply,
-    RangeRequest, SortOrder, SortTarget, TXN_OPS_MAX, Txn, TxnOp, TxnOpReply, TxnReply,
+    Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, OpReply, Put, PutFlags,
+    RangeReply, RangeRequest, SortOrder, SortTarget, TXN_OPS_MAX, Txn, TxnOp, TxnOpReply, TxnReply,
 };
 use synod_kv::quota::QuotaLimits;
 use synod_kv::range::RangeCursor;
@@ -48,7 +48,8 @@ impl Draw {
         Bytes::from_static(ENDS[self.below(ENDS.len() as u64) as usize])
     }
 
-    /// A revision around what is there: often the present, sometimes compacted, sometimes in the future.
+    /// A revision around what is there: often the present, sometimes compacted, sometimes in the
+    /// future.
     fn revision(&mut self, model: &Model) -> i64 {
         match self.below(6) {
             0 | 1 => 0,
@@ -59,11 +60,16 @@ impl Draw {
     }
 
     fn put(&mut self) -> Put {
-        let flags =
-            PutFlags { prev_kv: self.one_in(3), ignore_value: self.one_in(8), ignore_lease: self.one_in(8) };
+        let flags = PutFlags {
+            prev_kv: self.one_in(3),
+            ignore_value: self.one_in(8),
+            ignore_lease: self.one_in(8),
+        };
         let length = self.below(self.value_max + 1) as usize;
-        let value = if flags.ignore_value { vec![] } else { vec![b'0' + self.below(4) as u8; length] };
-        let lease = if flags.ignore_lease || !self.one_in(3) { 0 } else { 1 + self.below(4) as i64 };
+        let value =
+            if flags.ignore_value { vec![] } else { vec![b'0' + self.below(4) as u8; length] };
+        let lease =
+            if flags.ignore_lease || !self.one_in(3) { 0 } else { 1 + self.below(4) as i64 };
         Put { key: self.key(), value: value.into(), lease, flags }
     }
 
@@ -72,15 +78,17 @@ impl Draw {
     }
 
     fn range(&mut self, model: &Model) -> RangeRequest {
-        let mut bound =
-            |often| if self.one_in(often) { self.below(model.revision as u64 + 2) as i64 } else { 0 };
+        let mut bound = |often| {
+            if self.one_in(often) { self.below(model.revision as u64 + 2) as i64 } else { 0 }
+        };
         let bounds = [bound(8), bound(8), bound(8), bound(8)];
         RangeRequest {
             key: self.key(),
             range_end: self.end(),
             limit: if self.one_in(3) { self.below(4) as i64 - 1 } else { 0 },
             revision: self.revision(model),
-            sort_order: [SortOrder::None, SortOrder::Ascend, SortOrder::Descend][self.below(3) as usize],
+            sort_order: [SortOrder::None, SortOrder::Ascend, SortOrder::Descend]
+                [self.below(3) as usize],
             sort_target: [
                 SortTarget::Key,
                 SortTarget::Key,
@@ -100,8 +108,11 @@ impl Draw {
     }
 
     fn compare(&mut self, model: &Model) -> Compare {
-        let number =
-            if self.one_in(2) { self.below(3) as i64 } else { self.below(model.revision as u64 + 1) as i64 };
+        let number = if self.one_in(2) {
+            self.below(3) as i64
+        } else {
+            self.below(model.revision as u64 + 1) as i64
+        };
         let target = match self.below(5) {
             0 => CompareTarget::Version(number),
             1 => CompareTarget::Create(number),
@@ -151,7 +162,9 @@ impl Draw {
             35..37 => Op::LeaseRevoke { id: 1 + self.below(4) as i64 },
             37 => Op::Compact { revision: model.revision - self.below(3) as i64 },
             38 => Op::Compact { revision: self.revision(model) },
-            _ => Op::LeaseCheckpoint { remaining: vec![(1 + self.below(6) as i64, self.below(10) as i64)] },
+            _ => Op::LeaseCheckpoint {
+                remaining: vec![(1 + self.below(6) as i64, self.below(10) as i64)],
+            },
         }
     }
 }
@@ -159,7 +172,11 @@ impl Draw {
 pub(crate) fn pair(pair: KeyValue<'_>) -> Pair {
     Pair {
         key: pair.key.to_vec(),
-        revisions: Revisions { create: pair.create, modified: pair.modified, version: pair.version },
+        revisions: Revisions {
+            create: pair.create,
+            modified: pair.modified,
+            version: pair.version,
+        },
         value: pair.value.to_vec(),
         lease: pair.lease,
     }
@@ -186,13 +203,19 @@ fn txn_answer(reply: &TxnReply) -> Answer {
         TxnOpReply::Txn(txn) => txn_answer(txn),
         TxnOpReply::Unread(_) => panic!("nothing is put off here"),
     };
-    Answer::Txn { succeeded: reply.succeeded, answers: reply.responses.iter().map(answer).collect() }
+    Answer::Txn {
+        succeeded: reply.succeeded,
+        answers: reply.responses.iter().map(answer).collect(),
+    }
 }
 
 fn answer(result: Result<OpReply, OpError>) -> Result<Answer, OpError> {
     result.map(|reply| match reply {
         OpReply::Put(put) => {
-            match txn_answer(&TxnReply { responses: vec![TxnOpReply::Put(put)], ..TxnReply::default() }) {
+            match txn_answer(&TxnReply {
+                responses: vec![TxnOpReply::Put(put)],
+                ..TxnReply::default()
+            }) {
                 Answer::Txn { mut answers, .. } => answers.remove(0),
                 other => other,
             }
@@ -210,8 +233,9 @@ fn answer(result: Result<OpReply, OpError>) -> Result<Answer, OpError> {
 /// The same range three ways: at once, by a cursor in pieces, and from the model.
 fn check_range(store: &mut Store, model: &Model, request: &RangeRequest, draw: &mut Draw) {
     let got = store.range(request);
-    let expected =
-        model.resolve(request.revision).map(|revision| model.range(request, revision, model.revision));
+    let expected = model
+        .resolve(request.revision)
+        .map(|revision| model.range(request, revision, model.revision));
     assert_eq!(got.as_ref().map(range_answer).map_err(|error| *error), expected, "{request:?}");
     let cursor = RangeCursor::new(store.freeze_view(), request);
     match (got, cursor) {
@@ -225,7 +249,9 @@ fn check_range(store: &mut Store, model: &Model, request: &RangeRequest, draw: &
             let mut out = BytesMut::new();
             while !cursor.is_done() {
                 assert!(
-                    cursor.read(1 + draw.below(3) as usize, 1 + draw.below(100) as usize, &mut out).unwrap()
+                    cursor
+                        .read(1 + draw.below(3) as usize, 1 + draw.below(100) as usize, &mut out)
+                        .unwrap()
                         > 0
                 );
             }
@@ -246,13 +272,17 @@ fn run(seed: u64, steps: u64, value_max: u64) {
     let mut model = Model::new();
     // With every other seed, one replica keeps its values in files and leaves its replies unread.
     let is_on_disk = seed % 4 >= 2;
-    let mut store =
-        if is_on_disk { on_disk::store_on(&SimDisk::new(0), 1 + seed as usize % 3) } else { Store::new() };
+    let mut store = if is_on_disk {
+        on_disk::store_on(&SimDisk::new(0), 1 + seed as usize % 3)
+    } else {
+        Store::new()
+    };
     let mut twin = Store::new();
     if is_on_disk {
         store.put_off_reads();
     }
-    // With two seeds of three, nearly every deletion is deferred, and its tombstones are written slowly.
+    // With two seeds of three, nearly every deletion is deferred, and its tombstones are written
+    // slowly.
     let (keys_at_once, scrub_one_in) = [(usize::MAX, 2), (0, 8), (1, 3)][seed as usize % 3];
     store.limit_keys_at_once(keys_at_once);
     twin.limit_keys_at_once(seed as usize % 2 * 100);
@@ -262,7 +292,8 @@ fn run(seed: u64, steps: u64, value_max: u64) {
         let context = || format!("SEED={seed} step {step}");
         let op = if seed % 5 < 2 && draw.one_in(8) { draw.quota() } else { draw.op(&model) };
         at = at.next();
-        let command = Command { id: CommandId { origin: NodeId(1), number: step }, payload: op.payload() };
+        let command =
+            Command { id: CommandId { origin: NodeId(1), number: step }, payload: op.payload() };
         let mut reply = store.apply(at, &command, Audience::Client);
         reply.result.iter_mut().for_each(|reply| reply.read().unwrap());
         twin.apply(at, &command, Audience::None);
@@ -270,11 +301,17 @@ fn run(seed: u64, steps: u64, value_max: u64) {
             let expected = model.apply(&op);
             assert_eq!(answer(reply.result), expected, "{} {op:?}", context());
         } else {
-            assert_eq!(reply.result.is_ok(), op.validate(TXN_OPS_MAX).is_ok(), "{} {op:?}", context());
+            assert_eq!(
+                reply.result.is_ok(),
+                op.validate(TXN_OPS_MAX).is_ok(),
+                "{} {op:?}",
+                context()
+            );
         }
         assert_eq!(reply.revision, model.revision, "{} {op:?}", context());
         assert_eq!((store.revision(), store.compacted()), (model.revision, model.compacted));
-        // One replica frees compacted versions eagerly, the other now and then: no reply may show it.
+        // One replica frees compacted versions eagerly, the other now and then: no reply may show
+        // it.
         while draw.one_in(scrub_one_in) && store.scrub(1 + draw.below(3) as usize) {}
         on_disk::tend(&mut store);
         if draw.one_in(50) {
@@ -283,7 +320,8 @@ fn run(seed: u64, steps: u64, value_max: u64) {
         assert_eq!(store.digest(), store.digest_audited(), "{} {op:?}", context());
         assert_eq!(store.digest(), twin.digest(), "{} {op:?}", context());
         assert_eq!(store.keys(), model.at(model.revision).len(), "{}", context());
-        let quotas = store.prefix_quotas().map(|it| (&it.prefix[..], it.limits, (it.bytes, it.keys)));
+        let quotas =
+            store.prefix_quotas().map(|it| (&it.prefix[..], it.limits, (it.bytes, it.keys)));
         let expected =
             model.quotas.iter().map(|(prefix, limits)| (&prefix[..], *limits, model.usage(prefix)));
         assert_eq!(Vec::from_iter(quotas), Vec::from_iter(expected), "{} {op:?}", context());
@@ -314,7 +352,12 @@ fn run(seed: u64, steps: u64, value_max: u64) {
             let attached: Vec<_> =
                 model.at(model.revision).into_values().filter(|pair| pair.lease == id).collect();
             let keys: Vec<&[u8]> = store.leases().keys_after(id, b"").collect();
-            assert_eq!(keys, attached.iter().map(|pair| &pair.key[..]).collect::<Vec<_>>(), "{}", context());
+            assert_eq!(
+                keys,
+                attached.iter().map(|pair| &pair.key[..]).collect::<Vec<_>>(),
+                "{}",
+                context()
+            );
         }
         watching.step(&mut store, &model, &mut draw.rng, &context());
     }
@@ -328,8 +371,8 @@ fn seeds(default: std::ops::Range<u64>) -> std::ops::Range<u64> {
     }
 }
 
-/// For random requests the store replies as the model does, two replicas stay equal to the last bit, and every
-/// watch stream keeps its nine guarantees.
+/// For random requests the store replies as the model does, two replicas stay equal to the last
+/// bit, and every watch stream keeps its nine guarantees.
 #[test]
 fn the_store_agrees_with_the_model() {
     for seed in seeds(0..150) {
@@ -349,7 +392,8 @@ fn the_store_agrees_with_the_model_at_length() {
     }
 }
 
-/// The same with values so large that watch queues overflow all the time and watchers have to catch up from history.
+/// The same with values so large that watch queues overflow all the time and watchers have to catch
+/// up from history.
 #[test]
 fn slow_watchers_miss_nothing() {
     for seed in seeds(1000..1012) {

@@ -1,12 +1,13 @@
-//! Users and roles in the store: authorisation, races with revoked permissions, snapshots, and watchers.
+//! Users and roles in the store: authorisation, races with revoked permissions, snapshots, and
+//! watchers.
 
 use bytes::Bytes;
 use synod_core::{Audience, Frozen, Index, Machine, NodeId, SnapshotRef};
 use synod_kv::auth::{Access, AuthOp, AuthState, Caller, Permission};
 use synod_kv::once::{ClientId, ClientRequest, Once};
 use synod_kv::op::{
-    Compare, CompareResult, CompareTarget, DeleteRange, Op, OpReply, Put, PutFlags, RangeRequest, Signed,
-    Txn, TxnOp,
+    Compare, CompareResult, CompareTarget, DeleteRange, Op, OpReply, Put, PutFlags, RangeRequest,
+    Signed, Txn, TxnOp,
 };
 use synod_kv::watch::{WatchOutput, WatchOwner, WatchRequest};
 use synod_kv::{OpError, Store};
@@ -39,8 +40,8 @@ fn permit(access: Access, key: &'static str, range_end: &'static str) -> AuthOp 
     AuthOp::RoleGrant { role: "r".to_owned(), permission }
 }
 
-/// A store with `root`, and a user `u` who may read and write from `a` to `b`, and read `m`; the key `z` with
-/// lease 7, and `a` with lease 8.
+/// A store with `root`, and a user `u` who may read and write from `a` to `b`, and read `m`; the
+/// key `z` with lease 7, and `a` with lease 8.
 fn guarded() -> Store {
     let mut store = Store::new();
     for id in [7, 8] {
@@ -64,14 +65,16 @@ fn guarded() -> Store {
     store
 }
 
-/// A transaction is refused if any part of it is not allowed: in either branch, at any depth, for previous
-/// pairs that it would return, and for the other keys of a lease.
+/// A transaction is refused if any part of it is not allowed: in either branch, at any depth, for
+/// previous pairs that it would return, and for the other keys of a lease.
 #[test]
 fn everything_in_a_transaction_is_judged() {
     let mut store = guarded();
     let now = store.auth().revision();
     let prev = PutFlags { prev_kv: true, ..PutFlags::default() };
-    let range = |key: &'static str| TxnOp::Range(RangeRequest { key: key.into(), ..RangeRequest::default() });
+    let range = |key: &'static str| {
+        TxnOp::Range(RangeRequest { key: key.into(), ..RangeRequest::default() })
+    };
     let delete = |key: &'static str, end: &'static str, prev_kv| {
         TxnOp::DeleteRange(DeleteRange { key: key.into(), range_end: end.into(), prev_kv })
     };
@@ -112,19 +115,23 @@ fn everything_in_a_transaction_is_judged() {
                     assert_eq!(store.revision(), before, "nothing is written");
                 }
                 assert_eq!(apply(&mut store, &asked), Err(OpError::UserEmpty), "without a name");
-                assert_eq!(apply(&mut store, &signed("gone", now, asked)), Err(OpError::PermissionDenied));
+                assert_eq!(
+                    apply(&mut store, &signed("gone", now, asked)),
+                    Err(OpError::PermissionDenied)
+                );
             }
         }
     }
     let target = CompareTarget::Version(0);
-    let compare = Compare { key: "z".into(), range_end: Bytes::new(), result: CompareResult::Equal, target };
+    let compare =
+        Compare { key: "z".into(), range_end: Bytes::new(), result: CompareResult::Equal, target };
     let txn = Op::Txn(Txn { compare: vec![compare], ..Txn::default() });
     assert_eq!(apply(&mut store, &signed("u", now, txn.clone())), Err(OpError::PermissionDenied));
     assert!(apply(&mut store, &signed("root", now, txn)).is_ok());
 }
 
-/// An operation that was admitted before a permission was revoked, or before authentication was enabled, is
-/// refused when it is applied.
+/// An operation that was admitted before a permission was revoked, or before authentication was
+/// enabled, is refused when it is applied.
 #[test]
 fn a_revoked_right_wins_no_race() {
     let mut store = guarded();
@@ -141,7 +148,11 @@ fn a_revoked_right_wins_no_race() {
     let late = signed("u", store.auth().revision(), Op::Put(put("a")));
     assert_eq!(apply(&mut store, &late), Err(OpError::PermissionDenied));
     for op in [Op::Put(put("a")), Op::Compact { revision: 2 }, Op::LeaseRevoke { id: 7 }] {
-        assert_eq!(apply(&mut store, &op), Err(OpError::UserEmpty), "let in before anybody was asked");
+        assert_eq!(
+            apply(&mut store, &op),
+            Err(OpError::UserEmpty),
+            "let in before anybody was asked"
+        );
         let members = store.by_member(op);
         assert!(apply(&mut store, &members).is_ok(), "what a member does by itself goes on");
     }
@@ -184,8 +195,8 @@ fn users_travel_with_snapshots() {
     assert_eq!(written(&plain), before);
 }
 
-/// A user who loses a permission has its watchers canceled at once, without further events; other users'
-/// watchers continue.
+/// A user who loses a permission has its watchers canceled at once, without further events; other
+/// users' watchers continue.
 #[test]
 fn watchers_lose_what_is_revoked() {
     let mut store = guarded();
@@ -196,15 +207,21 @@ fn watchers_lose_what_is_revoked() {
         range_end: range_end.into(),
         ..WatchRequest::default()
     };
-    for (owner, request) in [(&u, request("a", "b")), (&u, request("m", "")), (&root, request("a", "\0"))] {
+    for (owner, request) in
+        [(&u, request("a", "b")), (&u, request("m", "")), (&root, request("a", "\0"))]
+    {
         store.hub().create_for(Some(owner), stream, &request);
         assert!(matches!(store.hub().poll(stream), Some(WatchOutput::Created { .. })));
     }
     let now = store.auth().revision();
-    let revoke = AuthOp::RoleRevoke { role: "r".to_owned(), key: "a".into(), range_end: "b".into() };
+    let revoke =
+        AuthOp::RoleRevoke { role: "r".to_owned(), key: "a".into(), range_end: "b".into() };
     apply(&mut store, &signed("root", now, Op::Auth(revoke))).expect("root may");
     let (revision, reason) = (store.revision(), OpError::PermissionDenied);
-    assert_eq!(store.hub().poll(stream), Some(WatchOutput::Revoked { watch_id: 0, revision, reason }));
+    assert_eq!(
+        store.hub().poll(stream),
+        Some(WatchOutput::Revoked { watch_id: 0, revision, reason })
+    );
     assert_eq!(store.hub().poll(stream), None);
     let now = store.auth().revision();
     for key in ["a", "m"] {
@@ -219,7 +236,8 @@ fn watchers_lose_what_is_revoked() {
     assert_eq!(heard, [1, 2, 2]);
 }
 
-/// Enabling requires root; while enabled, root cannot remove itself; each effective change raises the revision.
+/// Enabling requires root; while enabled, root cannot remove itself; each effective change raises
+/// the revision.
 #[test]
 fn root_stays() {
     let mut store = Store::new();
@@ -237,7 +255,10 @@ fn root_stays() {
     assert_eq!(change(add_user("")), Err(OpError::UserEmpty));
     assert_eq!(change(AuthOp::Enable), Err(OpError::RootRoleMissing));
     // `synod auth enable` of every release recognizes this text, and then grants the role.
-    assert_eq!(OpError::RootRoleMissing.to_string(), "etcdserver: root user does not have root role");
+    assert_eq!(
+        OpError::RootRoleMissing.to_string(),
+        "etcdserver: root user does not have root role"
+    );
     assert_eq!(change(grant("root", "root")), Ok(1));
     assert_eq!(change(grant("root", "root")), Ok(0), "it has it");
     assert_eq!(change(grant("root", "none")), Err(OpError::RoleNotFound));
@@ -259,8 +280,8 @@ fn root_stays() {
     assert_eq!(change(revoke()), Ok(1));
 }
 
-/// Keys that a large deletion has removed no longer restrict who may use their lease, even before their tombstones are
-/// written; a key that is put again does.
+/// Keys that a large deletion has removed no longer restrict who may use their lease, even before
+/// their tombstones are written; a key that is put again does.
 #[test]
 fn deleted_keys_do_not_guard_their_lease() {
     let mut store = guarded();
@@ -271,7 +292,8 @@ fn deleted_keys_do_not_guard_their_lease() {
     let delete = DeleteRange { key: "x".into(), range_end: "zz".into(), prev_kv: false };
     apply(&mut store, &signed("root", now, Op::DeleteRange(delete))).expect("root may");
     assert!(apply(&mut store, &use_lease).is_ok());
-    apply(&mut store, &signed("root", now, Op::Put(Put { lease: 7, ..put("z") }))).expect("root may");
+    apply(&mut store, &signed("root", now, Op::Put(Put { lease: 7, ..put("z") })))
+        .expect("root may");
     assert_eq!(apply(&mut store, &use_lease), Err(OpError::PermissionDenied));
     assert!(store.is_deleting());
 }

@@ -1,13 +1,14 @@
-//! Convergence: replicas that apply the same commands in different causal orders end up with the same keys,
-//! namely those of a simple last-writer-wins model; also through snapshots and merges, and with the highest
-//! possible floors.
+//! Convergence: replicas that apply the same commands in different causal orders end up with the
+//! same keys, namely those of a simple last-writer-wins model; also through snapshots and merges,
+//! and with the highest possible floors.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_core::Merging as _;
 use synod_core::{
-    Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Stamp, Vector, Wire,
+    Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Stamp, Vector,
+    Wire,
 };
 use synod_kv::op::{DeleteRange, Op, OpReply, Put, RangeRequest, Txn, TxnOp};
 use synod_kv::watch::{WatchOutput, WatchRequest};
@@ -31,8 +32,9 @@ fn put(name: Bytes, value: u64) -> Op {
 
 fn draw(rng: &mut Rng, value: u64) -> Op {
     let chosen = rng.below(6);
-    let range_end =
-        [Bytes::from_static(b"\0"), key(chosen + 2), key(chosen + 1)][rng.below(3) as usize].clone();
+    let range_end = [Bytes::from_static(b"\0"), key(chosen + 2), key(chosen + 1)]
+        [rng.below(3) as usize]
+        .clone();
     match rng.below(10) {
         0 => Op::DeleteRange(DeleteRange { key: key(chosen), ..DeleteRange::default() }),
         1 => Op::DeleteRange(DeleteRange { key: key(chosen), range_end, ..DeleteRange::default() }),
@@ -73,7 +75,8 @@ impl Peer {
         self.store.stamped(&stamp);
         let id = CommandId { origin: stamp.origin, number: stamp.number };
         let command = Command { id, payload: cast.op.to_bytes() };
-        let reply = self.store.apply_stamped(Index(self.applied), &stamp, &command, Audience::Client);
+        let reply =
+            self.store.apply_stamped(Index(self.applied), &stamp, &command, Audience::Client);
         assert!(reply.result.is_ok(), "{:?}", reply.result);
         assert_eq!(self.store.revision(), before + 1, "every command counts one revision");
     }
@@ -95,7 +98,9 @@ fn model(casts: &[Cast]) -> BTreeMap<Bytes, Bytes> {
     for cast in ordered {
         match &cast.op {
             Op::Put(put) => drop(keys.insert(put.key.clone(), put.value.clone())),
-            Op::DeleteRange(delete) if delete.range_end.is_empty() => drop(keys.remove(&delete.key)),
+            Op::DeleteRange(delete) if delete.range_end.is_empty() => {
+                drop(keys.remove(&delete.key))
+            }
             Op::DeleteRange(delete) => keys.retain(|key, _| {
                 *key < delete.key || (delete.range_end != b"\0"[..] && *key >= delete.range_end)
             }),
@@ -122,11 +127,12 @@ fn contents(store: &Store) -> BTreeMap<Bytes, Bytes> {
         .collect()
 }
 
-/// The highest correct floor: below the clock of every command that this peer has not applied, and of every
-/// future one.
+/// The highest correct floor: below the clock of every command that this peer has not applied, and
+/// of every future one.
 fn floor(peers: &[Peer], number: usize, casts: &[Cast]) -> u64 {
-    let missing =
-        casts.iter().filter(|cast| cast.stamp.number > peers[number].vector().get(cast.stamp.origin));
+    let missing = casts
+        .iter()
+        .filter(|cast| cast.stamp.number > peers[number].vector().get(cast.stamp.origin));
     let missing = missing.map(|cast| cast.stamp.clock - 1).min().unwrap_or(u64::MAX);
     peers.iter().map(|peer| peer.clock).min().unwrap_or(0).min(missing)
 }
@@ -140,7 +146,8 @@ fn next_for(peer: &Peer, casts: &[Cast], rng: &mut Rng) -> Option<Cast> {
     (!ready.is_empty()).then(|| ready[rng.below(ready.len() as u64) as usize].clone())
 }
 
-/// A random history of broadcasts, deliveries, restarts from snapshots, adopted snapshots and merges.
+/// A random history of broadcasts, deliveries, restarts from snapshots, adopted snapshots and
+/// merges.
 fn run(seed: u64) {
     let mut rng = Rng::new(seed);
     let mut peers: Vec<Peer> = (1..=3).map(Peer::new).collect();
@@ -163,7 +170,8 @@ fn run(seed: u64) {
                 };
                 let cast = Cast { stamp, past, op: draw(&mut rng, step * 2) };
                 casts.push(cast.clone());
-                // This broadcast has already raised the peer's own clock: use the floor from before.
+                // This broadcast has already raised the peer's own clock: use the floor from
+                // before.
                 peers[number].deliver(&cast, 0);
             }
             8..18 => {
@@ -223,14 +231,16 @@ fn stamp(origin: u64, number: u64, clock: u64, floor: u64) -> Stamp {
 
 fn deliver(store: &mut Store, stamp: Stamp, op: &Op) -> Result<OpReply, OpError> {
     let at = Index(store.applied().0 + 1);
-    let command =
-        Command { id: CommandId { origin: stamp.origin, number: stamp.number }, payload: op.to_bytes() };
+    let command = Command {
+        id: CommandId { origin: stamp.origin, number: stamp.number },
+        payload: op.to_bytes(),
+    };
     store.stamped(&stamp);
     store.apply_stamped(at, &stamp, &command, Audience::Client).result
 }
 
-/// A put that is older than a deletion, but arrives later, restores neither the key nor any other of a deleted
-/// range.
+/// A put that is older than a deletion, but arrives later, restores neither the key nor any other
+/// of a deleted range.
 #[test]
 fn what_was_deleted_stays_deleted() {
     let mut store = Store::convergent(NodeId(1));
@@ -255,8 +265,8 @@ fn equal_clocks_are_decided_by_the_origin() {
     }
 }
 
-/// Marks are dropped once the floor passes them, also those of tombstones and ranges: memory is bounded by the
-/// commands in flight.
+/// Marks are dropped once the floor passes them, also those of tombstones and ranges: memory is
+/// bounded by the commands in flight.
 #[test]
 fn marks_go_below_the_floor() {
     let mut store = Store::convergent(NodeId(1));
@@ -273,21 +283,24 @@ fn marks_go_below_the_floor() {
     assert!(store.size() < before, "what marks cost counts against the quota, and no longer");
 }
 
-/// Watchers get winning writes alone, in the order of this replica; when another replica's history replaces the
-/// local one, they get a compaction error at any revision.
+/// Watchers get winning writes alone, in the order of this replica; when another replica's history
+/// replaces the local one, they get a compaction error at any revision.
 #[test]
 fn watchers_hear_what_wins_and_when_history_ends() {
     let mut store = Store::convergent(NodeId(1));
     let stream = store.hub().open_stream();
-    store
-        .hub()
-        .create(stream, &WatchRequest { range_end: Bytes::from_static(b"\0"), ..WatchRequest::default() });
+    store.hub().create(
+        stream,
+        &WatchRequest { range_end: Bytes::from_static(b"\0"), ..WatchRequest::default() },
+    );
     let mut revisions = Vec::new();
-    for (stamp, value) in [(stamp(1, 1, 10, 0), 1), (stamp(2, 1, 5, 0), 2), (stamp(2, 2, 11, 0), 3)] {
+    for (stamp, value) in [(stamp(1, 1, 10, 0), 1), (stamp(2, 1, 5, 0), 2), (stamp(2, 2, 11, 0), 3)]
+    {
         deliver(&mut store, stamp, &put(key(0), value)).expect("it is delivered");
         while let Some(output) = store.hub().poll(stream) {
             if let WatchOutput::Events { revision, batches, .. } = output {
-                revisions.push((revision, batches.iter().map(|batch| batch.ends.len()).sum::<usize>()));
+                revisions
+                    .push((revision, batches.iter().map(|batch| batch.ends.len()).sum::<usize>()));
             }
         }
     }
@@ -309,8 +322,8 @@ fn watchers_hear_what_wins_and_when_history_ends() {
     assert!(matches!(told[..], [WatchOutput::Compacted { compact_revision: 5, .. }]), "{told:?}");
 }
 
-/// Operations that need a total order are refused with a reason, before they are broadcast and again when they
-/// are applied.
+/// Operations that need a total order are refused with a reason, before they are broadcast and
+/// again when they are applied.
 #[test]
 fn what_needs_one_order_is_refused() {
     let mut store = Store::convergent(NodeId(1));
@@ -326,8 +339,8 @@ fn what_needs_one_order_is_refused() {
     assert_eq!(store.precheck(&put(key(0), 1)), Ok(()));
 }
 
-/// A convergent store's snapshot with any damaged byte is refused; and neither kind of store accepts the
-/// other's snapshot.
+/// A convergent store's snapshot with any damaged byte is refused; and neither kind of store
+/// accepts the other's snapshot.
 #[test]
 fn damaged_snapshots_are_refused() {
     let mut store = Store::convergent(NodeId(1));
@@ -364,8 +377,8 @@ enum Step {
     Read(u64),
 }
 
-/// Runs programs, each at a replica of its own, with random deliveries in between; returns what each read (0:
-/// nothing).
+/// Runs programs, each at a replica of its own, with random deliveries in between; returns what
+/// each read (0: nothing).
 fn run_programs(programs: &[&[Step]], seed: u64) -> Vec<Vec<u64>> {
     let mut rng = Rng::new(seed);
     let mut peers: Vec<Peer> = (1..=programs.len() as u64).map(Peer::new).collect();
@@ -387,14 +400,22 @@ fn run_programs(programs: &[&[Step]], seed: u64) -> Vec<Vec<u64>> {
         match *step {
             Step::Read(of) => {
                 let value = contents(&peer.store).get(&key(of)).cloned().unwrap_or_default();
-                seen[number]
-                    .push(std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok()).unwrap_or(0));
+                seen[number].push(
+                    std::str::from_utf8(&value)
+                        .ok()
+                        .and_then(|text| text.parse().ok())
+                        .unwrap_or(0),
+                );
             }
             Step::Write(of, value) => {
                 peer.clock += 1;
                 let (origin, past) = (peer.id, peer.vector().without(peer.id));
-                let stamp =
-                    Stamp { origin, number: peer.vector().get(origin) + 1, clock: peer.clock, floor: 0 };
+                let stamp = Stamp {
+                    origin,
+                    number: peer.vector().get(origin) + 1,
+                    clock: peer.clock,
+                    floor: 0,
+                };
                 let cast = Cast { stamp, past, op: put(key(of), value) };
                 peers[number].deliver(&cast, 0);
                 casts.push(cast);
@@ -404,9 +425,9 @@ fn run_programs(programs: &[&[Step]], seed: u64) -> Vec<Vec<u64>> {
     seen
 }
 
-/// Figure 3 of Bouajjani et al. (POPL'17): the store is CCv, so histories that are not (a, c and e) never
-/// result from those programs, under any schedule and any clocks; those that are (b and d, though b is no
-/// causal memory and neither is sequential) can.
+/// Figure 3 of Bouajjani et al. (POPL'17): the store is CCv, so histories that are not (a, c and e)
+/// never result from those programs, under any schedule and any clocks; those that are (b and d,
+/// though b is no causal memory and neither is sequential) can.
 #[test]
 fn the_figures_of_popl17() {
     use Step::{Read, Write};
@@ -423,7 +444,10 @@ fn the_figures_of_popl17() {
         ('c', &[&[Write(x, 1)], &[Write(x, 2), Read(x), Read(x)]], vec![vec![], vec![1, 2]], false),
         (
             'd',
-            &[&[Write(x, 1), Read(y), Write(y, 1), Read(x)], &[Write(x, 2), Read(y), Write(y, 2), Read(x)]],
+            &[
+                &[Write(x, 1), Read(y), Write(y, 1), Read(x)],
+                &[Write(x, 2), Read(y), Write(y, 2), Read(x)],
+            ],
             vec![vec![0, 1], vec![0, 2]],
             true,
         ),

@@ -1,4 +1,5 @@
-//! Large deletions over many leaves: a store that defers them, at any pace, equals one that does not.
+//! Large deletions over many leaves: a store that defers them, at any pace, equals one that does
+//! not.
 
 use bytes::Bytes;
 use synod_core::{Audience, Frozen, Machine, NodeId, Rng};
@@ -56,7 +57,13 @@ fn any_op(rng: &mut Rng, store: &Store) -> Op {
 
 fn range(rng: &mut Rng, revision: i64) -> RangeRequest {
     let (key, range_end) = bounds(rng);
-    RangeRequest { key, range_end, revision, limit: rng.below(3) as i64 * 20, ..RangeRequest::default() }
+    RangeRequest {
+        key,
+        range_end,
+        revision,
+        limit: rng.below(3) as i64 * 20,
+        ..RangeRequest::default()
+    }
 }
 
 fn watch(store: &mut Store, request: &WatchRequest) -> StreamId {
@@ -104,19 +111,24 @@ fn run(seed: u64) {
         let sizes = |store: &Store| (store.size(), store.keys());
         assert_eq!(sizes(lazy), sizes(eager), "{context}");
         for id in [1, 2] {
-            assert!(lazy.leases().keys_after(id, b"").eq(eager.leases().keys_after(id, b"")), "{context}");
+            assert!(
+                lazy.leases().keys_after(id, b"").eq(eager.leases().keys_after(id, b"")),
+                "{context}"
+            );
         }
         let revision = eager.revision() - rng.below(4) as i64;
         let request = range(&mut rng, revision);
         assert!(lazy.range(&request) == eager.range(&request), "{context}");
         let pieces = |store: &mut Store| {
-            RangeCursor::new(store.freeze_view(), &request).map(|it| (it.summary(), it.remaining_bytes()))
+            RangeCursor::new(store.freeze_view(), &request)
+                .map(|it| (it.summary(), it.remaining_bytes()))
         };
         assert_eq!(pieces(lazy), pieces(eager), "{context}");
         deferred += usize::from(lazy.is_deleting());
         assert!(step % 30 != 29 || whole(lazy) == whole(eager), "{context}");
         lazy.scrub(rng.below(400) as usize);
-        // A compaction may overtake a watcher once its hold has ended, so it then catches up at once.
+        // A compaction may overtake a watcher once its hold has ended, so it then catches up at
+        // once.
         while !lazy.is_deleting() && lazy.catch_up(rng.below(400) as usize) {
             read_events(lazy, streams[1], &mut events[1]);
         }
@@ -132,15 +144,16 @@ fn run(seed: u64) {
     assert!(deferred > 10, "seed {seed}: only {deferred} steps with a deferred deletion");
 }
 
-/// Replies, sizes, leases, reads, hashes, snapshots and events are the same to the byte, also if a compaction comes
-/// before the tombstones are written.
+/// Replies, sizes, leases, reads, hashes, snapshots and events are the same to the byte, also if a
+/// compaction comes before the tombstones are written.
 #[test]
 fn deferring_changes_no_result() {
     (0..8).for_each(run);
 }
 
-/// A large deletion or revocation writes no tombstone when it is applied, and few in each step. A watcher of other keys
-/// gets its events meanwhile, and one of the deleted keys gets them in one batch, which takes many calls.
+/// A large deletion or revocation writes no tombstone when it is applied, and few in each step. A
+/// watcher of other keys gets its events meanwhile, and one of the deleted keys gets them in one
+/// batch, which takes many calls.
 #[test]
 fn large_deletions_take_small_steps() {
     let all = DeleteRange { key: key(0), range_end: key(KEYS), prev_kv: true };
@@ -149,33 +162,54 @@ fn large_deletions_take_small_steps() {
         let mut store = Store::new();
         apply(&mut store, &Op::LeaseGrant { id: 1, ttl: 60 });
         apply(&mut store, &puts(0..KEYS, |_| 1));
-        let inside =
-            watch(&mut store, &WatchRequest { key: key(0), range_end: key(KEYS), ..Default::default() });
+        let inside = watch(
+            &mut store,
+            &WatchRequest { key: key(0), range_end: key(KEYS), ..Default::default() },
+        );
         let outside = watch(&mut store, &WatchRequest { key: key(KEYS), ..Default::default() });
         let mut held = store.size_held();
-        if let Ok(OpReply::DeleteRange(reply)) = store.apply_op(&op, NodeId(1), Audience::Client).result {
-            assert_eq!((reply.deleted, reply.prev_kvs.iter().count()), (KEYS as i64, KEYS as usize));
+        if let Ok(OpReply::DeleteRange(reply)) =
+            store.apply_op(&op, NodeId(1), Audience::Client).result
+        {
+            assert_eq!(
+                (reply.deleted, reply.prev_kvs.iter().count()),
+                (KEYS as i64, KEYS as usize)
+            );
         }
         assert_eq!((store.size_held(), store.keys()), (held, 0));
         apply(&mut store, &Op::Put(put(KEYS, 0)));
         assert!(store.hub().has_more(outside) && !store.hub().has_more(inside));
         while store.scrub(100) {
-            assert!(store.size_held() - std::mem::replace(&mut held, store.size_held()) <= 100 * 20);
+            assert!(
+                store.size_held() - std::mem::replace(&mut held, store.size_held()) <= 100 * 20
+            );
         }
         assert_eq!(std::iter::from_fn(|| store.catch_up(100).then_some(())).count(), 4);
-        let Some(WatchOutput::Events { batches, .. }) = store.hub().poll(inside) else { panic!("no events") };
-        assert_eq!(batches.iter().map(|batch| batch.ends.len()).collect::<Vec<_>>(), [KEYS as usize]);
+        let Some(WatchOutput::Events { batches, .. }) = store.hub().poll(inside) else {
+            panic!("no events")
+        };
+        assert_eq!(
+            batches.iter().map(|batch| batch.ends.len()).collect::<Vec<_>>(),
+            [KEYS as usize]
+        );
     }
 }
 
-/// A compaction does not cancel a watcher that waits for a large deletion, although its events fill the queue.
+/// A compaction does not cancel a watcher that waits for a large deletion, although its events fill
+/// the queue.
 #[test]
 fn a_compaction_does_not_overtake_a_waiting_watcher() {
     let mut store = Store::new();
     store.hub().limit_queues(1000);
     apply(&mut store, &puts(0..KEYS, |_| 0));
-    let stream = watch(&mut store, &WatchRequest { key: key(0), range_end: key(KEYS), ..Default::default() });
-    apply(&mut store, &Op::DeleteRange(DeleteRange { key: key(0), range_end: key(KEYS), prev_kv: false }));
+    let stream = watch(
+        &mut store,
+        &WatchRequest { key: key(0), range_end: key(KEYS), ..Default::default() },
+    );
+    apply(
+        &mut store,
+        &Op::DeleteRange(DeleteRange { key: key(0), range_end: key(KEYS), prev_kv: false }),
+    );
     (0..3).for_each(|number| apply(&mut store, &Op::Put(put(number, 0))));
     let revision = store.revision();
     apply(&mut store, &Op::Compact { revision });

@@ -1,5 +1,5 @@
-//! Many keys of many shapes, so that leaves split, shrink and disappear, and chunks are moved: compared with
-//! ordered maps.
+//! Many keys of many shapes, so that leaves split, shrink and disappear, and chunks are moved:
+//! compared with ordered maps.
 
 use std::collections::BTreeMap;
 
@@ -38,8 +38,11 @@ fn check(store: &Store, keys: &Keys, request: &RangeRequest) {
     let reply = store.range(request).expect("a readable range");
     let end = &request.range_end;
     let inside = |key: &[u8]| key >= &request.key[..] && (*end == b"\0"[..] || key < &end[..]);
-    let expected: Vec<(&[u8], i64)> =
-        keys.iter().filter(|(key, _)| inside(key)).map(|(key, revision)| (&key[..], *revision)).collect();
+    let expected: Vec<(&[u8], i64)> = keys
+        .iter()
+        .filter(|(key, _)| inside(key))
+        .map(|(key, revision)| (&key[..], *revision))
+        .collect();
     assert_eq!(reply.count, expected.len() as i64, "{request:?}");
     let limit = if request.limit > 0 { request.limit as usize } else { usize::MAX };
     let shown = if request.content == Content::CountOnly { 0 } else { expected.len().min(limit) };
@@ -58,15 +61,22 @@ fn run(seed: u64) {
         let key = key(&mut rng);
         if rng.chance(if dying { 0.8 } else { 0.1 }) {
             // In phases with many deletions whole intervals go, so that leaves become empty.
-            let range_end: Bytes =
-                if rng.chance(0.02) { Bytes::from([&key[..], b"\xff"].concat()) } else { Bytes::new() };
+            let range_end: Bytes = if rng.chance(0.02) {
+                Bytes::from([&key[..], b"\xff"].concat())
+            } else {
+                Bytes::new()
+            };
             match range_end.is_empty() {
                 true => drop(keys.remove(&key)),
                 false => keys.retain(|it, _| !(*it >= key && it[..] < range_end[..])),
             }
             apply(
                 &mut store,
-                &Op::DeleteRange(DeleteRange { key: key.clone().into(), range_end, prev_kv: false }),
+                &Op::DeleteRange(DeleteRange {
+                    key: key.clone().into(),
+                    range_end,
+                    prev_kv: false,
+                }),
             );
         } else {
             let value = vec![b'v'; rng.below(60) as usize].into();
@@ -75,8 +85,13 @@ fn run(seed: u64) {
         }
         for it in [key.clone(), self::key(&mut rng)] {
             let one = RangeRequest { key: it.clone().into(), ..RangeRequest::default() };
-            let found =
-                store.range(&one).expect("a readable key").kvs.iter().next().map(|pair| pair.modified);
+            let found = store
+                .range(&one)
+                .expect("a readable key")
+                .kvs
+                .iter()
+                .next()
+                .map(|pair| pair.modified);
             assert_eq!(found, keys.get(&it).copied(), "{it:?}");
         }
         if rng.chance(0.002) {
@@ -93,7 +108,11 @@ fn run(seed: u64) {
             check(
                 &store,
                 &keys,
-                &RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() },
+                &RangeRequest {
+                    key: "\0".into(),
+                    range_end: "\0".into(),
+                    ..RangeRequest::default()
+                },
             );
             for (revision, keys) in &past {
                 check(&store, keys, &range(&mut rng, *revision));
@@ -103,7 +122,9 @@ fn run(seed: u64) {
         if step % 4000 == 0 {
             let bytes = store.freeze().into_bytes();
             let digest = store.digest();
-            store.restore(&SnapshotRef::in_memory(Index(1), bytes.into())).expect("a sound snapshot");
+            store
+                .restore(&SnapshotRef::in_memory(Index(1), bytes.into()))
+                .expect("a sound snapshot");
             assert_eq!(store.digest(), digest);
         }
     }
@@ -116,11 +137,16 @@ fn run(seed: u64) {
     let compacted = store.revision();
     apply(&mut store, &Op::Compact { revision: compacted });
     while store.scrub(100) {}
-    assert!(store.revision() > revision && store.keys_held() == 1, "{} keys are held", store.keys_held());
+    assert!(
+        store.revision() > revision && store.keys_held() == 1,
+        "{} keys are held",
+        store.keys_held()
+    );
     assert!(store.size_held() < 300_000, "{} bytes are held", store.size_held());
 }
 
-/// Ranges, counts, old revisions, snapshots and removal agree with ordered maps over thousands of keys of awkward shapes.
+/// Ranges, counts, old revisions, snapshots and removal agree with ordered maps over thousands of
+/// keys of awkward shapes.
 #[test]
 fn thousands_of_keys_agree_with_ordered_maps() {
     for seed in 0..8 {
@@ -128,13 +154,14 @@ fn thousands_of_keys_agree_with_ordered_maps() {
     }
 }
 
-/// A key that falls between the two halves of a leaf that is being split is inserted where the next search
-/// looks for it.
+/// A key that falls between the two halves of a leaf that is being split is inserted where the next
+/// search looks for it.
 #[test]
 fn a_key_between_the_halves_is_found() {
     for between in ["k0510za", "k0511", "k0512", "k0512a", "k0512y"] {
         let mut store = Store::new();
-        // 512 keys fill a leaf; written from the last to the first, so that it is split in the middle.
+        // 512 keys fill a leaf; written from the last to the first, so that it is split in the
+        // middle.
         let names = (0..512).rev().map(|i| format!("k{:04}z", 2 * i)).chain([between.to_string()]);
         let names: Vec<String> = names.collect();
         for name in &names {
@@ -142,7 +169,11 @@ fn a_key_between_the_halves_is_found() {
         }
         for name in &names {
             let one = RangeRequest { key: name.clone().into(), ..RangeRequest::default() };
-            assert_eq!(store.range(&one).expect("a readable key").count, 1, "{name} after {between}");
+            assert_eq!(
+                store.range(&one).expect("a readable key").count,
+                1,
+                "{name} after {between}"
+            );
         }
     }
 }

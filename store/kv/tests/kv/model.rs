@@ -197,7 +197,10 @@ impl Model {
     }
 
     /// Works on a copy, which replaces the model only if nothing failed.
-    fn write(&mut self, work: impl FnOnce(&mut Write) -> Result<Answer, OpError>) -> Result<Answer, OpError> {
+    fn write(
+        &mut self,
+        work: impl FnOnce(&mut Write) -> Result<Answer, OpError>,
+    ) -> Result<Answer, OpError> {
         let main = self.revision + 1;
         let mut write = Write { model: self.clone(), main, sub: 0 };
         let answer = work(&mut write)?;
@@ -222,10 +225,14 @@ impl Model {
             }
             if change.main <= self.compacted {
                 let latest = |limit: i64| {
-                    let last = self.changes.iter().rposition(|it| it.key == change.key && it.main <= limit);
+                    let last = self
+                        .changes
+                        .iter()
+                        .rposition(|it| it.key == change.key && it.main <= limit);
                     last == Some(i) && change.pair.is_some()
                 };
-                let counts = if present.is_empty() { latest(self.compacted) } else { latest(until) };
+                let counts =
+                    if present.is_empty() { latest(self.compacted) } else { latest(until) };
                 if !counts || (present.is_empty() && !kept.contains_key(&change.key)) {
                     continue;
                 }
@@ -277,7 +284,13 @@ impl Write {
 
     fn push(&mut self, key: &[u8], pair: Option<Pair>) {
         let before = self.model.at(self.main - 1).remove(key);
-        self.model.changes.push(Change { main: self.main, sub: self.sub, key: key.to_vec(), pair, before });
+        self.model.changes.push(Change {
+            main: self.main,
+            sub: self.sub,
+            key: key.to_vec(),
+            pair,
+            before,
+        });
         self.sub += 1;
     }
 
@@ -321,9 +334,10 @@ impl Write {
             answers.push(match op {
                 TxnOp::Range(range) => {
                     let now = self.now();
-                    // The revision is checked against the state before the transaction; the current state is
-                    // read with its writes.
-                    let revision = if range.revision > 0 { before.resolve(range.revision)? } else { now };
+                    // The revision is checked against the state before the transaction; the current
+                    // state is read with its writes.
+                    let revision =
+                        if range.revision > 0 { before.resolve(range.revision)? } else { now };
                     self.model.range(range, revision, now)
                 }
                 TxnOp::Put(put) => {
@@ -381,8 +395,14 @@ fn holds(model: &Model, compare: &Compare) -> bool {
 fn size(change: &Change) -> u64 {
     let pair = change.pair.clone().unwrap_or_default();
     let Revisions { create, modified, version } = pair.revisions;
-    let stored =
-        KeyValue { key: &change.key, value: &pair.value, create, modified, version, lease: pair.lease };
+    let stored = KeyValue {
+        key: &change.key,
+        value: &pair.value,
+        create,
+        modified,
+        version,
+        lease: pair.lease,
+    };
     32 + stored.encoded_len() as u64
 }
 
@@ -391,8 +411,9 @@ impl Model {
     /// The bytes and the keys of a prefix.
     pub(crate) fn usage(&self, prefix: &[u8]) -> (u64, u64) {
         let kept = self.changes.iter().enumerate().filter(|(place, change)| {
-            let is_replaced =
-                self.changes[place + 1..].iter().any(|it| it.key == change.key && it.main <= self.compacted);
+            let is_replaced = self.changes[place + 1..]
+                .iter()
+                .any(|it| it.key == change.key && it.main <= self.compacted);
             change.key.starts_with(prefix)
                 && !is_replaced
                 && (change.pair.is_some() || change.main >= self.compacted)
@@ -404,13 +425,18 @@ impl Model {
     /// Whether the quotas allow the write that leads to `after`.
     pub(crate) fn allows(&self, after: &Model) -> bool {
         self.quotas.iter().all(|(prefix, QuotaLimits { bytes: bytes_max, keys: keys_max })| {
-            let puts = after.changes[self.changes.len()..].iter().filter_map(|change| change.pair.as_ref());
+            let puts = after.changes[self.changes.len()..]
+                .iter()
+                .filter_map(|change| change.pair.as_ref());
             let puts: Vec<_> = puts.filter(|pair| pair.key.starts_with(prefix)).collect();
-            let needed: u64 =
-                puts.iter().map(|it| (it.key.len() + it.value.len()) as u64 + PUT_OVERHEAD_BYTES).sum();
+            let needed: u64 = puts
+                .iter()
+                .map(|it| (it.key.len() + it.value.len()) as u64 + PUT_OVERHEAD_BYTES)
+                .sum();
             let (bytes, keys) = self.usage(prefix);
             // A key needs room even if the same write deletes it again.
-            let passing = puts.iter().filter(|pair| !after.at(i64::MAX).contains_key(&pair.key)).count();
+            let passing =
+                puts.iter().filter(|pair| !after.at(i64::MAX).contains_key(&pair.key)).count();
             let keys_after = after.usage(prefix).1 + passing as u64;
             (needed == 0 || *bytes_max == 0 || bytes + needed <= *bytes_max)
                 && (*keys_max == 0 || keys_after <= keys.max(*keys_max))

@@ -1,4 +1,5 @@
-//! Writes that exceed the store's quota, but would fail or fit anyway, must not leave the NOSPACE alarm raised.
+//! Writes that exceed the store's quota, but would fail or fit anyway, must not leave the NOSPACE
+//! alarm raised.
 
 use bytes::Bytes;
 use synod_core::{Audience, NodeId};
@@ -27,7 +28,8 @@ fn large_put(key: &'static str) -> Put {
     Put { key: key.into(), value: Bytes::from(vec![0; 2000]), ..Put::default() }
 }
 
-/// Writes that exceed the quota of [`nearly_full_store`] and would store nothing, with their errors.
+/// Writes that exceed the quota of [`nearly_full_store`] and would store nothing, with their
+/// errors.
 fn futile_writes() -> Vec<(Op, OpError)> {
     let tenants_put = TxnOp::Put(large_put("tenant/a"));
     let in_txn = Txn { success: vec![tenants_put.clone()], ..Txn::default() };
@@ -44,7 +46,8 @@ fn futile_writes() -> Vec<(Op, OpError)> {
     ]
 }
 
-/// The trial refuses each futile write, changes no replicated state, and counts the refusals of the prefix.
+/// The trial refuses each futile write, changes no replicated state, and counts the refusals of the
+/// prefix.
 #[test]
 fn the_trial_refuses_futile_writes() {
     let mut store = nearly_full_store();
@@ -57,7 +60,8 @@ fn the_trial_refuses_futile_writes() {
     assert_eq!(store.prefix_quotas().next().unwrap().refusals, 3);
 }
 
-/// A futile write in the log raises the alarm, as it does on earlier releases, and only its member is to disarm it.
+/// A futile write in the log raises the alarm, as it does on earlier releases, and only its member
+/// is to disarm it.
 #[test]
 fn a_futile_write_in_the_log_raises_a_needless_alarm() {
     for (op, _) in futile_writes() {
@@ -73,7 +77,8 @@ fn a_futile_write_in_the_log_raises_a_needless_alarm() {
     }
 }
 
-/// A write that only the store's quota stops passes the trial, and its alarm stays, also after a needless one.
+/// A write that only the store's quota stops passes the trial, and its alarm stays, also after a
+/// needless one.
 #[test]
 fn a_full_store_keeps_its_alarm() {
     let mut store = nearly_full_store();
@@ -93,6 +98,9 @@ fn the_trial_refuses_a_duplicate_lease() {
     let mut store = Store::new();
     apply(&mut store, &Op::LeaseGrant { id: 1, ttl: 60 }).unwrap();
     apply(&mut store, &Op::SetQuota { bytes: 1 }).unwrap();
-    assert_eq!(store.refuse_without_alarm(&Op::LeaseGrant { id: 1, ttl: 60 }), Err(OpError::LeaseExists));
+    assert_eq!(
+        store.refuse_without_alarm(&Op::LeaseGrant { id: 1, ttl: 60 }),
+        Err(OpError::LeaseExists)
+    );
     assert_eq!(store.refuse_without_alarm(&Op::LeaseGrant { id: 2, ttl: 60 }), Ok(()));
 }

@@ -1,12 +1,15 @@
-//! A store whose values are in files: what it saves, and what it does when they are cold or damaged.
+//! A store whose values are in files: what it saves, and what it does when they are cold or
+//! damaged.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_core::{Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Tuning};
+use synod_core::{
+    Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Tuning,
+};
 use synod_kv::op::{
-    ClientId, ClientRequest, Compare, CompareResult, CompareTarget, DeleteRange, Once, Op, Put, PutFlags,
-    RangeRequest, Txn, TxnOp,
+    ClientId, ClientRequest, Compare, CompareResult, CompareTarget, DeleteRange, Once, Op, Put,
+    PutFlags, RangeRequest, Txn, TxnOp,
 };
 use synod_kv::pairs::Pairs;
 use synod_kv::values::{Files, Options};
@@ -17,7 +20,8 @@ use synod_wal::sim_disk::{Call, SimDisk};
 /// A store that seals nearly every value at once, and caches none.
 pub(crate) fn store_on(disk: &SimDisk, value_bytes_min: usize) -> Store {
     let (block_bytes, run_bytes, segment_bytes) = (40, 100, 600);
-    let small = Options { value_bytes_min, block_bytes, run_bytes, segment_bytes, ..Options::default() };
+    let small =
+        Options { value_bytes_min, block_bytes, run_bytes, segment_bytes, ..Options::default() };
     let options = Options { unsealed_bytes_max: 100, cache_bytes: 0, ..small };
     let mut store = Store::new();
     store.keep_values_in(Files::open(Arc::new(disk.clone()), options).unwrap());
@@ -31,7 +35,8 @@ pub(crate) fn tend(store: &mut Store) {
     }
 }
 
-/// The store's own snapshot. Its form for peers must be `whole`, in whatever pieces and order it is read.
+/// The store's own snapshot. Its form for peers must be `whole`, in whatever pieces and order it is
+/// read.
 pub(crate) fn saved(store: &Store, whole: &[u8], rng: &mut Rng) -> SnapshotRef {
     let mut bytes = Vec::new();
     store.freeze().save(store.applied(), &mut bytes).unwrap();
@@ -40,7 +45,10 @@ pub(crate) fn saved(store: &Store, whole: &[u8], rng: &mut Rng) -> SnapshotRef {
     assert_eq!(sent.bytes, whole.len() as u64);
     for _ in 0..4 {
         let (from, length) = (rng.below(sent.bytes) as usize, rng.below(300) as usize);
-        assert_eq!(sent.read(from as u64, length).unwrap(), whole[from..whole.len().min(from + length)]);
+        assert_eq!(
+            sent.read(from as u64, length).unwrap(),
+            whole[from..whole.len().min(from + length)]
+        );
     }
     assert!(sent.read(0, usize::MAX).unwrap() == whole);
     own
@@ -61,8 +69,11 @@ fn cold(disk: &SimDisk) -> (Store, synod_kv::watch::StreamId) {
             Audience::None,
         );
     }
-    let (stream, flags) = (store.hub().open_stream(), WatchFlags { prev_kv: true, ..WatchFlags::default() });
-    store.hub().create(stream, &WatchRequest { range_end: "z".into(), flags, ..WatchRequest::default() });
+    let (stream, flags) =
+        (store.hub().open_stream(), WatchFlags { prev_kv: true, ..WatchFlags::default() });
+    store
+        .hub()
+        .create(stream, &WatchRequest { range_end: "z".into(), flags, ..WatchRequest::default() });
     assert!(matches!(store.hub().poll(stream), Some(WatchOutput::Created { .. })));
     (store, stream)
 }
@@ -83,18 +94,21 @@ fn replying() -> [Op; 3] {
 
 fn compare(value: Vec<u8>) -> Op {
     let target = CompareTarget::Value(value.into());
-    let compare = Compare { key: "d".into(), range_end: Bytes::new(), result: CompareResult::Equal, target };
+    let compare =
+        Compare { key: "d".into(), range_end: Bytes::new(), result: CompareResult::Equal, target };
     let success = vec![TxnOp::Put(put("y", Vec::new(), PutFlags::default()))];
     Op::Txn(Txn { compare: vec![compare], success, ..Txn::default() })
 }
 
-/// Nothing that the event loop calls touches the disk: replies, events and ranges are left for another thread.
+/// Nothing that the event loop calls touches the disk: replies, events and ranges are left for
+/// another thread.
 #[test]
 fn the_event_loop_does_not_read() {
     let disk = SimDisk::new(0);
     let (mut store, stream) = cold(&disk);
     let before = disk.calls();
-    let replies = replying().map(|op| store.apply_op(&op, NodeId(1), Audience::Client).result.unwrap());
+    let replies =
+        replying().map(|op| store.apply_op(&op, NodeId(1), Audience::Client).result.unwrap());
     assert!(replies.iter().all(|reply| reply.is_unread()));
     store.apply_op(&compare(vec![b'e'; 200]), NodeId(1), Audience::Client).result.unwrap();
     let mut pairs = Pairs::shared(Default::default());
@@ -110,21 +124,29 @@ fn the_event_loop_does_not_read() {
     replies.into_iter().for_each(|mut reply| reply.read().unwrap());
 }
 
-/// Once its job has run, a batch that compares and keeps values is applied without the disk, also for a proxy.
+/// Once its job has run, a batch that compares and keeps values is applied without the disk, also
+/// for a proxy.
 #[test]
 fn operands_are_read_ahead() {
     let disk = SimDisk::new(0);
     let (mut store, _) = cold(&disk);
     store.keep_answers();
-    let keeping = put("a", Vec::new(), PutFlags { ignore_value: true, prev_kv: true, ..PutFlags::default() });
+    let keeping =
+        put("a", Vec::new(), PutFlags { ignore_value: true, prev_kv: true, ..PutFlags::default() });
     let (result, target) = (CompareResult::Greater, CompareTarget::Value("a".into()));
     let of_range = Compare { key: "b".into(), range_end: "d".into(), result, target };
-    let inner = Txn { compare: vec![of_range], success: vec![TxnOp::Put(keeping)], ..Txn::default() };
-    let request = ClientRequest::Op(Op::Txn(Txn { success: vec![TxnOp::Txn(inner)], ..Txn::default() }));
-    let ops =
-        [compare(vec![b'd'; 200]), Op::Once(Box::new(Once { client: ClientId(1), number: 1, request }))];
-    let batch =
-        ops.map(|op| Command { id: CommandId { origin: NodeId(1), number: 1 }, payload: op.payload() });
+    let inner =
+        Txn { compare: vec![of_range], success: vec![TxnOp::Put(keeping)], ..Txn::default() };
+    let request =
+        ClientRequest::Op(Op::Txn(Txn { success: vec![TxnOp::Txn(inner)], ..Txn::default() }));
+    let ops = [
+        compare(vec![b'd'; 200]),
+        Op::Once(Box::new(Once { client: ClientId(1), number: 1, request })),
+    ];
+    let batch = ops.map(|op| Command {
+        id: CommandId { origin: NodeId(1), number: 1 },
+        payload: op.payload(),
+    });
     let before = disk.calls();
     let job = store.prefetch(&batch).unwrap();
     assert_eq!(disk.calls(), before);
@@ -133,13 +155,17 @@ fn operands_are_read_ahead() {
         assert_ne!(call, Call::Read);
         Ok(())
     });
-    assert_eq!(batch.map(|command| store.apply(Index(1), &command, Audience::None).revision), [6, 7]);
+    assert_eq!(
+        batch.map(|command| store.apply(Index(1), &command, Audience::None).revision),
+        [6, 7]
+    );
     assert!(store.take_answers()[0].reply.result.as_ref().unwrap().is_unread());
     disk.disarm();
     assert_eq!(store.range(&get("a")).unwrap().kvs.iter().next().unwrap().value, [b'a'; 200]);
 }
 
-/// A damaged value fails the requests that need it. A command that depends on it changes nothing, and stops the member.
+/// A damaged value fails the requests that need it. A command that depends on it changes nothing,
+/// and stops the member.
 #[test]
 fn damage_is_an_error() {
     let disk = SimDisk::new(0);
@@ -161,19 +187,25 @@ fn damage_is_an_error() {
         "no event after the gap"
     );
     let digest = store.digest();
-    let keeping = Op::Put(put("d", Vec::new(), PutFlags { ignore_value: true, ..PutFlags::default() }));
+    let keeping =
+        Op::Put(put("d", Vec::new(), PutFlags { ignore_value: true, ..PutFlags::default() }));
     for op in [keeping, compare(vec![b'd'; 200])] {
         assert!(Store::is_unreadable(&store.apply_op(&op, NodeId(1), Audience::None)));
     }
     assert_eq!(store.digest(), digest);
 }
 
-/// A whole snapshot, as earlier releases and peers write it, asks for a linked one, which is a fraction of its size.
+/// A whole snapshot, as earlier releases and peers write it, asks for a linked one, which is a
+/// fraction of its size.
 #[test]
 fn a_whole_snapshot_is_replaced() {
     let mut old = Store::new();
     for round in 0..100 {
-        old.apply_op(&Op::Put(put("k", vec![round; 5000], PutFlags::default())), NodeId(1), Audience::None);
+        old.apply_op(
+            &Op::Put(put("k", vec![round; 5000], PutFlags::default())),
+            NodeId(1),
+            Audience::None,
+        );
     }
     let (whole, mut store) = (old.freeze().into_bytes(), store_on(&SimDisk::new(0), 10));
     store.restore(&SnapshotRef::in_memory(Index(1), whole.clone().into())).unwrap();

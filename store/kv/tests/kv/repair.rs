@@ -28,14 +28,17 @@ fn put(number: u64) -> Put {
 
 /// One value to a block, four to a run, no cache.
 fn files(disk: &SimDisk) -> Arc<Files> {
-    let small = Options { value_bytes_min: 1, block_bytes: 1, run_bytes: 320, ..Options::default() };
-    Files::open(Arc::new(disk.clone()), Options { unsealed_bytes_max: 0, cache_bytes: 0, ..small }).unwrap()
+    let small =
+        Options { value_bytes_min: 1, block_bytes: 1, run_bytes: 320, ..Options::default() };
+    Files::open(Arc::new(disk.clone()), Options { unsealed_bytes_max: 0, cache_bytes: 0, ..small })
+        .unwrap()
 }
 
 fn filled(disk: &SimDisk) -> Store {
     let mut store = Store::new();
     store.keep_values_in(files(disk));
-    (0..KEYS).for_each(|number| _ = store.apply_op(&Op::Put(put(number)), NodeId(1), Audience::None));
+    (0..KEYS)
+        .for_each(|number| _ = store.apply_op(&Op::Put(put(number)), NodeId(1), Audience::None));
     store
 }
 
@@ -82,8 +85,11 @@ fn repair_beside(store: &mut Store, change: impl FnOnce(&mut Store)) -> RepairRe
 /// The keys that are absent or unreadable. All others must be right.
 fn lacking(store: &Store) -> Vec<u64> {
     let is_lacking = |number: &u64| {
-        let reply = store.range(&RangeRequest { key: put(*number).key, ..RangeRequest::default() }).ok();
-        reply.and_then(|it| it.kvs.iter().next().map(|pair| assert_eq!(pair.value, value(*number)))).is_none()
+        let reply =
+            store.range(&RangeRequest { key: put(*number).key, ..RangeRequest::default() }).ok();
+        reply
+            .and_then(|it| it.kvs.iter().next().map(|pair| assert_eq!(pair.value, value(*number))))
+            .is_none()
     };
     (0..KEYS).filter(is_lacking).collect()
 }
@@ -104,7 +110,9 @@ fn every_source_is_searched() {
                 let state = store.freeze().into_bytes();
                 let at = state.windows(64).position(|bytes| bytes == value(5)).unwrap();
                 // The value lies in two chunks.
-                writer.append(&[vec![0; synod_wal::CHUNK_BYTES - at - 30], state].concat()).unwrap();
+                writer
+                    .append(&[vec![0; synod_wal::CHUNK_BYTES - at - 30], state].concat())
+                    .unwrap();
                 writer.finish().unwrap();
             }
             "values" => store = filled(&disk),
@@ -127,7 +135,8 @@ fn every_source_is_searched() {
     }
 }
 
-/// A value without a copy does not take its neighbours with it. It keeps its file, and returns when that is put back.
+/// A value without a copy does not take its neighbours with it. It keeps its file, and returns when
+/// that is put back.
 #[test]
 fn a_missing_value_keeps_its_file() {
     let disk = SimDisk::new(0);
@@ -150,7 +159,8 @@ fn a_compacted_value_is_not_reported_as_missing() {
     _ = store.apply_op(&Op::Put(Put { value: value(99), ..put(5) }), NodeId(1), Audience::None);
     flip(&disk, &store, &[5, 6]);
     let compact = Op::Compact { revision: store.revision() };
-    let report = repair_beside(&mut store, |store| _ = store.apply_op(&compact, NodeId(1), Audience::None));
+    let report =
+        repair_beside(&mut store, |store| _ = store.apply_op(&compact, NodeId(1), Audience::None));
     assert_eq!((report.missing, report.named), (1, vec![("k6".into(), 8)]));
 }
 
@@ -168,7 +178,8 @@ fn the_log_is_kept_until_the_copy_is_durable() {
     assert!(store.refers_to_damage(Index(1)));
 }
 
-/// Whichever byte of the snapshot or the values changes, a salvage lacks only what that byte belongs to, and reports that.
+/// Whichever byte of the snapshot or the values changes, a salvage lacks only what that byte
+/// belongs to, and reports that.
 #[test]
 fn a_salvage_loses_only_what_is_hit() {
     let disk = SimDisk::new(0);

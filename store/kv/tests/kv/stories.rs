@@ -4,17 +4,20 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use synod_core::{Audience, Command, CommandId, Frozen, Index, Level, Machine, NodeId, SnapshotRef, Time};
+use synod_core::{
+    Audience, Command, CommandId, Frozen, Index, Level, Machine, NodeId, SnapshotRef, Time,
+};
 use synod_kv::auth::Caller;
 use synod_kv::op::{
     Alarm, AlarmAction, AlarmKind, Compare, CompareResult, CompareTarget, Content, DeleteRange,
-    MemberAttributes, Op, OpReply, Put, PutFlags, RangeRequest, Reply, Signed, SortOrder, SortTarget, Txn,
-    TxnOp, TxnOpReply, TxnReply,
+    MemberAttributes, Op, OpReply, Put, PutFlags, RangeRequest, Reply, Signed, SortOrder,
+    SortTarget, Txn, TxnOp, TxnOpReply, TxnReply,
 };
 use synod_kv::quota::{QUOTAS_MAX, QuotaLimits};
 use synod_kv::range::StreamPace;
 use synod_kv::watch::{
-    EventBatch, StreamId, WATCH_QUEUE_BYTES_MAX, WatchFlags, WatchOutput, WatchRefusal, WatchRequest,
+    EventBatch, StreamId, WATCH_QUEUE_BYTES_MAX, WatchFlags, WatchOutput, WatchRefusal,
+    WatchRequest,
 };
 use synod_kv::{OpError, Store};
 
@@ -48,29 +51,41 @@ fn keys(store: &Store, request: &RangeRequest) -> Vec<String> {
 
 fn value(store: &Store, key: &str) -> Option<(String, i64)> {
     let reply = store.range(&get(key)).expect("a readable key");
-    reply.kvs.iter().next().map(|pair| (String::from_utf8_lossy(pair.value).into_owned(), pair.lease))
+    reply
+        .kvs
+        .iter()
+        .next()
+        .map(|pair| (String::from_utf8_lossy(pair.value).into_owned(), pair.lease))
 }
 
-/// The first write of an empty store gets revision 2; an operation without a change gets no revision.
+/// The first write of an empty store gets revision 2; an operation without a change gets no
+/// revision.
 #[test]
 fn revisions_count_writes() {
     let mut store = Store::new();
     assert_eq!(store.revision(), 1);
     assert_eq!(done(&mut store, Op::Put(put("a", "1"))), 2);
     assert_eq!(
-        done(&mut store, Op::DeleteRange(DeleteRange { key: "b".into(), ..DeleteRange::default() })),
+        done(
+            &mut store,
+            Op::DeleteRange(DeleteRange { key: "b".into(), ..DeleteRange::default() })
+        ),
         2
     );
     assert_eq!(done(&mut store, Op::Txn(Txn::default())), 2);
     assert_eq!(done(&mut store, Op::LeaseGrant { id: 1, ttl: 9 }), 2);
     assert_eq!(done(&mut store, Op::LeaseRevoke { id: 1 }), 2);
     assert_eq!(
-        done(&mut store, Op::DeleteRange(DeleteRange { key: "a".into(), ..DeleteRange::default() })),
+        done(
+            &mut store,
+            Op::DeleteRange(DeleteRange { key: "a".into(), ..DeleteRange::default() })
+        ),
         3
     );
 }
 
-/// A limit cuts off after filtering and says so, while the count is of all keys in the range; a bare count sees neither.
+/// A limit cuts off after filtering and says so, while the count is of all keys in the range; a
+/// bare count sees neither.
 #[test]
 fn limits_counts_and_filters() {
     let mut store = Store::new();
@@ -81,10 +96,14 @@ fn limits_counts_and_filters() {
     assert_eq!((reply.kvs.len(), reply.more, reply.count), (2, true, 4));
     let reply = store.range(&RangeRequest { limit: 2, min_mod_revision: 4, ..all() }).unwrap();
     assert_eq!((reply.kvs.len(), reply.more, reply.count), (2, false, 4));
-    let counted = RangeRequest { limit: 1, min_mod_revision: 5, content: Content::CountOnly, ..all() };
+    let counted =
+        RangeRequest { limit: 1, min_mod_revision: 5, content: Content::CountOnly, ..all() };
     let reply = store.range(&counted).unwrap();
     assert_eq!((reply.kvs.len(), reply.more, reply.count), (0, false, 4));
-    assert_eq!(keys(&store, &RangeRequest { range_end: "b".into(), key: "c".into(), ..all() }), [""; 0]);
+    assert_eq!(
+        keys(&store, &RangeRequest { range_end: "b".into(), key: "c".into(), ..all() }),
+        [""; 0]
+    );
     assert_eq!(keys(&store, &RangeRequest { key: "c".into(), ..all() }), ["c", "d"]);
 }
 
@@ -99,11 +118,14 @@ fn a_sort_target_implies_an_order() {
     assert_eq!(keys(&store, &by(SortTarget::Version, SortOrder::None)), ["a", "c", "b"]);
     assert_eq!(keys(&store, &by(SortTarget::Create, SortOrder::Descend)), ["c", "a", "b"]);
     assert_eq!(keys(&store, &by(SortTarget::Key, SortOrder::Descend)), ["c", "b", "a"]);
-    assert_eq!(keys(&store, &RangeRequest { limit: 1, ..by(SortTarget::Mod, SortOrder::Descend) }), ["c"]);
+    assert_eq!(
+        keys(&store, &RangeRequest { limit: 1, ..by(SortTarget::Mod, SortOrder::Descend) }),
+        ["c"]
+    );
 }
 
-/// Reading at the compacted revision works, below it and above the present it fails; compacting twice fails; an empty
-/// store can be compacted at 0 once.
+/// Reading at the compacted revision works, below it and above the present it fails; compacting
+/// twice fails; an empty store can be compacted at 0 once.
 #[test]
 fn compaction_has_an_edge() {
     let mut store = Store::new();
@@ -122,7 +144,8 @@ fn compaction_has_an_edge() {
     assert_eq!(store.range(&at(-1)).unwrap().kvs.iter().next().unwrap().value, b"3");
 }
 
-/// A put without a lease takes the key off its lease, `ignore_lease` leaves it there, and another lease takes it over.
+/// A put without a lease takes the key off its lease, `ignore_lease` leaves it there, and another
+/// lease takes it over.
 #[test]
 fn a_key_has_one_lease() {
     let mut store = Store::new();
@@ -155,10 +178,15 @@ fn revoking_deletes_the_keys_at_once() {
     for key in ["c", "a", "b"] {
         done(&mut store, Op::Put(Put { lease: 5, ..put(key, "") }));
     }
-    let (stream, request) =
-        (store.hub().open_stream(), WatchRequest { range_end: "\0".into(), ..WatchRequest::default() });
+    let (stream, request) = (
+        store.hub().open_stream(),
+        WatchRequest { range_end: "\0".into(), ..WatchRequest::default() },
+    );
     store.hub().create(stream, &request);
-    assert_eq!(apply(&mut store, Op::LeaseGrant { id: 5, ttl: 9 }).result, Err(OpError::LeaseExists));
+    assert_eq!(
+        apply(&mut store, Op::LeaseGrant { id: 5, ttl: 9 }).result,
+        Err(OpError::LeaseExists)
+    );
     assert_eq!(done(&mut store, Op::LeaseRevoke { id: 5 }), 5);
     assert_eq!(apply(&mut store, Op::LeaseRevoke { id: 5 }).result, Err(OpError::LeaseNotFound));
     assert_eq!(keys(&store, &all()), [""; 0]);
@@ -170,13 +198,15 @@ fn revoking_deletes_the_keys_at_once() {
     let at = |key: u8| batches[0].bytes.iter().position(|byte| *byte == key).unwrap();
     assert!(at(b'a') < at(b'b') && at(b'b') < at(b'c'), "in the order of keys");
     done(&mut store, Op::LeaseGrant { id: 5, ttl: 9 });
-    for (id, ttl, error) in [(0, 9, OpError::LeaseNotFound), (6, 9_000_000_001, OpError::LeaseTtlTooLarge)] {
+    for (id, ttl, error) in
+        [(0, 9, OpError::LeaseNotFound), (6, 9_000_000_001, OpError::LeaseTtlTooLarge)]
+    {
         assert_eq!(apply(&mut store, Op::LeaseGrant { id, ttl }).result, Err(error));
     }
 }
 
-/// A lease expires by the leader's clock and is revoked through the log; the state machine keeps the lessor up
-/// to date.
+/// A lease expires by the leader's clock and is revoked through the log; the state machine keeps
+/// the lessor up to date.
 #[test]
 fn leases_end_through_the_log() {
     let mut store = Store::new();
@@ -193,8 +223,8 @@ fn leases_end_through_the_log() {
     assert_eq!(store.lessor().expired(Time::ZERO + second * 11, 10), [1]);
 }
 
-/// Compares see the state before the whole transaction. A missing key equals zero, but its value equals and
-/// differs from nothing; an empty interval is evaluated like a missing key.
+/// Compares see the state before the whole transaction. A missing key equals zero, but its value
+/// equals and differs from nothing; an empty interval is evaluated like a missing key.
 #[test]
 fn compares_of_what_is_not_there() {
     let mut store = Store::new();
@@ -215,7 +245,8 @@ fn compares_of_what_is_not_there() {
     assert!(!holds("a", "", Equal, CompareTarget::Mod(1)));
 }
 
-/// A transaction reads its own writes, at its new revision; each result contains the revision that it saw.
+/// A transaction reads its own writes, at its new revision; each result contains the revision that
+/// it saw.
 #[test]
 fn a_transaction_reads_its_own_writes() {
     let mut store = Store::new();
@@ -224,7 +255,9 @@ fn a_transaction_reads_its_own_writes() {
     let reply = apply(&mut store, Op::Txn(Txn { success, ..Txn::default() }));
     let Ok(OpReply::Txn(txn)) = reply.result else { panic!("a transaction's reply") };
     let seen = |op: &TxnOpReply| match op {
-        TxnOpReply::Range(range) => (range.revision, range.kvs.iter().next().unwrap().value.to_vec()),
+        TxnOpReply::Range(range) => {
+            (range.revision, range.kvs.iter().next().unwrap().value.to_vec())
+        }
         other => panic!("{other:?} is no range"),
     };
     assert_eq!(txn.revision, 3);
@@ -232,8 +265,8 @@ fn a_transaction_reads_its_own_writes() {
     assert_eq!(seen(&txn.responses[2]), (3, b"2".to_vec()));
 }
 
-/// A transaction of which any part fails writes nothing, whether or not a client waits (etcd issue 18667: reads
-/// at a compacted revision next to writes).
+/// A transaction of which any part fails writes nothing, whether or not a client waits (etcd issue
+/// 18667: reads at a compacted revision next to writes).
 #[test]
 fn a_failing_transaction_writes_nothing() {
     for audience in [Audience::Client, Audience::None] {
@@ -252,15 +285,16 @@ fn a_failing_transaction_writes_nothing() {
         for (op, error) in bad {
             let inner = Txn { success: vec![op], ..Txn::default() };
             let success = vec![TxnOp::Put(put("a", "4")), TxnOp::Txn(inner)];
-            let reply = store.apply_op(&Op::Txn(Txn { success, ..Txn::default() }), NodeId(1), audience);
+            let reply =
+                store.apply_op(&Op::Txn(Txn { success, ..Txn::default() }), NodeId(1), audience);
             assert_eq!(reply.result, Err(error));
             assert_eq!((store.digest(), reply.revision), (before, 4));
         }
     }
 }
 
-/// A put that needs the previous value of a key that its own transaction deletes is refused in advance: etcd
-/// panics here.
+/// A put that needs the previous value of a key that its own transaction deletes is refused in
+/// advance: etcd panics here.
 #[test]
 fn a_deleted_value_cannot_be_kept() {
     let mut store = Store::new();
@@ -269,11 +303,15 @@ fn a_deleted_value_cannot_be_kept() {
     let flags = PutFlags { ignore_value: true, ..PutFlags::default() };
     let success = vec![TxnOp::DeleteRange(everything), TxnOp::Put(Put { flags, ..put("b", "") })];
     let reply = apply(&mut store, Op::Txn(Txn { success, ..Txn::default() }));
-    assert_eq!((reply.result, value(&store, "b")), (Err(OpError::KeyNotFound), Some(("1".into(), 0))));
+    assert_eq!(
+        (reply.result, value(&store, "b")),
+        (Err(OpError::KeyNotFound), Some(("1".into(), 0)))
+    );
 }
 
-/// The quota is checked when commands are applied: the write that would exceed it raises the alarm of the
-/// member that proposed it. Then only operations that free space are applied, until the alarm is cleared.
+/// The quota is checked when commands are applied: the write that would exceed it raises the alarm
+/// of the member that proposed it. Then only operations that free space are applied, until the
+/// alarm is cleared.
 #[test]
 fn the_quota_raises_an_alarm() {
     let mut store = Store::new();
@@ -292,14 +330,18 @@ fn the_quota_raises_an_alarm() {
     done(&mut store, Op::DeleteRange(DeleteRange { key: "a".into(), ..DeleteRange::default() }));
     let revision = store.revision();
     done(&mut store, Op::Compact { revision });
-    assert_eq!(apply(&mut store, big()).result, Err(OpError::NoSpace), "the alarm stays up by itself");
+    assert_eq!(
+        apply(&mut store, big()).result,
+        Err(OpError::NoSpace),
+        "the alarm stays up by itself"
+    );
     let reply = apply(&mut store, Op::Alarm(AlarmAction::Deactivate(alarm)));
     assert_eq!(reply.result, Ok(OpReply::Alarm(vec![alarm])));
     done(&mut store, big());
 }
 
-/// Deferred reads of a transaction return the same as immediate ones: with the writes before them and without
-/// all later ones.
+/// Deferred reads of a transaction return the same as immediate ones: with the writes before them
+/// and without all later ones.
 #[test]
 fn reads_that_are_put_off_see_their_moment() {
     let (mut at_once, mut later) = (Store::new(), Store::new());
@@ -356,8 +398,8 @@ fn corruption_stops_writes() {
     done(&mut store, Op::Put(put("a", "")));
 }
 
-/// Undecodable commands, and operations that break the rules for requests, get an error and leave the state
-/// unchanged, except for the position.
+/// Undecodable commands, and operations that break the rules for requests, get an error and leave
+/// the state unchanged, except for the position.
 #[test]
 fn bad_commands_are_harmless() {
     let mut store = Store::new();
@@ -373,7 +415,10 @@ fn bad_commands_are_harmless() {
     assert_eq!(give(Bytes::from_static(&[99, 1, 2])), Err(OpError::UnknownCommand));
     assert_eq!(give(Op::Put(put("", "v")).payload()), Err(OpError::EmptyKey));
     assert_eq!(give(Op::DeleteRange(DeleteRange::default()).payload()), Err(OpError::EmptyKey));
-    let twice = Txn { success: vec![TxnOp::Put(put("a", "1")), TxnOp::Put(put("a", "2"))], ..Txn::default() };
+    let twice = Txn {
+        success: vec![TxnOp::Put(put("a", "1")), TxnOp::Put(put("a", "2"))],
+        ..Txn::default()
+    };
     assert_eq!(give(Op::Txn(twice).payload()), Err(OpError::DuplicateKey));
 }
 
@@ -396,8 +441,8 @@ fn count_events(outputs: &[WatchOutput]) -> usize {
     outputs.iter().map(count).sum()
 }
 
-/// Watcher IDs count up from 0 and skip those given; an ID in use and an empty range are refused; an unknown ID
-/// is canceled without a reply.
+/// Watcher IDs count up from 0 and skip those given; an ID in use and an empty range are refused;
+/// an unknown ID is canceled without a reply.
 #[test]
 fn watchers_have_names() {
     let mut store = Store::new();
@@ -425,7 +470,8 @@ fn watchers_have_names() {
     assert_eq!(heard(&mut store, stream), expected);
 }
 
-/// A rewind cancels every watcher in every state with a reason, and a new watcher gets the following events.
+/// A rewind cancels every watcher in every state with a reason, and a new watcher gets the
+/// following events.
 #[test]
 fn a_rewind_ends_all_watches() {
     let mut store = Store::new();
@@ -433,7 +479,11 @@ fn a_rewind_ends_all_watches() {
     let before = store.freeze();
     done(&mut store, Op::Put(put("a", "2")));
     let stream = store.hub().open_stream();
-    let from = |start_revision| WatchRequest { key: "a".into(), start_revision, ..WatchRequest::default() };
+    let from = |start_revision| WatchRequest {
+        key: "a".into(),
+        start_revision,
+        ..WatchRequest::default()
+    };
     store.hub().create(stream, &from(0));
     store.hub().create(stream, &from(2));
     store.hub().create(stream, &from(99));
@@ -453,15 +503,18 @@ fn a_rewind_ends_all_watches() {
     );
 }
 
-/// A watch from below the compacted revision is created and then canceled with that revision; one from exactly
-/// there gets the deletion at that revision, whether or not memory has been freed.
+/// A watch from below the compacted revision is created and then canceled with that revision; one
+/// from exactly there gets the deletion at that revision, whether or not memory has been freed.
 #[test]
 fn watching_from_the_compacted_revision() {
     for clean in [false, true] {
         let mut store = Store::new();
         done(&mut store, Op::Put(put("a", "1")));
         done(&mut store, Op::Put(put("b", "1")));
-        done(&mut store, Op::DeleteRange(DeleteRange { key: "a".into(), ..DeleteRange::default() }));
+        done(
+            &mut store,
+            Op::DeleteRange(DeleteRange { key: "a".into(), ..DeleteRange::default() }),
+        );
         done(&mut store, Op::Compact { revision: 4 });
         while clean && store.scrub(1) {}
         let flags = WatchFlags { prev_kv: true, ..WatchFlags::default() };
@@ -473,22 +526,30 @@ fn watching_from_the_compacted_revision() {
         };
         let late = open(&mut store, from(3));
         let compacted = WatchOutput::Compacted { watch_id: 0, compact_revision: 4 };
-        assert_eq!(heard(&mut store, late), [WatchOutput::Created { watch_id: 0, revision: 4 }, compacted]);
+        assert_eq!(
+            heard(&mut store, late),
+            [WatchOutput::Created { watch_id: 0, revision: 4 }, compacted]
+        );
         let exact = open(&mut store, from(4));
         let outputs = heard(&mut store, exact);
         assert_eq!(count_events(&outputs), 1);
         let Some(WatchOutput::Events { batches, .. }) = outputs.last() else { panic!("events") };
-        assert!(!batches[0].bytes.contains(&b'1'), "what was before is compacted, in memory or not");
+        assert!(
+            !batches[0].bytes.contains(&b'1'),
+            "what was before is compacted, in memory or not"
+        );
     }
 }
 
-/// A watch from a future revision gets nothing until then; a stream with such a watcher gets no progress
-/// notifications.
+/// A watch from a future revision gets nothing until then; a stream with such a watcher gets no
+/// progress notifications.
 #[test]
 fn watching_from_the_future() {
     let mut store = Store::new();
-    let stream =
-        open(&mut store, WatchRequest { key: "a".into(), start_revision: 4, ..WatchRequest::default() });
+    let stream = open(
+        &mut store,
+        WatchRequest { key: "a".into(), start_revision: 4, ..WatchRequest::default() },
+    );
     assert_eq!(heard(&mut store, stream).len(), 1);
     done(&mut store, Op::Put(put("a", "2")));
     store.hub().progress(stream);
@@ -504,7 +565,8 @@ fn watching_from_the_future() {
 #[test]
 fn watchers_of_one_prefix_share_bytes() {
     let mut store = Store::new();
-    let request = || WatchRequest { key: "k".into(), range_end: "l".into(), ..WatchRequest::default() };
+    let request =
+        || WatchRequest { key: "k".into(), range_end: "l".into(), ..WatchRequest::default() };
     let streams: Vec<StreamId> = (0..10_000).map(|_| open(&mut store, request())).collect();
     done(&mut store, Op::Put(put("k1", "v")));
     assert_eq!(store.hub().take_ready().len(), 10_000);
@@ -518,8 +580,8 @@ fn watchers_of_one_prefix_share_bytes() {
     assert_eq!(store.hub().take_ready(), []);
 }
 
-/// A stream that is never read uses no more than its limit, delays no other watcher, and gets everything once
-/// it is read.
+/// A stream that is never read uses no more than its limit, delays no other watcher, and gets
+/// everything once it is read.
 #[test]
 fn a_slow_watcher_costs_its_bound() {
     let mut store = Store::new();
@@ -542,7 +604,8 @@ fn a_slow_watcher_costs_its_bound() {
     assert_eq!((got, store.hub().census().slow_watchers), (writes, 0));
 }
 
-/// A slow watcher below a new compacted revision is canceled with that revision, after its queued events.
+/// A slow watcher below a new compacted revision is canceled with that revision, after its queued
+/// events.
 #[test]
 fn a_slow_watcher_can_be_overtaken() {
     let mut store = Store::new();
@@ -557,8 +620,8 @@ fn a_slow_watcher_can_be_overtaken() {
     assert!((10..59).contains(&count_events(&outputs)));
 }
 
-/// A synced watcher without matching events for long survives a compaction of that time, even if its stream is
-/// full at the next matching event.
+/// A synced watcher without matching events for long survives a compaction of that time, even if
+/// its stream is full at the next matching event.
 #[test]
 fn a_quiet_watcher_is_not_overtaken() {
     let mut store = Store::new();
@@ -579,12 +642,14 @@ fn a_quiet_watcher_is_not_overtaken() {
     assert!(!outputs.iter().any(|output| matches!(output, WatchOutput::Compacted { .. })));
 }
 
-/// Progress notifications go to synced watchers that asked for them and got nothing since the last round.
+/// Progress notifications go to synced watchers that asked for them and got nothing since the last
+/// round.
 #[test]
 fn progress_is_told_to_the_quiet() {
     let mut store = Store::new();
     let flags = WatchFlags { progress_notify: true, ..WatchFlags::default() };
-    let stream = open(&mut store, WatchRequest { key: "a".into(), flags, ..WatchRequest::default() });
+    let stream =
+        open(&mut store, WatchRequest { key: "a".into(), flags, ..WatchRequest::default() });
     store.hub().notify_progress();
     assert_eq!(heard(&mut store, stream).len(), 1, "it has just been created");
     done(&mut store, Op::Put(put("b", "")));
@@ -599,8 +664,10 @@ fn progress_is_told_to_the_quiet() {
 #[test]
 fn fragments_hold_whole_events() {
     let mut store = Store::new();
-    let stream = open(&mut store, WatchRequest { range_end: "\0".into(), ..WatchRequest::default() });
-    let success = (0..10).map(|i| TxnOp::Put(put(&format!("k{i}"), &"x".repeat(300 + i)))).collect();
+    let stream =
+        open(&mut store, WatchRequest { range_end: "\0".into(), ..WatchRequest::default() });
+    let success =
+        (0..10).map(|i| TxnOp::Put(put(&format!("k{i}"), &"x".repeat(300 + i)))).collect();
     done(&mut store, Op::Txn(Txn { success, ..Txn::default() }));
     let outputs = heard(&mut store, stream);
     let Some(WatchOutput::Events { batches, .. }) = outputs.last() else { panic!("events") };
@@ -610,7 +677,8 @@ fn fragments_hold_whole_events() {
     assert_eq!(EventBatch::fragments(batches, 1).len(), 10, "an event is never cut");
 }
 
-/// The pace of a RangeStream: ten pairs, then more while messages are small, fewer when they are large.
+/// The pace of a RangeStream: ten pairs, then more while messages are small, fewer when they are
+/// large.
 #[test]
 fn a_range_stream_finds_its_pace() {
     let mut pace = StreamPace::new(1000);
@@ -640,9 +708,15 @@ fn of_everything() -> Store {
     }
     done(&mut store, Op::DeleteRange(DeleteRange { key: "b".into(), ..DeleteRange::default() }));
     done(&mut store, Op::Compact { revision: 4 });
-    done(&mut store, Op::Alarm(AlarmAction::Activate(Alarm { member: 300, kind: AlarmKind::NoSpace })));
-    let attributes =
-        MemberAttributes { name: "m".into(), client_urls: vec!["http://c".into()], peer_urls: vec![] };
+    done(
+        &mut store,
+        Op::Alarm(AlarmAction::Activate(Alarm { member: 300, kind: AlarmKind::NoSpace })),
+    );
+    let attributes = MemberAttributes {
+        name: "m".into(),
+        client_urls: vec!["http://c".into()],
+        peer_urls: vec![],
+    };
     done(&mut store, Op::MemberPublish { node: 4, attributes });
     store
 }
@@ -651,12 +725,16 @@ fn snapshot_of(store: &Store) -> Vec<u8> {
     store.freeze().into_bytes()
 }
 
-/// A frozen state does not change while the store continues; reading it back gives exactly the same state.
+/// A frozen state does not change while the store continues; reading it back gives exactly the same
+/// state.
 #[test]
 fn a_snapshot_is_one_moment() {
     let mut store = of_everything();
     let (frozen, digest, bytes) = (store.freeze(), store.digest(), snapshot_of(&store));
-    done(&mut store, Op::Alarm(AlarmAction::Deactivate(Alarm { member: 300, kind: AlarmKind::NoSpace })));
+    done(
+        &mut store,
+        Op::Alarm(AlarmAction::Deactivate(Alarm { member: 300, kind: AlarmKind::NoSpace })),
+    );
     done(&mut store, Op::Put(put("a", "later")));
     while store.scrub(1) {}
     assert_eq!(frozen.into_bytes(), bytes);
@@ -669,13 +747,14 @@ fn a_snapshot_is_one_moment() {
     );
 }
 
-/// A snapshot truncated to any length, with any bit flipped, or with extra bytes at the end, is refused and
-/// never panics.
+/// A snapshot truncated to any length, with any bit flipped, or with extra bytes at the end, is
+/// refused and never panics.
 #[test]
 fn damaged_snapshots_are_refused() {
     let bytes = snapshot_of(&of_everything());
-    let refused =
-        |bytes: Vec<u8>| Store::new().restore(&SnapshotRef::in_memory(Index(1), bytes.into())).is_err();
+    let refused = |bytes: Vec<u8>| {
+        Store::new().restore(&SnapshotRef::in_memory(Index(1), bytes.into())).is_err()
+    };
     for end in 0..bytes.len() {
         assert!(refused(bytes[..end].to_vec()), "cut at {end} of {}", bytes.len());
     }
@@ -687,7 +766,8 @@ fn damaged_snapshots_are_refused() {
     assert!(refused([&bytes[..], b"x"].concat()));
 }
 
-/// A damaged snapshot with a corrected checksum is refused or gives a valid store: nothing in it is trusted.
+/// A damaged snapshot with a corrected checksum is refused or gives a valid store: nothing in it is
+/// trusted.
 #[test]
 fn forged_snapshots_are_harmless() {
     let bytes = snapshot_of(&of_everything());
@@ -710,8 +790,8 @@ fn forged_snapshots_are_harmless() {
     }
 }
 
-/// The memory of compacted versions is freed although live ones are scattered among them, and every read stays
-/// the same.
+/// The memory of compacted versions is freed although live ones are scattered among them, and every
+/// read stays the same.
 #[test]
 fn compacted_versions_leave_memory() {
     let mut store = Store::new();
@@ -740,12 +820,19 @@ fn compacted_versions_leave_memory() {
     assert_eq!(store.view().hash_kv(0).unwrap(), hash);
     assert_eq!(store.range(&all()).unwrap(), listed);
     let (held, kept) = (store.size_held(), store.size());
-    assert!(held < before / 2 && held < kept * 2, "{before} bytes before, {held} after, {kept} kept");
+    assert!(
+        held < before / 2 && held < kept * 2,
+        "{before} bytes before, {held} after, {kept} kept"
+    );
     let mut out = BytesMut::new();
-    assert_eq!(store.view().range_into(&RangeRequest { limit: 3, ..all() }, &mut out).unwrap().count, 2000);
+    assert_eq!(
+        store.view().range_into(&RangeRequest { limit: 3, ..all() }, &mut out).unwrap().count,
+        2000
+    );
 }
 
-/// Quotas need their feature level, also in a user's name and after their removal; their number is limited.
+/// Quotas need their feature level, also in a user's name and after their removal; their number is
+/// limited.
 #[test]
 fn prefix_quotas_have_a_level_and_a_limit() {
     let set = |number: usize, keys| Op::PrefixQuota {
@@ -753,7 +840,10 @@ fn prefix_quotas_have_a_level_and_a_limit() {
         limits: QuotaLimits { bytes: 0, keys },
     };
     let signed = Op::Signed(Box::new(Signed { caller: Caller::member(), op: set(0, 1) }));
-    assert_eq!([set(0, 1), signed].map(|op| synod_kv::level::of_command(&op.payload())), [Level::QUOTAS; 2]);
+    assert_eq!(
+        [set(0, 1), signed].map(|op| synod_kv::level::of_command(&op.payload())),
+        [Level::QUOTAS; 2]
+    );
     let mut store = Store::new();
     let mut apply = |op| store.apply_op(&op, NodeId(1), Audience::Client).result;
     assert!((0..QUOTAS_MAX).all(|number| apply(set(number, 1)).is_ok()));

@@ -1,10 +1,10 @@
-//! Watch streams under test: random watchers, random polling, and the nine guarantees checked against the
-//! model.
+//! Watch streams under test: random watchers, random polling, and the nine guarantees checked
+//! against the model.
 //!
-//! Ordered, unique, reliable, atomic: a watcher gets exactly the model's changes from its start on, in order,
-//! whole revisions at a time. Filter, prev_kv, is-create: each event equals the model's change. Bookmarkable:
-//! after progress at R, no event at or before R comes, and none before it is missing. Resumable: some watchers
-//! are canceled and created again at their last revision.
+//! Ordered, unique, reliable, atomic: a watcher gets exactly the model's changes from its start on,
+//! in order, whole revisions at a time. Filter, prev_kv, is-create: each event equals the model's
+//! change. Bookmarkable: after progress at R, no event at or before R comes, and none before it is
+//! missing. Resumable: some watchers are canceled and created again at their last revision.
 
 use std::collections::BTreeMap;
 
@@ -61,14 +61,23 @@ fn request(rng: &mut Rng, model: &Model) -> WatchRequest {
         fragment: rng.chance(0.3),
     };
     let watch_id = if rng.chance(0.2) { 1 + rng.below(5) as i64 } else { 0 };
-    WatchRequest { key: pick(&keys, rng), range_end: pick(&ends, rng), start_revision, watch_id, flags }
+    WatchRequest {
+        key: pick(&keys, rng),
+        range_end: pick(&ends, rng),
+        start_revision,
+        watch_id,
+        flags,
+    }
 }
 
 impl Watcher {
     fn wants(&self, change: &Change) -> bool {
         let start: &[u8] = if self.request.key.is_empty() { b"\0" } else { &self.request.key };
-        let filtered =
-            if change.pair.is_some() { self.request.flags.no_put } else { self.request.flags.no_delete };
+        let filtered = if change.pair.is_some() {
+            self.request.flags.no_put
+        } else {
+            self.request.flags.no_delete
+        };
         change.main >= self.from && !filtered && inside(&change.key, start, &self.request.range_end)
     }
 
@@ -85,10 +94,11 @@ impl Watcher {
     }
 }
 
-/// A change that its own write superseded is removed once that revision is compacted; a watcher that had not
-/// got it yet never will.
+/// A change that its own write superseded is removed once that revision is compacted; a watcher
+/// that had not got it yet never will.
 fn may_be_skipped(model: &Model, change: &Change) -> bool {
-    let supersedes = |it: &Change| it.main == change.main && it.key == change.key && it.sub > change.sub;
+    let supersedes =
+        |it: &Change| it.main == change.main && it.key == change.key && it.sub > change.sub;
     change.main <= model.compacted && model.changes.iter().any(supersedes)
 }
 
@@ -122,7 +132,12 @@ impl Watching {
         if self.streams.len() < 6 && rng.chance(0.2) {
             let laziness = [1, 1, 3, 30][rng.below(4) as usize];
             let id = store.hub().open_stream();
-            self.streams.push(Stream { id, watchers: BTreeMap::new(), asked: Vec::new(), laziness });
+            self.streams.push(Stream {
+                id,
+                watchers: BTreeMap::new(),
+                asked: Vec::new(),
+                laziness,
+            });
         }
         for stream in &mut self.streams {
             if rng.chance(0.15) {
@@ -141,7 +156,10 @@ impl Watching {
             store.catch_up(1 + rng.below(40) as usize);
         }
         let ready = store.hub().take_ready();
-        assert!(ready.iter().all(|id| self.streams.iter().any(|stream| stream.id == *id)), "{context}");
+        assert!(
+            ready.iter().all(|id| self.streams.iter().any(|stream| stream.id == *id)),
+            "{context}"
+        );
         for stream in &mut self.streams {
             if rng.below(stream.laziness) == 0 {
                 stream.drain(store, model, context);
@@ -186,15 +204,22 @@ impl Watching {
                     stream.id
                 );
             }
-            let current = stream.watchers.values().all(|watcher| watcher.from <= model.revision + 1);
+            let current =
+                stream.watchers.values().all(|watcher| watcher.from <= model.revision + 1);
             store.hub().progress(stream.id);
             let output = store.hub().poll(stream.id);
             match current && !stream.watchers.is_empty() {
                 true => {
-                    assert_eq!(output, Some(WatchOutput::Progress { watch_id: -1, revision: model.revision }))
+                    assert_eq!(
+                        output,
+                        Some(WatchOutput::Progress { watch_id: -1, revision: model.revision })
+                    )
                 }
                 false => {
-                    assert_eq!(output, None, "{context}: progress for a stream that has not come so far")
+                    assert_eq!(
+                        output, None,
+                        "{context}: progress for a stream that has not come so far"
+                    )
                 }
             }
             store.hub().close_stream(stream.id);
@@ -210,7 +235,8 @@ impl Stream {
                 let (request, now) = self.asked.remove(0);
                 assert_eq!(revision, now, "{context}");
                 assert!(request.watch_id == 0 || request.watch_id == watch_id, "{context}");
-                let from = if request.start_revision == 0 { now + 1 } else { request.start_revision };
+                let from =
+                    if request.start_revision == 0 { now + 1 } else { request.start_revision };
                 let watcher = Watcher { request, from, got: 0, last: 0, created: true };
                 assert!(
                     self.watchers.insert(watch_id, watcher).is_none(),
@@ -231,8 +257,10 @@ impl Stream {
                 assert!(justified, "{context}: {reason:?} {request:?}");
             }
             WatchOutput::Events { watch_id, revision, batches, fragment } => {
-                let watcher =
-                    self.watchers.get_mut(&watch_id).expect("events come between creation and cancellation");
+                let watcher = self
+                    .watchers
+                    .get_mut(&watch_id)
+                    .expect("events come between creation and cancellation");
                 assert!(watcher.created && fragment == watcher.request.flags.fragment);
                 for batch in batches {
                     Self::check(watcher, &batch, model, context);
@@ -250,7 +278,8 @@ impl Stream {
             WatchOutput::Compacted { watch_id, compact_revision } => {
                 let watcher = self.watchers.remove(&watch_id).expect("created first");
                 assert!(
-                    compact_revision <= model.compacted && watcher.from.max(watcher.last) <= compact_revision,
+                    compact_revision <= model.compacted
+                        && watcher.from.max(watcher.last) <= compact_revision,
                     "{context}"
                 );
             }
@@ -258,7 +287,8 @@ impl Stream {
                 assert!(revision <= model.revision);
                 for (id, watcher) in &mut self.watchers {
                     if watch_id == -1 || watch_id == *id {
-                        let due = watcher.wanted(model).filter(|change| change.main <= revision).count();
+                        let due =
+                            watcher.wanted(model).filter(|change| change.main <= revision).count();
                         assert_eq!(
                             watcher.got, due,
                             "{context}: progress at {revision} overtook watcher {id}"
@@ -275,8 +305,9 @@ impl Stream {
         let mut wanted = watcher.wanted(model).skip(watcher.got);
         for (deletion, kv, before) in events(batch) {
             let change = loop {
-                let change =
-                    wanted.next().unwrap_or_else(|| panic!("{context}: {kv:?} is an event too many"));
+                let change = wanted
+                    .next()
+                    .unwrap_or_else(|| panic!("{context}: {kv:?} is an event too many"));
                 consumed += 1;
                 let expected = match &change.pair {
                     Some(pair) => pair.clone(),
@@ -294,7 +325,8 @@ impl Stream {
             match watcher.request.flags.prev_kv && !create {
                 // The previous pair may have been compacted when the event was encoded.
                 true => assert!(
-                    before == change.before || (before.is_none() && change.main - 1 < model.compacted),
+                    before == change.before
+                        || (before.is_none() && change.main - 1 < model.compacted),
                     "{context}: {before:?} before {change:?}"
                 ),
                 false => assert_eq!(before, None, "{context}"),

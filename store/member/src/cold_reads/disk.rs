@@ -50,7 +50,11 @@ impl Gate {
 
 /// The disk of a member, behind its gate if it has one.
 pub(crate) fn gated(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
-    match GATES.lock().iter().find(|(directory, _)| Path::new(&disk.path("")).starts_with(directory)) {
+    match GATES
+        .lock()
+        .iter()
+        .find(|(directory, _)| Path::new(&disk.path("")).starts_with(directory))
+    {
         Some((_, gate)) => Arc::new(Gated(disk, gate.clone())),
         None => disk,
     }

@@ -34,7 +34,8 @@ struct Served {
 }
 
 impl Served {
-    /// Starts one of three members without a cache; `ports` has their peer ports, and then their client ports.
+    /// Starts one of three members without a cache; `ports` has their peer ports, and then their
+    /// client ports.
     fn start(root: &Path, ports: [u16; 6], number: usize) -> Served {
         let (directory, urls) =
             (root.join(number.to_string()), ports.map(|port| format!("http://127.0.0.1:{port}")));
@@ -49,7 +50,9 @@ impl Served {
             "--election-timeout=3000".to_owned(),
             "--value-cache-bytes=0".to_owned(),
         ];
-        let Ok(Invocation::Run(values)) = parse(&words, std::iter::empty()) else { panic!("invalid flags") };
+        let Ok(Invocation::Run(values)) = parse(&words, std::iter::empty()) else {
+            panic!("invalid flags")
+        };
         let gate = Gate::of(&directory);
         Served {
             member: Member::start(Settings::from_values(&values, "etcd").unwrap()),
@@ -106,16 +109,21 @@ impl Drop for Served {
     fn drop(&mut self) {
         self.gate.open();
         self.member.stopper().stop();
-        let _ = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(self.member.ended());
+        let _ = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap()
+            .block_on(self.member.ended());
     }
 }
 
-/// Reads for clients, for another member's write and for a snapshot that is being sent all leave the event loop free.
+/// Reads for clients, for another member's write and for a snapshot that is being sent all leave
+/// the event loop free.
 #[test]
 fn a_blocked_read_stops_no_member() {
     let root = tempfile::tempdir().unwrap();
-    let ports =
-        [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap()).map(|it| it.local_addr().unwrap().port());
+    let ports = [(); 6]
+        .map(|()| TcpListener::bind("127.0.0.1:0").unwrap())
+        .map(|it| it.local_addr().unwrap().port());
     let mut both = [0, 1].map(|number| Served::start(root.path(), ports, number));
     both.iter_mut().for_each(Served::ready);
     let ([one, other], long) = (&both, "long".repeat(300));
@@ -131,7 +139,9 @@ fn a_blocked_read_stops_no_member() {
     }
     for served in &both {
         served.serves();
-        until("sealing", || served.http("GET /metrics", "").contains("synod_values_unsealed_bytes 0\n"));
+        until("sealing", || {
+            served.http("GET /metrics", "").contains("synod_values_unsealed_bytes 0\n")
+        });
     }
 
     let compare = json!({ "key": "cold", "target": "VALUE", "result": "EQUAL", "value": long });
@@ -143,9 +153,11 @@ fn a_blocked_read_stops_no_member() {
     assert_eq!(one.call_cold("election/leader", &json!({ "name": "vote" }))["kv"]["value"], long);
     one.call_cold("election/campaign", &campaign);
 
-    // Both are needed for a quorum, so the one that cannot apply still replicates, as leader and as follower.
+    // Both are needed for a quorum, so the one that cannot apply still replicates, as leader and as
+    // follower.
     for (free, blocked) in [(one, other), (other, one)] {
-        let revision = |request| blocked.call("kv/range", &request)["kvs"][0]["mod_revision"].clone();
+        let revision =
+            |request| blocked.call("kv/range", &request)["kvs"][0]["mod_revision"].clone();
         let before = revision(json!({ "key": "done" }));
         blocked.gate.close();
         let swapped = free.call("kv/txn", &swap);

@@ -1,4 +1,5 @@
-//! The flags of authentication: `--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`, `--client-cert-auth`.
+//! The flags of authentication: `--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`,
+//! `--client-cert-auth`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -16,8 +16,13 @@ const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// The shortest `--backup-interval`.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The flags that decide which state is restored.
-const SELECTORS: [&str; 5] =
-    ["restore-revision", "restore-time", "restore-cluster", "restore-branch", "restore-bump-revision"];
+const SELECTORS: [&str; 5] = [
+    "restore-revision",
+    "restore-time",
+    "restore-cluster",
+    "restore-branch",
+    "restore-bump-revision",
+];
 
 /// The `--backup-...` flags.
 #[derive(Clone, Debug)]
@@ -39,7 +44,8 @@ pub struct RestoreOptions {
     pub(crate) digest: u64,
 }
 
-/// `None` without `--backup-url`. A member with data starts despite invalid flags, and reports a failing backup.
+/// `None` without `--backup-url`. A member with data starts despite invalid flags, and reports a
+/// failing backup.
 pub(super) fn read(
     values: &Values,
     data_dir: &Path,
@@ -71,10 +77,15 @@ fn read_backup(
         let interval = age(text).ok().filter(|it| (INTERVAL_MIN..=INTERVAL_MAX).contains(it));
         interval.ok_or_else(|| "expected a duration from 100ms to 1h, such as 1s".to_owned())
     })?;
-    let retention =
-        Some(parsed(values, "backup-retention", age)?).filter(|it| !it.is_zero()).unwrap_or(Duration::MAX);
-    let options =
-        Options { url: location.to_string(), interval, retention, key: key(values, "backup-key-file")? };
+    let retention = Some(parsed(values, "backup-retention", age)?)
+        .filter(|it| !it.is_zero())
+        .unwrap_or(Duration::MAX);
+    let options = Options {
+        url: location.to_string(),
+        interval,
+        retention,
+        key: key(values, "backup-key-file")?,
+    };
     Ok(Some(BackupOptions { location, options }))
 }
 
@@ -85,9 +96,10 @@ pub(super) fn read_restore(
     remarks: &mut Vec<String>,
 ) -> Result<Option<RestoreOptions>, ConfigError> {
     // What an interrupted restore has left is no data.
-    if has_member(data_dir) && !is_vacant(data_dir) || values.get("initial-cluster-state") == "existing" {
-        let remark =
-            "ignoring --restore-url: it needs an empty data directory and --initial-cluster-state=new";
+    if has_member(data_dir) && !is_vacant(data_dir)
+        || values.get("initial-cluster-state") == "existing"
+    {
+        let remark = "ignoring --restore-url: it needs an empty data directory and --initial-cluster-state=new";
         remarks.extend((!values.get("restore-url").is_empty()).then(|| remark.to_owned()));
         return Ok(None);
     }
@@ -96,9 +108,15 @@ pub(super) fn read_restore(
     let [revision, at, cluster, branch, _] = SELECTORS.map(|flag| values.get(flag).trim());
     let target = match (revision, at) {
         ("", "") => Target::Newest,
-        (_, "") => Target::Revision(values.integer("restore-revision", 1, i64::MAX)?.unsigned_abs()),
+        (_, "") => {
+            Target::Revision(values.integer("restore-revision", 1, i64::MAX)?.unsigned_abs())
+        }
         ("", _) => Target::Time(parsed(values, "restore-time", time)?),
-        _ => return Err(ConfigError::new("use either --restore-revision or --restore-time".to_owned())),
+        _ => {
+            return Err(ConfigError::new(
+                "use either --restore-revision or --restore-time".to_owned(),
+            ));
+        }
     };
     let key = match values.get("restore-key-file") {
         "" => key(values, "backup-key-file")?,
@@ -141,7 +159,8 @@ fn parsed<T>(
     flag: &str,
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Result<T, ConfigError> {
-    parse(values.get(flag)).map_err(|why| ConfigError::new(format!("--{flag}={}: {why}", values.get(flag))))
+    parse(values.get(flag))
+        .map_err(|why| ConfigError::new(format!("--{flag}={}: {why}", values.get(flag))))
 }
 
 fn key(values: &Values, flag: &str) -> Result<Option<Key>, ConfigError> {
@@ -156,9 +175,9 @@ pub fn age(text: &str) -> Result<Duration, String> {
     let text: String = text.split_whitespace().collect();
     let parse = |text: &str| values::duration("", text).ok();
     let duration = match text.split_once('d') {
-        Some((days, rest)) if days.parse::<f64>().is_ok() => {
-            parse(&format!("{days}h")).zip(parse(&format!("0s{rest}"))).map(|(days, rest)| days * 24 + rest)
-        }
+        Some((days, rest)) if days.parse::<f64>().is_ok() => parse(&format!("{days}h"))
+            .zip(parse(&format!("0s{rest}")))
+            .map(|(days, rest)| days * 24 + rest),
         _ => parse(&text),
     };
     duration.ok_or_else(|| "expected a duration such as 90s, 10m, 1h30m or 7d".to_owned())
@@ -170,7 +189,9 @@ pub fn age(text: &str) -> Result<Duration, String> {
 /// What was expected.
 pub fn time(text: &str) -> Result<Timestamp, String> {
     let Some(ago) = text.trim().strip_suffix("ago") else { return text.parse() };
-    Ok(System.now().minus(age(ago).map_err(|_| "expected an age such as 90s ago, 1h30m ago or 2d ago")?))
+    Ok(System
+        .now()
+        .minus(age(ago).map_err(|_| "expected an age such as 90s ago, 1h30m ago or 2d ago")?))
 }
 
 /// Why a protocol has no single, final history to upload.

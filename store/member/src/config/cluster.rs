@@ -1,8 +1,8 @@
 //! The initial cluster: its members, and the ids derived from them.
 //!
-//! An id is the first eight bytes of a SHA-1 hash, as in etcd: a member's over its peer URLs and the cluster token, the
-//! cluster's over all member ids. All members get the same flags, so they compute the same ids, which etcd would give
-//! them, too.
+//! An id is the first eight bytes of a SHA-1 hash, as in etcd: a member's over its peer URLs and
+//! the cluster token, the cluster's over all member ids. All members get the same flags, so they
+//! compute the same ids, which etcd would give them, too.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,8 @@ impl InitialCluster {
         let mut members: BTreeMap<String, Vec<Address>> = BTreeMap::new();
         let mut owners: BTreeMap<Address, String> = BTreeMap::new();
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-            let Some((name, url)) = part.split_once('=').filter(|(name, _)| !name.is_empty()) else {
+            let Some((name, url)) = part.split_once('=').filter(|(name, _)| !name.is_empty())
+            else {
                 return Err(ConfigError::new(format!(
                     "--{FLAG}: '{part}': expected NAME=http://HOST:PORT,..."
                 )));
@@ -102,7 +103,8 @@ impl InitialCluster {
     pub fn former_cluster_id(&self) -> u64 {
         let mut hash = Sha256::new();
         hash.update(b"synod cluster");
-        let mut ids: Vec<_> = self.members.keys().filter_map(|name| self.former_member_id(name)).collect();
+        let mut ids: Vec<_> =
+            self.members.keys().filter_map(|name| self.former_member_id(name)).collect();
         ids.sort();
         for id in ids {
             hash.update(id.0.to_be_bytes());
@@ -117,7 +119,9 @@ impl InitialCluster {
         let mut all: Vec<_> = self
             .members
             .iter()
-            .filter_map(|(name, urls)| Some((self.member_id(name)?, name.as_str(), urls.as_slice())))
+            .filter_map(|(name, urls)| {
+                Some((self.member_id(name)?, name.as_str(), urls.as_slice()))
+            })
             .collect();
         all.sort();
         all
@@ -142,7 +146,8 @@ mod tests {
         assert_eq!(one.member_id("c"), None);
     }
 
-    /// Tools and dashboards that know a cluster by its ids find them again: these are etcd's for the same flags.
+    /// Tools and dashboards that know a cluster by its ids find them again: these are etcd's for
+    /// the same flags.
     #[test]
     fn ids_are_those_of_etcd() {
         let one = InitialCluster::parse("default=http://localhost:2380", "etcd-cluster").unwrap();

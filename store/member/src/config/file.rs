@@ -1,7 +1,8 @@
 //! `--config-file`: etcd's YAML file, read as leniently as etcd reads it.
 //!
-//! A file replaces all flags and variables. Its keys are flag names, or stand in [`keys`]. An empty value leaves the
-//! default, the last of repeated keys counts, and unknown keys are ignored with a warning, unless they may restrict access.
+//! A file replaces all flags and variables. Its keys are flag names, or stand in [`keys`]. An empty
+//! value leaves the default, the last of repeated keys counts, and unknown keys are ignored with a
+//! warning, unless they may restrict access.
 
 use std::io::Read;
 
@@ -25,7 +26,8 @@ const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     let wrong = |what: String| ConfigError::new(format!("--config-file={path}: {what}"));
     let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
     if read.map_err(|error| wrong(error.to_string()))? as u64 > BYTES_MAX {
         return Err(wrong(format!("it is longer than the limit of {BYTES_MAX} bytes")));
     }
@@ -48,19 +50,25 @@ fn decode(bytes: Vec<u8>) -> Option<String> {
 fn parse(text: &str) -> Result<Values, ConfigError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let documents = |duplicate_keys| {
-        let options = serde_saphyr::options! { duplicate_keys: duplicate_keys, with_snippet: false };
+        let options =
+            serde_saphyr::options! { duplicate_keys: duplicate_keys, with_snippet: false };
         serde_saphyr::from_multiple_with_options::<Value>(text, options)
     };
     let mut values = Values::default();
-    let all = documents(DuplicateKeyPolicy::LastWins).map_err(|error| ConfigError::new(error.to_string()))?;
-    if let Some(place) = documents(DuplicateKeyPolicy::Error).err().and_then(|error| error.location()) {
+    let all = documents(DuplicateKeyPolicy::LastWins)
+        .map_err(|error| ConfigError::new(error.to_string()))?;
+    if let Some(place) =
+        documents(DuplicateKeyPolicy::Error).err().and_then(|error| error.location())
+    {
         values.warn(format!(
             "the configuration file repeats a key in line {}; using the last value",
             place.line()
         ));
     }
     if all.iter().skip(1).any(|document| !document.is_null()) {
-        values.warn("the configuration file has several YAML documents; using only the first".to_owned());
+        values.warn(
+            "the configuration file has several YAML documents; using only the first".to_owned(),
+        );
     }
     match all.first() {
         None | Some(Value::Null) => {}
@@ -79,25 +87,35 @@ fn parse(text: &str) -> Result<Values, ConfigError> {
     Ok(values)
 }
 
-fn set_all(values: &mut Values, prefix: &str, keys: &Map<String, Value>) -> Result<(), ConfigError> {
+fn set_all(
+    values: &mut Values,
+    prefix: &str,
+    keys: &Map<String, Value>,
+) -> Result<(), ConfigError> {
     for (key, value) in keys {
         let path = format!("{prefix}{key}");
         match (keys::meaning(&path), value) {
-            (Meaning::Section, Value::Object(inner)) => set_all(values, &format!("{path}."), inner)?,
+            (Meaning::Section, Value::Object(inner)) => {
+                set_all(values, &format!("{path}."), inner)?
+            }
             (Meaning::Section | Meaning::NoEffect | Meaning::Unenforced, _) if is_unset(value) => {}
             (Meaning::Section, _) => {
                 return Err(ConfigError::new(format!("{path}: expected a section of keys")));
             }
             (Meaning::Flag(flag), _) => {
-                set(values, flag, value).map_err(|wrong| ConfigError::new(format!("{path}: {wrong}")))?;
+                set(values, flag, value)
+                    .map_err(|wrong| ConfigError::new(format!("{path}: {wrong}")))?;
             }
             (Meaning::NoEffect, _) => {
                 values.warn(format!("the configuration file's key {path} has no effect"))
             }
             (Meaning::Unknown, _) => {
-                let hint =
-                    flags::nearest(key).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-                values.warn(format!("the configuration file's key {path} is unknown, and ignored{hint}"));
+                let hint = flags::nearest(key)
+                    .map(|near| format!("; did you mean {near}?"))
+                    .unwrap_or_default();
+                values.warn(format!(
+                    "the configuration file's key {path} is unknown, and ignored{hint}"
+                ));
             }
             (Meaning::Unenforced, _) => {
                 return Err(ConfigError::new(format!(
@@ -127,7 +145,8 @@ fn set(values: &mut Values, flag: &'static str, value: &Value) -> Result<(), Con
         Value::Number(_) => keys::zero_is_default(flag),
         // YAML reads `off` as false.
         Value::Bool(_) => flag == "proxy",
-        // The token is part of the members' IDs, also when it is empty. An empty `auth-token` turns logins off.
+        // The token is part of the members' IDs, also when it is empty. An empty `auth-token` turns
+        // logins off.
         Value::String(_) => !matches!(flag, "initial-cluster-token" | "auth-token"),
         _ => true,
     };
@@ -158,7 +177,12 @@ fn text(value: &Value) -> Option<String> {
         // A URL, as Go writes it.
         Value::Object(url) => {
             let part = |name| url.get(name).and_then(Value::as_str);
-            Some(format!("{}://{}{}", part("Scheme")?, part("Host")?, part("Path").unwrap_or_default()))
+            Some(format!(
+                "{}://{}{}",
+                part("Scheme")?,
+                part("Host")?,
+                part("Path").unwrap_or_default()
+            ))
         }
         Value::Array(_) => None,
     }
@@ -176,14 +200,15 @@ fn whole(number: &Number) -> String {
 mod tests {
     use super::*;
 
-    /// Strings, numbers, booleans and lists become flag values; sections map to their flags; unknown keys are reported.
+    /// Strings, numbers, booleans and lists become flag values; sections map to their flags;
+    /// unknown keys are reported.
     #[test]
     fn keys_are_flags() {
         let text = "\u{feff}# ours\r\nname: 'm1'\r\nheartbeat-interval: 200\r\nlog-outputs: [stderr]\r\nenable-v2: true\r\n\
             initial-cluster: m1=http://h:1\r\npeer-transport-security:\r\n  auto-tls: false\r\n  cert-file: ''\r\nfavourite: 1\r\n";
         let values = parse(text).expect("a configuration");
-        let got =
-            ["name", "heartbeat-interval", "log-outputs", "initial-cluster"].map(|name| values.get(name));
+        let got = ["name", "heartbeat-interval", "log-outputs", "initial-cluster"]
+            .map(|name| values.get(name));
         assert_eq!(got, ["m1", "200", "stderr", "m1=http://h:1"]);
         assert!(values.warnings().iter().any(|warning| warning.contains("favourite")));
         assert!(parse("").expect("nothing").warnings().is_empty());
@@ -207,7 +232,11 @@ mod tests {
             ("name: a\n---\nname: b", "name", "a"),
             ("socket-options: {reuse-port: yes}", "socket-reuse-port", "true"),
             ("discovery-config: {client: {auth: {username: u}}}", "discovery-user", "u"),
-            ("discovery-srv: d\ninitial-cluster: default=http://localhost:2380", "initial-cluster", ""),
+            (
+                "discovery-srv: d\ninitial-cluster: default=http://localhost:2380",
+                "initial-cluster",
+                "",
+            ),
             ("PeerTLSInfo: {CRLFile: r.crl, CertFile: ''}", "peer-crl-file", "r.crl"),
             ("HostWhitelist: {a: {}, b: {}}", "host-whitelist", "a,b"),
             ("ListenPeerUrls: [{Scheme: http, Host: 'h:1'}]", "listen-peer-urls", "http://h:1"),
@@ -217,10 +246,12 @@ mod tests {
         assert!(parse("name: a\nname: b").expect("a file").warnings()[0].contains("line 2"));
     }
 
-    /// A list of allowed names stays as it is: splitting or dropping an entry would admit other certificates.
+    /// A list of allowed names stays as it is: splitting or dropping an entry would admit other
+    /// certificates.
     #[test]
     fn allowed_names_are_exact() {
-        let values = parse("peer-transport-security: {allowed-cn: ['Shop, Inc.', '']}").expect("a file");
+        let values =
+            parse("peer-transport-security: {allowed-cn: ['Shop, Inc.', '']}").expect("a file");
         assert_eq!(values.words("peer-cert-allowed-cn"), ["Shop, Inc.", ""]);
     }
 

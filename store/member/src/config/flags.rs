@@ -1,9 +1,9 @@
 //! Every flag of etcd 3.4 to 3.7, and how Synod treats it.
 //!
-//! A flag is *honoured*; or it is accepted only at the values that describe what Synod does anyway, usually etcd's
-//! default, and refused otherwise; or it is the `--experimental-*` *twin* of an honoured flag; or it is harmless and
-//! logged with a remark. No flag is silently ignored: an error is better than plain text for an operator who enabled
-//! TLS.
+//! A flag is *honoured*; or it is accepted only at the values that describe what Synod does anyway,
+//! usually etcd's default, and refused otherwise; or it is the `--experimental-*` *twin* of an
+//! honoured flag; or it is harmless and logged with a remark. No flag is silently ignored: an error
+//! is better than plain text for an operator who enabled TLS.
 
 use super::unsupported::unsupported;
 use crate::flag::{Flag, Kind, Support};
@@ -33,7 +33,8 @@ macro_rules! twins {
 const HONOURED: &[Flag] = honoured! {
     /// Name of this member, as in --initial-cluster
     "name" = "default",
-    /// Read all settings from a YAML file whose keys are the flag names; other flags and variables are ignored
+    /// Read all settings from a YAML file whose keys are the flag names; other flags and variables
+    /// are ignored
     "config-file" = "",
     /// Data directory [default: NAME.etcd; under the name synod: NAME.synod]
     "data-dir" = "",
@@ -49,26 +50,30 @@ const HONOURED: &[Flag] = honoured! {
     "initial-cluster" = "",
     /// new, or existing to join a running cluster after `member add`
     "initial-cluster-state" = "new",
-    /// Synod: a member without data waits for the member of this name, and joins its cluster if that was created with another
-    /// --initial-cluster
+    /// Synod: a member without data waits for the member of this name, and joins its cluster if
+    /// that was created with another --initial-cluster
     "initial-cluster-founder" = "",
     /// Part of the cluster ID; distinguishes clusters
     "initial-cluster-token" = "etcd-cluster",
     /// Milliseconds between a leader's heartbeats
     "heartbeat-interval" = "100",
-    /// Milliseconds of silence until the leader is replaced; at least 5 heartbeats. If not set, it adapts to the network, from 3 heartbeats up to the default
+    /// Milliseconds of silence until the leader is replaced; at least 5 heartbeats. If not set, it
+    /// adapts to the network, from 3 heartbeats up to the default
     "election-timeout" = "1000",
     /// Applied commands between two snapshots; see also --snapshot-bytes
     "snapshot-count" = "10000",
-    /// Synod: minimum bytes of applied commands between two snapshots [default: 64 MiB; with pbft 16 MiB]
+    /// Synod: minimum bytes of applied commands between two snapshots [default: 64 MiB; with pbft
+    /// 16 MiB]
     "snapshot-bytes" = "",
     /// Maximum number of snapshot files to keep (0: unlimited); at least 2
     "max-snapshots" = "5",
     /// Size of the store that raises the NOSPACE alarm (0: 2 GiB, below 0: never)
     "quota-backend-bytes" = "0",
-    /// Synod: memory for long values that were read or written last [default: 32 MiB, at most 1/16 of the container's limit]
+    /// Synod: memory for long values that were read or written last [default: 32 MiB, at most 1/16
+    /// of the container's limit]
     "value-cache-bytes" = "",
-    /// Synod: how fast the scrub reads this member's files to find damage; 0 turns it off [default: 8 MiB]
+    /// Synod: how fast the scrub reads this member's files to find damage; 0 turns it off [default:
+    /// 8 MiB]
     "scrub-bytes-per-second" = "",
     /// Synod: the pause between two passes of the scrub
     "scrub-interval" = "12h",
@@ -80,7 +85,8 @@ const HONOURED: &[Flag] = honoured! {
     "max-concurrent-streams" = "4294967295",
     /// periodic or revision
     "auto-compaction-mode" = "periodic",
-    /// History to keep: a duration (periodic; a bare number means hours) or a number of revisions; 0: off
+    /// History to keep: a duration (periodic; a bare number means hours) or a number of revisions;
+    /// 0: off
     "auto-compaction-retention" = "0",
     /// Interval of progress notifications to idle watches
     "watch-progress-notify-interval" = "10m",
@@ -96,7 +102,8 @@ const HONOURED: &[Flag] = honoured! {
     "warning-apply-duration" = "100ms",
     /// Refuse membership changes that would lose the quorum
     "strict-reconfig-check" = "true",
-    /// Continue as a one-member cluster from the data directory, after permanent loss of the quorum (see `synod recover`)
+    /// Continue as a one-member cluster from the data directory, after permanent loss of the quorum
+    /// (see `synod recover`)
     "force-new-cluster" = "false",
     /// Set SO_REUSEPORT on the listeners
     "socket-reuse-port" = "false",
@@ -122,23 +129,29 @@ const HONOURED: &[Flag] = honoured! {
     "enable-grpc-gateway" = "true",
     /// Maximum number of learners in the cluster
     "max-learners" = "1",
-    /// Synod: a member that lost its data joins again as a learner, catches up, and takes over its old vote
+    /// Synod: a member that lost its data joins again as a learner, catches up, and takes over its
+    /// old vote
     "auto-replace" = "false",
     /// Synod: promote a learner once it has caught up with the leader
     "auto-promote" = "false",
-    /// Synod: admit new members that have the cluster token, and obey `synod scale`; needs --auto-replace
+    /// Synod: admit new members that have the cluster token, and obey `synod scale`; needs
+    /// --auto-replace
     "auto-scale" = "false",
-    /// Synod: let ETCD_* variables override the command line, instead of refusing to start; for the defaults of an image
+    /// Synod: let ETCD_* variables override the command line, instead of refusing to start; for the
+    /// defaults of an image
     "prefer-environment" = "false",
-    /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or https://; the same on all members
+    /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or
+    /// https://; the same on all members
     "backup-url" = "",
-    /// Synod: the least time between two uploads of changes, 100ms to 1h; a longer one costs less, and can lose more
+    /// Synod: the least time between two uploads of changes, 100ms to 1h; a longer one costs less,
+    /// and can lose more
     "backup-interval" = "400ms",
     /// Synod: how far back `synod backup restore` can go, such as 36h or 30d (0: delete nothing)
     "backup-retention" = "7d",
     /// Synod: encrypt the backup with the key in this file; create one with `openssl rand -hex 32`
     "backup-key-file" = "",
-    /// Synod: start a new cluster from the continuous backup at this URL; the same on all members; ignored by a member with data
+    /// Synod: start a new cluster from the continuous backup at this URL; the same on all members;
+    /// ignored by a member with data
     "restore-url" = "",
     /// Synod: restore this revision instead of the newest state
     "restore-revision" = "",
@@ -148,9 +161,11 @@ const HONOURED: &[Flag] = honoured! {
     "restore-cluster" = "",
     /// Synod: which branch to restore, if `synod backup list` shows several
     "restore-branch" = "",
-    /// Synod: the key of the backup to restore, if it is not that of --backup-key-file; `none` if it has no key
+    /// Synod: the key of the backup to restore, if it is not that of --backup-key-file; `none` if
+    /// it has no key
     "restore-key-file" = "",
-    /// Synod: raise the restored revision by this much and compact there, for clients that have seen later revisions
+    /// Synod: raise the restored revision by this much and compact there, for clients that have
+    /// seen later revisions
     "restore-bump-revision" = "0",
     /// A request that takes longer than this is logged
     "warning-unary-request-duration" = "300ms",
@@ -202,7 +217,8 @@ const HONOURED: &[Flag] = honoured! {
     "set-member-localaddr" = "false",
     /// Dial members from this IP address
     "local-address" = "",
-    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION; empty: no logins by password
+    /// Tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION;
+    /// empty: no logins by password
     "auth-token" = "simple",
     /// Seconds until an unused simple token expires
     "auth-token-ttl" = "300",
@@ -223,7 +239,8 @@ const HONOURED: &[Flag] = honoured! {
     "client-crl-file" = "",
     /// Hosts allowed in a client's certificate
     "client-cert-allowed-hostname" = "",
-    /// Synod: common names allowed in a client's certificate (in etcd, only in the configuration file)
+    /// Synod: common names allowed in a client's certificate (in etcd, only in the configuration
+    /// file)
     "client-cert-allowed-cn" = "",
     /// TLS for clients with a certificate that the member generates
     "auto-tls" = "false",
@@ -341,7 +358,8 @@ fn edits(a: &str, b: &str) -> usize {
 mod tests {
     use super::*;
 
-    /// Flags are unique, except for those that protocols share, and every twin refers to an honoured flag.
+    /// Flags are unique, except for those that protocols share, and every twin refers to an
+    /// honoured flag.
     #[test]
     fn the_tables_are_consistent() {
         let mut own: Vec<_> = protocol::flags().map(|flag| flag.name).collect();
@@ -355,7 +373,11 @@ mod tests {
         assert_eq!(names.len(), total);
         for flag in all() {
             if let Support::Twin(of) = flag.support {
-                assert!(matches!(find(of).map(|f| f.support), Some(Support::Honoured)), "{}", flag.name);
+                assert!(
+                    matches!(find(of).map(|f| f.support), Some(Support::Honoured)),
+                    "{}",
+                    flag.name
+                );
             }
         }
     }

@@ -1,7 +1,9 @@
-//! The `--initial-...` flags: the members of a new cluster, or of the running one that a member joins.
+//! The `--initial-...` flags: the members of a new cluster, or of the running one that a member
+//! joins.
 //!
-//! They apply to a member without data. A data directory contains newer information about its cluster, so for a member
-//! with data the flags are only compared with it, and differences are logged, as are invalid values.
+//! They apply to a member without data. A data directory contains newer information about its
+//! cluster, so for a member with data the flags are only compared with it, and differences are
+//! logged, as are invalid values.
 
 use std::collections::BTreeMap;
 
@@ -63,8 +65,10 @@ impl Founding {
             }
         };
         let cluster = members(values, name, advertised)?;
-        let founder = Some(values.get("initial-cluster-founder").to_owned()).filter(|name| !name.is_empty());
-        if let Some(founder) = founder.as_ref().filter(|name| !cluster.members.contains_key(*name)) {
+        let founder =
+            Some(values.get("initial-cluster-founder").to_owned()).filter(|name| !name.is_empty());
+        if let Some(founder) = founder.as_ref().filter(|name| !cluster.members.contains_key(*name))
+        {
             return Err(ConfigError::new(format!(
                 "--initial-cluster-founder={founder}: --initial-cluster has no such member"
             )));
@@ -74,17 +78,23 @@ impl Founding {
 
     /// Reads the flags for a member with data, which does not depend on them.
     pub(super) fn read_beside_data(values: &Values, name: &str) -> Founding {
-        Founding::read(values, name)
-            .unwrap_or_else(|wrong| Founding { trouble: Some(wrong), ..Founding::alone(values, name) })
+        Founding::read(values, name).unwrap_or_else(|wrong| Founding {
+            trouble: Some(wrong),
+            ..Founding::alone(values, name)
+        })
     }
 
     /// A cluster of this member alone, the default.
     fn alone(values: &Values, name: &str) -> Founding {
         let members = BTreeMap::from([(name.to_owned(), Vec::new())]);
-        // Used even if the other flags are invalid: peers that cannot reach this member learn these URLs.
+        // Used even if the other flags are invalid: peers that cannot reach this member learn these
+        // URLs.
         let advertised = values.is_set(FLAG).then(|| values.list(FLAG));
         Founding {
-            cluster: InitialCluster { token: values.get("initial-cluster-token").to_owned(), members },
+            cluster: InitialCluster {
+                token: values.get("initial-cluster-token").to_owned(),
+                members,
+            },
             state: ClusterState::New,
             founder: None,
             advertised: advertised.and_then(Result::ok).unwrap_or_default(),
@@ -96,7 +106,11 @@ impl Founding {
 }
 
 /// All members, including this one at its advertised URLs.
-fn members(values: &Values, name: &str, mut advertised: Vec<Address>) -> Result<InitialCluster, ConfigError> {
+fn members(
+    values: &Values,
+    name: &str,
+    mut advertised: Vec<Address>,
+) -> Result<InitialCluster, ConfigError> {
     let token = values.get("initial-cluster-token");
     advertised.sort();
     let text = values.get("initial-cluster");

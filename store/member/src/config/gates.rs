@@ -1,4 +1,5 @@
-//! `--feature-gates NAME=true,...`: the names that later releases of etcd use for existing boolean flags.
+//! `--feature-gates NAME=true,...`: the names that later releases of etcd use for existing boolean
+//! flags.
 
 use synod_front::values::ConfigError;
 

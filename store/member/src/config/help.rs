@@ -34,6 +34,7 @@ pub fn usage(name: &str) -> String {
 }
 
 fn write_flag(text: &mut String, flag: &Flag) {
-    let default = if flag.default.is_empty() { String::new() } else { format!(" [{}]", flag.default) };
+    let default =
+        if flag.default.is_empty() { String::new() } else { format!(" [{}]", flag.default) };
     let _ = writeln!(text, "  --{:<34} {}{default}", flag.name, flag.help);
 }

@@ -1,7 +1,8 @@
 //! The keys of etcd's configuration file that are not simply the name of a flag.
 //!
-//! A key is written as its path in lower case, because etcd ignores case. Keys without hyphens are fields of etcd's
-//! configuration struct that have no name of their own in the file, and are read from it all the same.
+//! A key is written as its path in lower case, because etcd ignores case. Keys without hyphens are
+//! fields of etcd's configuration struct that have no name of their own in the file, and are read
+//! from it all the same.
 
 use super::flags;
 
@@ -14,7 +15,8 @@ pub(super) enum Meaning {
     Flag(&'static str),
     /// It does nothing in etcd either, or tunes something that Synod does not have.
     NoEffect,
-    /// It is unknown, and in a section that restricts access: ignoring it could let in more than the operator meant.
+    /// It is unknown, and in a section that restricts access: ignoring it could let in more than
+    /// the operator meant.
     Unenforced,
     /// It is unknown.
     Unknown,
@@ -49,7 +51,10 @@ const KEYS: &[(&str, Meaning)] = &[
     ("discovery-config.client.secure.cert", Flag("discovery-cert")),
     ("discovery-config.client.secure.key", Flag("discovery-key")),
     ("discovery-config.client.secure.insecure-transport", Flag("discovery-insecure-transport")),
-    ("discovery-config.client.secure.insecure-skip-tls-verify", Flag("discovery-insecure-skip-tls-verify")),
+    (
+        "discovery-config.client.secure.insecure-skip-tls-verify",
+        Flag("discovery-insecure-skip-tls-verify"),
+    ),
     ("discovery-config.client.auth", Section),
     ("discovery-config.client.auth.username", Flag("discovery-user")),
     ("discovery-config.client.auth.password", Flag("discovery-password")),
@@ -98,7 +103,8 @@ const DURATIONS: &[&str] = &[
     "watch-progress-notify-interval",
 ];
 
-/// The flags for which a zero in the file means the default, as a program leaves it that writes all fields of the struct.
+/// The flags for which a zero in the file means the default, as a program leaves it that writes all
+/// fields of the struct.
 const ZERO_IS_DEFAULT: &[&str] = &[
     "auth-token-ttl",
     "bcrypt-cost",
@@ -125,7 +131,8 @@ pub(super) fn meaning(path: &str) -> Meaning {
         Some(("client-transport-security", key)) => flag(key).unwrap_or(Meaning::Unenforced),
         Some(("peer-transport-security", key)) => {
             // Many files repeat the prefix within the section.
-            flag(&format!("peer-{}", key.strip_prefix("peer-").unwrap_or(key))).unwrap_or(Meaning::Unenforced)
+            flag(&format!("peer-{}", key.strip_prefix("peer-").unwrap_or(key)))
+                .unwrap_or(Meaning::Unenforced)
         }
         // etcd overwrites these, or they would only loosen its checks.
         Some((
@@ -158,8 +165,9 @@ mod tests {
     /// Every flag that the tables name exists.
     #[test]
     fn the_tables_name_flags() {
-        let mapped =
-            KEYS.iter().filter_map(|(_, meaning)| if let Flag(name) = meaning { Some(name) } else { None });
+        let mapped = KEYS
+            .iter()
+            .filter_map(|(_, meaning)| if let Flag(name) = meaning { Some(name) } else { None });
         for name in mapped.chain(DURATIONS).chain(ZERO_IS_DEFAULT) {
             assert!(flags::find(name).is_some(), "{name}");
         }

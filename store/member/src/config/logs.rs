@@ -79,7 +79,9 @@ impl Logging {
             "info" => "info",
             "warn" => "warn",
             "error" | "dpanic" | "panic" | "fatal" => "error",
-            other => return Err(one_of("log-level", other, "debug, info, warn, error, panic or fatal")),
+            other => {
+                return Err(one_of("log-level", other, "debug, info, warn, error, panic or fatal"));
+            }
         };
         let format = match values.get("log-format") {
             "json" => LogFormat::Json,
@@ -131,7 +133,9 @@ fn rotation(text: &str) -> Result<Rotation, ConfigError> {
     let Value::Object(keys) = read else { return Err(wrong("not a JSON object")) };
     let number = |key: &str| match keys.get(key) {
         None => Ok(0),
-        Some(value) => value.as_u64().ok_or_else(|| wrong(&format!("{key} is not a non-negative integer"))),
+        Some(value) => {
+            value.as_u64().ok_or_else(|| wrong(&format!("{key} is not a non-negative integer")))
+        }
     };
     let (megabytes, days, files) = (number("maxsize")?, number("maxage")?, number("maxbackups")?);
     // Without a size it is the default one, as in etcd.

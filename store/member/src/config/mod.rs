@@ -1,7 +1,7 @@
 //! Configuration: etcd's flags and `ETCD_*` variables, validated before anything starts.
 //!
-//! [`parse`] reads the command line into [`Values`], and [`Settings::from_values`] converts them. An error is one
-//! sentence: the flag, the fault, and the allowed values.
+//! [`parse`] reads the command line into [`Values`], and [`Settings::from_values`] converts them.
+//! An error is one sentence: the flag, the fault, and the allowed values.
 
 pub(crate) mod auth;
 mod backup;

@@ -1,8 +1,8 @@
 //! Parses the command line in Go's flag syntax, and the `ETCD_*` environment variables.
 //!
-//! Both `-name` and `--name` work, with `--name=value` or `--name value`; a boolean flag takes a value only after the
-//! equals sign. The last occurrence wins. As in etcd, it is an error to set a flag both on the command line *and* by
-//! its variable, because one of them would be ignored.
+//! Both `-name` and `--name` work, with `--name=value` or `--name value`; a boolean flag takes a
+//! value only after the equals sign. The last occurrence wins. As in etcd, it is an error to set a
+//! flag both on the command line *and* by its variable, because one of them would be ignored.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,8 @@ pub fn parse(
     let mut values = Values::default();
     let mut words = arguments.iter();
     while let Some(word) = words.next() {
-        let Some(body) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).filter(|b| !b.is_empty())
+        let Some(body) =
+            word.strip_prefix("--").or_else(|| word.strip_prefix('-')).filter(|b| !b.is_empty())
         else {
             return Err(stray(word));
         };
@@ -72,7 +73,8 @@ pub fn parse(
     let restricts = |name: &str, value: &str| {
         !matches!(value, "" | "*") && synod_front::values::boolean(name, value) != Ok(false)
     };
-    let drops_empty_token = values.get("auth-token").is_empty() && !from_file.get("auth-token").is_empty();
+    let drops_empty_token =
+        values.get("auth-token").is_empty() && !from_file.get("auth-token").is_empty();
     match RESTRICTING
         .iter()
         .find(|name| restricts(name, beside_file(name)) && !restricts(name, from_file.get(name)))
@@ -87,7 +89,8 @@ pub fn parse(
     }
 }
 
-/// The flags that restrict access, and so must not be dropped when a configuration file replaces them.
+/// The flags that restrict access, and so must not be dropped when a configuration file replaces
+/// them.
 const RESTRICTING: [&str; 11] = [
     "client-cert-allowed-cn",
     "client-cert-allowed-hostname",
@@ -104,7 +107,9 @@ const RESTRICTING: [&str; 11] = [
 
 fn stray(word: &str) -> ConfigError {
     match word {
-        "gateway" | "grpc-proxy" => ConfigError::new(format!("the '{word}' command is not supported")),
+        "gateway" | "grpc-proxy" => {
+            ConfigError::new(format!("the '{word}' command is not supported"))
+        }
         _ => ConfigError::new(format!("'{word}' is not a valid flag (--help lists all flags)")),
     }
 }
@@ -133,7 +138,9 @@ fn read_environment(
         let (target, source) = values.source(flag);
         let is_overridden = source == Some(ValueSource::CommandLine) && prefers_environment;
         let conflict = match source.filter(|_| !is_overridden) {
-            Some(ValueSource::CommandLine) => format!("is shadowed by the command-line flag --{target}"),
+            Some(ValueSource::CommandLine) => {
+                format!("is shadowed by the command-line flag --{target}")
+            }
             // Only a twin can conflict with another variable.
             Some(ValueSource::Environment) => format!("sets --{target} a second time"),
             None => {
@@ -167,7 +174,9 @@ mod tests {
     /// Every spelling that Go accepts gives the same value, and the last occurrence wins.
     #[test]
     fn go_flag_syntax() {
-        for words in [&["-name", "a"][..], &["--name", "a"], &["-name=a"], &["--name=b", "--name=a"]] {
+        for words in
+            [&["-name", "a"][..], &["--name", "a"], &["-name=a"], &["--name=b", "--name=a"]]
+        {
             assert_eq!(run(words, &[]).unwrap().get("name"), "a", "{words:?}");
         }
         assert_eq!(run(&["--pre-vote"], &[]).unwrap().get("pre-vote"), "true");
@@ -183,18 +192,26 @@ mod tests {
         assert_eq!(run(&[], &[("ETCD_NAME", "e")]).unwrap().get("name"), "e");
         assert!(run(&["--name=a"], &[("ETCD_NAME", "e")]).unwrap_err().contains("shadowed"));
         assert_eq!(run(&["--name=a"], &[("ETCD_NAME", "")]).unwrap().get("name"), "a");
-        let twice =
-            [("ETCD_WARNING_APPLY_DURATION", "1s"), ("ETCD_EXPERIMENTAL_WARNING_APPLY_DURATION", "2s")];
+        let twice = [
+            ("ETCD_WARNING_APPLY_DURATION", "1s"),
+            ("ETCD_EXPERIMENTAL_WARNING_APPLY_DURATION", "2s"),
+        ];
         assert!(run(&[], &twice).unwrap_err().contains("--warning-apply-duration a second time"));
         assert!(
-            run(&["--warning-apply-duration=1s"], &twice[1..]).unwrap_err().contains("flag --warning-apply")
+            run(&["--warning-apply-duration=1s"], &twice[1..])
+                .unwrap_err()
+                .contains("flag --warning-apply")
         );
         assert_eq!(run(&[], &[("ETCD_NMAE", "e")]).unwrap().warnings().len(), 1);
         let refused = run(&[], &[("ETCD_DISCOVERY", "https://discovery.example")]).unwrap_err();
-        assert!(refused.contains("not supported") && refused.contains("ETCD_DISCOVERY"), "{refused}");
+        assert!(
+            refused.contains("not supported") && refused.contains("ETCD_DISCOVERY"),
+            "{refused}"
+        );
     }
 
-    /// A file replaces flags and variables, whatever they say, unless one of them restricts access and the file does not.
+    /// A file replaces flags and variables, whatever they say, unless one of them restricts access
+    /// and the file does not.
     #[test]
     fn a_file_does_not_drop_restrictions() {
         let file = tempfile::NamedTempFile::new().expect("a file");
@@ -203,7 +220,10 @@ mod tests {
         let path = file.path().to_str().expect("text");
         let environment =
             [("ETCD_CONFIG_FILE", path), ("ETCD_NAME", "e"), ("ETCD_CLIENT_CERT_AUTH", "false")];
-        assert_eq!(run(&["--name=a", "--peer-client-cert-auth"], &environment).unwrap().get("name"), "filed");
+        assert_eq!(
+            run(&["--name=a", "--peer-client-cert-auth"], &environment).unwrap().get("name"),
+            "filed"
+        );
         let wrong = run(&["--peer-cert-allowed-cn=a"], &environment).unwrap_err();
         assert!(
             wrong.contains("--peer-cert-allowed-cn") && wrong.contains("would not be enforced"),
@@ -214,7 +234,8 @@ mod tests {
     /// Unsupported values are refused by name; a value that changes nothing is accepted.
     #[test]
     fn unsupported_flags_are_refused_by_name() {
-        for (flag, fine, refused) in [("proxy", "off", "on"), ("discovery", "", "https://discovery.example")]
+        for (flag, fine, refused) in
+            [("proxy", "off", "on"), ("discovery", "", "https://discovery.example")]
         {
             assert!(run(&[&format!("--{flag}={fine}")], &[]).is_ok(), "{flag}");
             let wrong = run(&[&format!("--{flag}={refused}")], &[]).unwrap_err();

@@ -58,13 +58,16 @@ impl Ports {
                     Place::Tcp(socket) => socket,
                     Place::Unix(path) if paths.insert(path.clone()) => continue,
                     Place::Unix(_) => {
-                        return Err(ConfigError::new(format!("--{flag}: '{address}' is already in use")));
+                        return Err(ConfigError::new(format!(
+                            "--{flag}: '{address}' is already in use"
+                        )));
                     }
                 };
                 let is_tls = address.scheme.is_tls();
                 let clash = seen.iter().find(|(other, theirs, other_tls)| {
                     // Clients may speak plain text and TLS on one port.
-                    let share = flag != "listen-peer-urls" && flag == *theirs && is_tls != *other_tls;
+                    let share =
+                        flag != "listen-peer-urls" && flag == *theirs && is_tls != *other_tls;
                     other.port() == socket.port()
                         && socket.port() != 0
                         && !(share && *other == socket)

@@ -43,10 +43,15 @@ impl Serving {
     ///
     /// # Errors
     /// For the first invalid value.
-    pub(super) fn read(values: &Values, election_timeout: Duration) -> Result<Serving, ConfigError> {
+    pub(super) fn read(
+        values: &Values,
+        election_timeout: Duration,
+    ) -> Result<Serving, ConfigError> {
         let progress_interval = values.duration("watch-progress-notify-interval")?;
         if progress_interval < Duration::from_millis(100) {
-            return Err(ConfigError::new("--watch-progress-notify-interval: expected at least 100ms"));
+            return Err(ConfigError::new(
+                "--watch-progress-notify-interval: expected at least 100ms",
+            ));
         }
         let calls = service::Options {
             auth: auth::options(values)?,
@@ -94,7 +99,8 @@ fn tracing(values: &Values) -> Result<Option<TraceOptions>, ConfigError> {
     }
     let collector = values.get(ADDRESS);
     // As an address without a scheme.
-    if collector.contains("://") || Address::parse(ADDRESS, &format!("http://{collector}")).is_err() {
+    if collector.contains("://") || Address::parse(ADDRESS, &format!("http://{collector}")).is_err()
+    {
         return Err(ConfigError::new(format!("--{ADDRESS}={collector}: expected HOST:PORT")));
     }
     Ok(Some(TraceOptions {

@@ -36,7 +36,8 @@ pub struct Settings {
     pub auto_promote: bool,
     /// Whether new members are admitted, and `synod scale` is obeyed.
     pub auto_scale: bool,
-    /// Whether the member stops without transferring leadership or finishing requests. Only the demo sets this.
+    /// Whether the member stops without transferring leadership or finishing requests. Only the
+    /// demo sets this.
     pub stops_abruptly: bool,
     /// The continuous backup, if any; for a member with data, possibly why its flags are invalid.
     pub backup: Option<Result<backup::BackupOptions, ConfigError>>,
@@ -76,7 +77,8 @@ pub struct Timing {
     pub heartbeat: Duration,
     /// The election timeout.
     pub election_timeout: Duration,
-    /// Whether the operator has set it; otherwise the failure detector may suspect the leader sooner.
+    /// Whether the operator has set it; otherwise the failure detector may suspect the leader
+    /// sooner.
     pub is_election_timeout_set: bool,
 }
 

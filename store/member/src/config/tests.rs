@@ -16,7 +16,8 @@ fn settings(words: &[&str]) -> Result<Settings, String> {
     }
 }
 
-/// Without flags, a member has etcd's defaults: a cluster of one, on the usual ports, in default.etcd.
+/// Without flags, a member has etcd's defaults: a cluster of one, on the usual ports, in
+/// default.etcd.
 #[test]
 fn defaults_are_etcds() {
     let it = settings(&[]).unwrap();
@@ -38,10 +39,16 @@ fn bad_values_are_named() {
         ("--max-request-bytes=-1", "from 1"),
         ("--snapshot-count=0", "from 1"),
         ("--max-txn-ops=0", "from 1"),
-        ("--listen-client-urls=http://127.0.0.1:65536 --advertise-client-urls=http://a:1", "out of range"),
+        (
+            "--listen-client-urls=http://127.0.0.1:65536 --advertise-client-urls=http://a:1",
+            "out of range",
+        ),
         ("--listen-client-urls=http://::1:2379 --advertise-client-urls=http://a:1", "brackets"),
         ("--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls is required"),
-        ("--listen-client-urls=http://a.example:2379 --advertise-client-urls=http://a:1", "not a name"),
+        (
+            "--listen-client-urls=http://a.example:2379 --advertise-client-urls=http://a:1",
+            "not a name",
+        ),
         ("--listen-peer-urls=http://localhost:2379", "already used by --listen-client-urls"),
         ("--listen-peer-urls=http://0.0.0.0:2379", "already used by --listen-client-urls"),
         ("--auto-compaction-retention=-1", "non-negative"),

@@ -27,29 +27,41 @@ impl Tls {
     ///
     /// # Errors
     /// For the first invalid value or contradiction.
-    pub(super) fn read(values: &Values, data_dir: &Path, ports: &Ports) -> Result<Tls, ConfigError> {
+    pub(super) fn read(
+        values: &Values,
+        data_dir: &Path,
+        ports: &Ports,
+    ) -> Result<Tls, ConfigError> {
         let clients = clients(values, data_dir, ports)?;
         Ok(Tls { clients, peers: peers(values, data_dir, &ports.peers)? })
     }
 }
 
 /// Either both files of a pair, or neither.
-fn pair(values: &Values, certificate: &str, key: &str) -> Result<Option<(PathBuf, PathBuf)>, ConfigError> {
+fn pair(
+    values: &Values,
+    certificate: &str,
+    key: &str,
+) -> Result<Option<(PathBuf, PathBuf)>, ConfigError> {
     match (values.get(certificate), values.get(key)) {
         ("", "") => Ok(None),
-        ("", _) => {
-            Err(ConfigError::new(format!("--{key} is set, but --{certificate} is not: both are needed")))
-        }
-        (_, "") => {
-            Err(ConfigError::new(format!("--{certificate} is set, but --{key} is not: both are needed")))
-        }
+        ("", _) => Err(ConfigError::new(format!(
+            "--{key} is set, but --{certificate} is not: both are needed"
+        ))),
+        (_, "") => Err(ConfigError::new(format!(
+            "--{certificate} is set, but --{key} is not: both are needed"
+        ))),
         (certificate, key) => Ok(Some((certificate.into(), key.into()))),
     }
 }
 
 fn choices(values: &Values) -> Result<Choices, ConfigError> {
-    Choices::parse(values.get("tls-min-version"), values.get("tls-max-version"), values.get("cipher-suites"))
-        .map_err(|wrong| ConfigError::new(wrong.to_string()))
+    Choices::parse(
+        values.get("tls-min-version"),
+        values.get("tls-max-version"),
+        values.get("cipher-suites"),
+    )
+    .map_err(|wrong| ConfigError::new(wrong.to_string()))
 }
 
 /// The names of one port's flags.
@@ -94,7 +106,8 @@ impl Names {
         self.allowed.iter().copied().chain([self.revoked]).find(|flag| !values.get(flag).is_empty())
     }
 
-    /// Refuses a flag that restricts access and would have no effect. `demand` is the flag that demands certificates.
+    /// Refuses a flag that restricts access and would have no effect. `demand` is the flag that
+    /// demands certificates.
     fn check_enforced(
         &self,
         values: &Values,
@@ -102,8 +115,10 @@ impl Names {
         addresses: &[Address],
     ) -> Result<(), ConfigError> {
         let Some(flag) = demand.or(self.narrowing(values)) else { return Ok(()) };
-        // A running cluster moves to TLS by giving all members their certificates before any listens with one.
-        let is_moving = self.certificate == PEERS.certificate && !values.get(self.certificate).is_empty();
+        // A running cluster moves to TLS by giving all members their certificates before any
+        // listens with one.
+        let is_moving =
+            self.certificate == PEERS.certificate && !values.get(self.certificate).is_empty();
         if !is_moving && !addresses.iter().any(|address| address.scheme.is_tls()) {
             return Err(ConfigError::new(format!(
                 "--{flag} needs TLS, and would restrict nothing: set --{} and --{} and listen on https://, or remove it",
@@ -116,8 +131,10 @@ impl Names {
                 self.authorities
             )));
         }
-        if let Some(flag) =
-            self.allowed.iter().find(|flag| !values.get(flag).is_empty() && values.words(flag).is_empty())
+        if let Some(flag) = self
+            .allowed
+            .iter()
+            .find(|flag| !values.get(flag).is_empty() && values.words(flag).is_empty())
         {
             return Err(ConfigError::new(format!(
                 "--{flag} is set, but lists no name: add one, or remove the flag"
@@ -172,11 +189,19 @@ fn port(
 }
 
 /// Reads the flags for clients.
-fn clients(values: &Values, data_dir: &Path, ports: &Ports) -> Result<Option<PortTls>, ConfigError> {
+fn clients(
+    values: &Values,
+    data_dir: &Path,
+    ports: &Ports,
+) -> Result<Option<PortTls>, ConfigError> {
     let addresses = &ports.clients;
     let demand = values.boolean(CLIENTS.asks_clients)?.then_some(CLIENTS.asks_clients);
     let demand = demand.or(values.path(CLIENTS.authorities).map(|_| CLIENTS.authorities));
-    CLIENTS.check_enforced(values, demand, &[&ports.clients[..], &ports.http, &ports.metrics].concat())?;
+    CLIENTS.check_enforced(
+        values,
+        demand,
+        &[&ports.clients[..], &ports.http, &ports.metrics].concat(),
+    )?;
     let hosts = values.words("client-cert-allowed-hostname");
     let allowed = AllowedNames { hosts, common_names: values.words("client-cert-allowed-cn") };
     let mut port = port(values, &CLIENTS, allowed, data_dir, addresses)?;
@@ -198,14 +223,20 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
             "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive: choose one",
         ));
     }
-    // --peer-trusted-ca-file alone is no demand here: a member that listens in plain text needs it to dial.
+    // --peer-trusted-ca-file alone is no demand here: a member that listens in plain text needs it
+    // to dial.
     PEERS.check_enforced(
         values,
         values.boolean(PEERS.asks_clients)?.then_some(PEERS.asks_clients),
         addresses,
     )?;
     let mut port = port(values, &PEERS, allowed.clone(), data_dir, addresses)?;
-    check_schemes("listen-peer-urls", addresses, port.is_some(), "--peer-cert-file and --peer-key-file")?;
+    check_schemes(
+        "listen-peer-urls",
+        addresses,
+        port.is_some(),
+        "--peer-cert-file and --peer-key-file",
+    )?;
     let shown = match pair(values, "peer-client-cert-file", "peer-client-key-file")? {
         Some(files) => Some(files),
         None => pair(values, "peer-cert-file", "peer-key-file")?,
@@ -220,7 +251,8 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
                  set --peer-cert-file and --peer-key-file, or remove it"
             )));
         }
-        // As in etcd, --peer-client-cert-auth alone is dropped, with a warning: no generated certificate could meet it.
+        // As in etcd, --peer-client-cert-auth alone is dropped, with a warning: no generated
+        // certificate could meet it.
         port.files.asks_clients &= shown.is_some();
     }
     let dialled = ClientFiles {
@@ -248,7 +280,8 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
 fn local(values: &Values) -> Result<Option<IpAddr>, ConfigError> {
     let given = values.get("local-address");
     if !given.is_empty() {
-        let wrong = |_| ConfigError::new(format!("--local-address={given}: expected an IP address"));
+        let wrong =
+            |_| ConfigError::new(format!("--local-address={given}: expected an IP address"));
         return given.parse().map(Some).map_err(wrong);
     }
     if !values.boolean("set-member-localaddr")? {
@@ -259,11 +292,16 @@ fn local(values: &Values) -> Result<Option<IpAddr>, ConfigError> {
     Ok(addresses.into_iter().find(|ip| !ip.is_loopback() && !ip.is_unspecified()))
 }
 
-fn check_schemes(flag: &str, addresses: &[Address], has_tls: bool, needed: &str) -> Result<(), ConfigError> {
+fn check_schemes(
+    flag: &str,
+    addresses: &[Address],
+    has_tls: bool,
+    needed: &str,
+) -> Result<(), ConfigError> {
     match addresses.iter().find(|address| address.scheme.is_tls() && !has_tls) {
-        Some(address) => {
-            Err(ConfigError::new(format!("--{flag}: '{address}' needs a certificate: set {needed}")))
-        }
+        Some(address) => Err(ConfigError::new(format!(
+            "--{flag}: '{address}' needs a certificate: set {needed}"
+        ))),
         None => Ok(()),
     }
 }

@@ -16,7 +16,13 @@ macro_rules! told {
 }
 
 const fn only(name: &'static str, values: &'static [&'static str], lacks: &'static str) -> Flag {
-    Flag { name, kind: Kind::Value, default: values[0], support: Support::Only { values, lacks }, help: "" }
+    Flag {
+        name,
+        kind: Kind::Value,
+        default: values[0],
+        support: Support::Only { values, lacks },
+        help: "",
+    }
 }
 
 const fn always(name: &'static str, lacks: &'static str) -> Flag {
@@ -32,7 +38,10 @@ const REFUSED: &[Flag] = &[
         &["true", "false"],
         "there is no bbolt backend to tune",
     ),
-    always("experimental-initial-election-tick-advance", "it is called --initial-election-tick-advance"),
+    always(
+        "experimental-initial-election-tick-advance",
+        "it is called --initial-election-tick-advance",
+    ),
     // To ignore it would found a cluster of one.
     only("discovery", &[""], DISCOVERY),
     only("discovery-proxy", &[""], DISCOVERY),

@@ -1,4 +1,5 @@
-//! How a member keeps its store small and sound: quota, cache, automatic compaction, comparisons with other members.
+//! How a member keeps its store small and sound: quota, cache, automatic compaction, comparisons
+//! with other members.
 
 use std::time::Duration;
 

@@ -67,13 +67,22 @@ impl Values {
 
     /// The value of a flag that takes names, separated by commas.
     pub(super) fn words(&self, name: &str) -> Vec<String> {
-        let split =
-            || self.get(name).split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned);
+        let split = || {
+            self.get(name)
+                .split(',')
+                .map(str::trim)
+                .filter(|word| !word.is_empty())
+                .map(str::to_owned)
+        };
         self.lists.get(name).cloned().unwrap_or_else(|| split().collect())
     }
 
     /// Sets a flag to a list, whose entries may contain commas.
-    pub(super) fn set_list(&mut self, name: &'static str, list: Vec<String>) -> Result<(), ConfigError> {
+    pub(super) fn set_list(
+        &mut self,
+        name: &'static str,
+        list: Vec<String>,
+    ) -> Result<(), ConfigError> {
         self.set(name, &list.join(","))?;
         self.lists.insert(name, list);
         Ok(())
@@ -137,13 +146,15 @@ impl Values {
             Support::Told(instead) => {
                 let differs = match flag.kind {
                     Kind::Switch => {
-                        values::boolean(flag.name, &value) != values::boolean(flag.name, flag.default)
+                        values::boolean(flag.name, &value)
+                            != values::boolean(flag.name, flag.default)
                     }
-                    Kind::Value => match [&value, flag.default].map(|text| values::duration(flag.name, text))
-                    {
-                        [Ok(given), Ok(default)] => given != default,
-                        _ => value != flag.default,
-                    },
+                    Kind::Value => {
+                        match [&value, flag.default].map(|text| values::duration(flag.name, text)) {
+                            [Ok(given), Ok(default)] => given != default,
+                            _ => value != flag.default,
+                        }
+                    }
                 };
                 if differs {
                     self.warnings.push(format!("--{}={value}: {instead}", flag.name));
@@ -168,7 +179,8 @@ fn check_only(flag: &Flag, value: &str, values: &[&str], lacks: &str) -> Result<
     if values.iter().any(same) {
         return Ok(());
     }
-    let shown: Vec<_> = values.iter().map(|value| if value.is_empty() { "''" } else { value }).collect();
+    let shown: Vec<_> =
+        values.iter().map(|value| if value.is_empty() { "''" } else { value }).collect();
     Err(ConfigError::new(format!(
         "--{}={value} is not supported yet: {lacks} (accepted at: {})",
         flag.name,
@@ -182,7 +194,11 @@ fn check_only(flag: &Flag, value: &str, values: &[&str], lacks: &str) -> Result<
 /// If there is none; with the closest one, if any is close.
 pub(super) fn known(name: &str) -> Result<&'static Flag, ConfigError> {
     flags::find(name).ok_or_else(|| {
-        let hint = flags::nearest(name).map(|near| format!("; did you mean --{near}?")).unwrap_or_default();
-        ConfigError::new(format!("flag provided but not defined: -{name}{hint} (--help lists all flags)"))
+        let hint = flags::nearest(name)
+            .map(|near| format!("; did you mean --{near}?"))
+            .unwrap_or_default();
+        ConfigError::new(format!(
+            "flag provided but not defined: -{name}{hint} (--help lists all flags)"
+        ))
     })
 }

@@ -9,11 +9,13 @@ use crate::error::DataDirError;
 
 /// Creates the data directory if it is missing.
 pub(crate) fn create_data_dir(data_dir: &Path) -> Result<(), DataDirError> {
-    let fail = |action| move |source| DataDirError::Io { path: data_dir.to_owned(), action, source };
+    let fail =
+        |action| move |source| DataDirError::Io { path: data_dir.to_owned(), action, source };
     match fs::metadata(data_dir) {
-        Ok(found) if !found.is_dir() => {
-            Err(DataDirError::Mismatch(format!("--data-dir={}: not a directory", data_dir.display())))
-        }
+        Ok(found) if !found.is_dir() => Err(DataDirError::Mismatch(format!(
+            "--data-dir={}: not a directory",
+            data_dir.display()
+        ))),
         Ok(found) => {
             let mode = found.permissions().mode() & 0o777;
             if mode & 0o022 != 0 {
@@ -36,18 +38,20 @@ pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error
 }
 
 pub(super) fn is_same(one: &Path, other: &Path) -> bool {
-    one == other || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
+    one == other
+        || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
 /// The names in a directory that start with one of the prefixes, in order.
 pub(super) fn names(dir: &Path, prefixes: &[&str]) -> Result<Vec<String>, DataDirError> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => {
-            entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(failed("listing", dir))?
-        }
+        entries => entries
+            .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+            .map_err(failed("listing", dir))?,
     };
-    let mut names: Vec<_> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    let mut names: Vec<_> =
+        entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.retain(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)));
     names.sort();
     Ok(names)
@@ -55,7 +59,8 @@ pub(super) fn names(dir: &Path, prefixes: &[&str]) -> Result<Vec<String>, DataDi
 
 /// Makes the name of a file durable.
 pub(super) fn sync_parent(path: &Path) -> Result<(), DataDirError> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let parent =
+        path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(parent).and_then(|dir| dir.sync_all()).map_err(failed("syncing", parent))
 }
 

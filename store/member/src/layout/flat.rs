@@ -1,8 +1,10 @@
-//! The upgrade from the flat layout, in which `DATA/member` was the identity file and all other files lay next to it.
+//! The upgrade from the flat layout, in which `DATA/member` was the identity file and all other
+//! files lay next to it.
 //!
-//! The identity file is first rewritten in the current format, which older releases refuse. Then the files move into a
-//! staging directory one by one, the identity file last, and that directory becomes `member/`. Every step is one
-//! durable rename, and the next start continues after a crash at any of them. No data is copied.
+//! The identity file is first rewritten in the current format, which older releases refuse. Then
+//! the files move into a staging directory one by one, the identity file last, and that directory
+//! becomes `member/`. Every step is one durable rename, and the next start continues after a crash
+//! at any of them. No data is copied.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +19,8 @@ use crate::identity_file::Membership;
 /// The files of the state, by prefix.
 const STATE: [&str; 2] = ["snapshot-", "incoming-"];
 /// Other files, with their new names.
-const OTHERS: [(&str, &str); 3] = [("applied", "applied"), ("etcd-member", "etcd"), ("lock", "lock")];
+const OTHERS: [(&str, &str); 3] =
+    [("applied", "applied"), ("etcd-member", "etcd"), ("lock", "lock")];
 
 pub(super) fn is_flat(data_dir: &Path) -> bool {
     fs::symlink_metadata(data_dir.join(MEMBER)).is_ok_and(|found| found.is_file())
@@ -37,7 +40,8 @@ pub(super) fn upgrade(data_dir: &Path) -> Result<(), MemberError> {
     Ok(())
 }
 
-/// Shuts out older releases, creates the staging directory, and returns the renames that remain, in order.
+/// Shuts out older releases, creates the staging directory, and returns the renames that remain, in
+/// order.
 fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
     let (old, staged) = (paths(data_dir), Paths::within(data_dir.join(UPGRADING)));
     if staged.identity.exists() {
@@ -55,7 +59,9 @@ fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
     create_dir(&staged.log)?;
     let mut renames = Vec::new();
     for (prefixes, to) in [(&["log-"][..], &staged.log), (&STATE, &staged.state)] {
-        renames.extend(names(data_dir, prefixes)?.iter().map(|name| (data_dir.join(name), to.join(name))));
+        renames.extend(
+            names(data_dir, prefixes)?.iter().map(|name| (data_dir.join(name), to.join(name))),
+        );
     }
     let others = OTHERS.iter().map(|(from, to)| (data_dir.join(from), staged.state.join(to)));
     renames.extend(others.filter(|(from, _)| from.exists()));
@@ -64,8 +70,9 @@ fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
     Ok(renames)
 }
 
-/// Reports files of the flat layout that stayed behind when an operator replaced or deleted `member`.
-/// With a wrong flag they may be a member's only data, so the message does not advise deleting them.
+/// Reports files of the flat layout that stayed behind when an operator replaced or deleted
+/// `member`. With a wrong flag they may be a member's only data, so the message does not advise
+/// deleting them.
 pub(crate) fn warn_of_leftovers(data_dir: &Path, log_dir: &Path) {
     let prefixes: &[&str] =
         if is_same(data_dir, log_dir) { &["snapshot-0"] } else { &["log-0", "snapshot-0"] };
@@ -98,7 +105,8 @@ mod tests {
         dir
     }
 
-    /// After a crash at any step, an older release finds no identity that it accepts, and the next start has all files.
+    /// After a crash at any step, an older release finds no identity that it accepts, and the next
+    /// start has all files.
     #[test]
     fn an_upgrade_continues_after_a_crash_at_any_step() {
         let steps = prepare(flat_directory().path()).expect("prepared").len();
@@ -113,10 +121,21 @@ mod tests {
             assert!(has_member(dir) && !old.starts_with("synod-member 1"), "after {done} steps");
             settle(dir, &LayoutLock::take(dir).expect("locked")).expect("upgraded");
             for (name, place) in FILES {
-                assert_eq!(fs::read_to_string(dir.join(place)).expect(place), name, "after {done} steps");
+                assert_eq!(
+                    fs::read_to_string(dir.join(place)).expect(place),
+                    name,
+                    "after {done} steps"
+                );
             }
-            assert_eq!(Membership::read(&Paths::of(dir)).expect("intact").expect("a member").cluster, 5);
-            assert_eq!(names(dir, &[""]).expect("listed"), [MEMBER, "pbft.key"], "after {done} steps");
+            assert_eq!(
+                Membership::read(&Paths::of(dir)).expect("intact").expect("a member").cluster,
+                5
+            );
+            assert_eq!(
+                names(dir, &[""]).expect("listed"),
+                [MEMBER, "pbft.key"],
+                "after {done} steps"
+            );
         }
     }
 
@@ -127,7 +146,8 @@ mod tests {
         fs::create_dir_all(etcds.path().join("member/snap")).expect("created");
         fs::write(etcds.path().join("member/snap/db"), "").expect("written");
         for dir in [ours.path().join(MEMBER), etcds.path().join(MEMBER)] {
-            let error = settle(&dir, &LayoutLock::take(&dir).expect("locked")).expect_err("refused");
+            let error =
+                settle(&dir, &LayoutLock::take(&dir).expect("locked")).expect_err("refused");
             assert!(error.to_string().contains("--data-dir must name"), "{error}");
         }
     }

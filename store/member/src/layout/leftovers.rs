@@ -23,7 +23,10 @@ fn log_dir(settings: &Settings) -> PathBuf {
 
 /// Whether a member has left files, even empty ones.
 pub(crate) fn exist(settings: &Settings) -> Result<bool, DataDirError> {
-    let state = names(&Paths::of(&settings.data_dir).state, &[IDENTITY, "applied", "snapshot-", "values-"])?;
+    let state = names(
+        &Paths::of(&settings.data_dir).state,
+        &[IDENTITY, "applied", "snapshot-", "values-"],
+    )?;
     Ok(!state.is_empty() || !log_move::segments(&log_dir(settings))?.is_empty())
 }
 
@@ -60,11 +63,14 @@ pub(crate) fn set_aside(settings: &Settings, _: &LayoutLock) -> Result<(), Membe
     Ok(())
 }
 
-/// Appends one free number to those of the directories that exist: they may have the last copy of a write.
+/// Appends one free number to those of the directories that exist: they may have the last copy of a
+/// write.
 fn keep_earlier(dirs: [&Path; 2]) -> Result<(), DataDirError> {
     let mut names = (1..u64::MAX).map(|number| format!("{LOST}.{number}"));
     let name = names
         .find(|name| dirs.iter().all(|dir| !dir.with_file_name(name).exists()))
         .expect("a number is free");
-    dirs.iter().filter(|dir| dir.exists()).try_for_each(|dir| rename(dir, &dir.with_file_name(&name)))
+    dirs.iter()
+        .filter(|dir| dir.exists())
+        .try_for_each(|dir| rename(dir, &dir.with_file_name(&name)))
 }

@@ -1,7 +1,8 @@
 //! Moves the log from `member/wal` to `--wal-dir`, which may be on another file system.
 //!
-//! All segments are copied before the first is removed. So after a crash one directory has a subset of the other's
-//! segments, with the same bytes, and the move can continue. Anything else is two different logs, and is refused.
+//! All segments are copied before the first is removed. So after a crash one directory has a subset
+//! of the other's segments, with the same bytes, and the move can continue. Anything else is two
+//! different logs, and is refused.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -30,8 +31,8 @@ pub(crate) fn run(from: &Path, to: &Path) -> Result<(), DataDirError> {
     let (common, missing): (Vec<_>, Vec<_>) = moving.iter().partition(|name| there.contains(name));
     let mut is_one_log = missing.is_empty() || common.len() == there.len();
     for name in common {
-        is_one_log &=
-            are_equal(&from.join(name), &to.join(name)).map_err(failed("comparing", &to.join(name)))?;
+        is_one_log &= are_equal(&from.join(name), &to.join(name))
+            .map_err(failed("comparing", &to.join(name)))?;
     }
     if !is_one_log {
         return Err(DataDirError::Mismatch(format!(
@@ -56,7 +57,8 @@ pub(crate) fn run(from: &Path, to: &Path) -> Result<(), DataDirError> {
 }
 
 fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
-    let (mut one, mut other) = (BufReader::new(File::open(one)?), BufReader::new(File::open(other)?));
+    let (mut one, mut other) =
+        (BufReader::new(File::open(one)?), BufReader::new(File::open(other)?));
     loop {
         let (left, right) = (one.fill_buf()?, other.fill_buf()?);
         let length = left.len().min(right.len());
@@ -91,11 +93,15 @@ mod tests {
     #[test]
     fn only_one_log_is_moved() {
         let all = [(1, "a"), (2, "b")];
-        for (from, to) in [(&all[..], &all[..0]), (&all, &all[..1]), (&all, &all), (&all[1..], &all)] {
+        for (from, to) in
+            [(&all[..], &all[..0]), (&all, &all[..1]), (&all, &all), (&all[1..], &all)]
+        {
             assert_eq!(moved(from, to).expect("moved"), ["a", "b"]);
         }
         for other in [&[(1, "ab")][..], &[(1, "a"), (2, "c")], &[(2, "b"), (3, "c")], &[(7, "a")]] {
-            assert!(moved(&all, other).expect_err("two logs").to_string().contains("different logs"));
+            assert!(
+                moved(&all, other).expect_err("two logs").to_string().contains("different logs")
+            );
         }
     }
 }

@@ -8,8 +8,8 @@
 //! DATA/member/snap           a file where etcd needs a directory, so that etcd refuses to start here
 //! ```
 //!
-//! As with etcd, `member/` is the member: operators move it, swap it and delete it. So it appears in one rename, from a
-//! staging directory that is complete once it has the file `identity`.
+//! As with etcd, `member/` is the member: operators move it, swap it and delete it. So it appears
+//! in one rename, from a staging directory that is complete once it has the file `identity`.
 
 pub(crate) mod files;
 mod flat;
@@ -30,7 +30,8 @@ use self::paths::{IDENTITY, MEMBER, RESTORING, UPGRADING};
 use crate::error::{DataDirError, MemberError};
 
 impl Paths {
-    /// The paths of a stopped member, for reading: in a data directory of any layout, or in a `member/` directory.
+    /// The paths of a stopped member, for reading: in a data directory of any layout, or in a
+    /// `member/` directory.
     ///
     /// # Errors
     /// If an upgrade was interrupted, or the directory is etcd's.
@@ -52,7 +53,8 @@ impl Paths {
     }
 }
 
-/// Whether a data directory decides who the member is, so that the `--initial-...` and discovery flags do not.
+/// Whether a data directory decides who the member is, so that the `--initial-...` and discovery
+/// flags do not.
 #[must_use]
 pub fn has_member(data_dir: &Path) -> bool {
     let exists = |path: PathBuf| fs::symlink_metadata(path).is_ok();
@@ -89,9 +91,11 @@ impl LayoutLock {
         let dir = File::open(data_dir).map_err(failed("opening", data_dir))?;
         match dir.try_lock() {
             Err(TryLockError::WouldBlock) => {
-                Err(LogError::InUse { folder: data_dir.display().to_string(), by: String::new() }.into())
+                Err(LogError::InUse { folder: data_dir.display().to_string(), by: String::new() }
+                    .into())
             }
-            // Some network file systems cannot lock a directory. The file `lock` still protects a running member.
+            // Some network file systems cannot lock a directory. The file `lock` still protects a
+            // running member.
             Ok(()) | Err(TryLockError::Error(_)) => Ok(LayoutLock(dir)),
         }
     }
@@ -100,7 +104,8 @@ impl LayoutLock {
 /// Brings a data directory into the current layout, and completes what a crash has interrupted.
 ///
 /// # Errors
-/// If the directory is itself a `member/`, holds an incomplete restore or a mixture of two members, or the disk fails.
+/// If the directory is itself a `member/`, holds an incomplete restore or a mixture of two members,
+/// or the disk fails.
 pub(crate) fn settle(data_dir: &Path, _: &LayoutLock) -> Result<(), MemberError> {
     let paths = Paths::of(data_dir);
     if flat::is_flat(data_dir) {
@@ -146,7 +151,11 @@ pub(crate) fn mixed(state: &Path) -> DataDirError {
 
 /// Whether a data directory has nothing in it but the remains of an interrupted restore.
 pub(crate) fn is_vacant(data_dir: &Path) -> bool {
-    fs::read_dir(data_dir).into_iter().flatten().flatten().all(|entry| entry.file_name() == RESTORING)
+    fs::read_dir(data_dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .all(|entry| entry.file_name() == RESTORING)
 }
 
 /// A restored member that is being written.
@@ -168,7 +177,8 @@ impl Staging {
         Ok(Staging { paths, target: data_dir.join(MEMBER) })
     }
 
-    /// Makes the complete directory the member. What etcd's tools have restored in its place is kept as `member/etcd`.
+    /// Makes the complete directory the member. What etcd's tools have restored in its place is
+    /// kept as `member/etcd`.
     pub(crate) fn commit(self) -> Result<(), DataDirError> {
         if self.target.exists() {
             rename(&self.target, &self.paths.state.join("etcd"))?;

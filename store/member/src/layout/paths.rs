@@ -58,7 +58,8 @@ impl Paths {
     pub(crate) fn create(&self) -> Result<(), DataDirError> {
         create_dir(&self.state)?;
         let barrier = self.state.join(ETCD_BARRIER);
-        // Provisioning scripts create etcd's directories in advance. This removes only an empty one.
+        // Provisioning scripts create etcd's directories in advance. This removes only an empty
+        // one.
         let _ = fs::remove_dir(&barrier);
         match File::options().write(true).create_new(true).mode(0o600).open(&barrier) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),

@@ -47,9 +47,15 @@ pub(crate) fn start(
             "--backup-key-file holds a password, which can be guessed; create a key with `openssl rand -hex 32`"
         );
     }
-    let bytes_max = (memory::limit().unwrap_or(u64::MAX) / MEMORY_SHARE).min(JOURNAL_BYTES_MAX as u64);
-    let backup =
-        Arc::new(Backup::new(options, storage, Arc::new(System), &machine.store.read(), bytes_max as usize));
+    let bytes_max =
+        (memory::limit().unwrap_or(u64::MAX) / MEMORY_SHARE).min(JOURNAL_BYTES_MAX as u64);
+    let backup = Arc::new(Backup::new(
+        options,
+        storage,
+        Arc::new(System),
+        &machine.store.read(),
+        bytes_max as usize,
+    ));
     if settings.force_new_cluster {
         backup.leave_directory();
     }
@@ -122,7 +128,8 @@ pub(super) fn write_metrics(shared: &Shared, page: &mut Page) {
         gauge "synod_backup_interval_seconds" = health.interval.as_secs_f64();
         /// On the uploader, the newest revision that can be restored.
         gauge "synod_backup_revision" = health.revision;
-        /// Whether the backup is misconfigured, has lost an object, or its last request failed. 1 if so, 0 otherwise.
+        /// Whether the backup is misconfigured, has lost an object, or its last request failed. 1
+        /// if so, 0 otherwise.
         gauge "synod_backup_failing" = u8::from(health.error().is_some());
         /// Uploads and deletions that failed.
         counter "synod_backup_failures_total" = health.failures;
@@ -130,7 +137,8 @@ pub(super) fn write_metrics(shared: &Shared, page: &mut Page) {
         counter "synod_backup_gaps_total" = health.gaps;
         /// How often an object that the newest state needs was missing or damaged.
         counter "synod_backup_losses_total" = health.losses;
-        /// How often the backup moved to a new directory, because a copy of the cluster had written to the old one.
+        /// How often the backup moved to a new directory, because a copy of the cluster had written
+        /// to the old one.
         counter "synod_backup_conflicts_total" = health.conflicts;
         /// Bytes uploaded, after compression.
         counter "synod_backup_uploaded_bytes_total" = health.uploaded_bytes;

@@ -52,19 +52,23 @@ pub(crate) struct Page {
     pub(crate) is_replaying: bool,
     /// Whether that member's data directory was created from a snapshot. Older releases do not say.
     pub(crate) is_restored: bool,
-    /// The identity of that member's history. `None` before the first leader, and from older releases.
+    /// The identity of that member's history. `None` before the first leader, and from older
+    /// releases.
     pub(crate) history: Option<u64>,
 }
 
 impl Page {
     /// Whether the cluster has data, and is not just waiting for its first quorum.
     pub(crate) fn has_data(&self) -> bool {
-        self.is_restored || self.history.is_some() || self.members.iter().any(|member| member.started)
+        self.is_restored
+            || self.history.is_some()
+            || self.members.iter().any(|member| member.started)
     }
 
     /// The identity of the member `id` of this cluster, for a new data directory.
     pub(crate) fn membership(&self, settings: &Settings, id: NodeId) -> Membership {
-        let founders = self.founders.iter().map(|it| (it.id, it.name.clone(), it.urls.clone())).collect();
+        let founders =
+            self.founders.iter().map(|it| (it.id, it.name.clone(), it.urls.clone())).collect();
         let peers = self.members.iter().map(|member| (member.id, member.urls.clone())).collect();
         Membership::of_joined(settings, self.cluster, id, founders, peers)
     }
@@ -92,7 +96,10 @@ impl Page {
 }
 
 /// The IDs of the cluster and of its members, as the member at this address knows them.
-pub(super) async fn members_at(address: &Address, security: &PeerSecurity) -> Option<(u64, Vec<NodeId>)> {
+pub(super) async fn members_at(
+    address: &Address,
+    security: &PeerSecurity,
+) -> Option<(u64, Vec<NodeId>)> {
     let page = ask(address, security).await.ok()?;
     Some((page.cluster, page.members.iter().map(|member| member.id).collect()))
 }
@@ -119,7 +126,8 @@ pub(crate) async fn anybody_of(
 pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Result<Page, PageError> {
     let why = match fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
         Ok(body) => {
-            let unreadable = || PageError::Failed("its description of the cluster is invalid".to_owned());
+            let unreadable =
+                || PageError::Failed("its description of the cluster is invalid".to_owned());
             return parse(&body).ok_or_else(unreadable);
         }
         Err(why) => why,
@@ -153,8 +161,10 @@ pub(crate) fn parse(body: &str) -> Option<Page> {
     let value: Value = serde_json::from_str(body).ok()?;
     let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();
     let described = |value: &Value| {
-        let urls =
-            value["peerURLs"].as_array()?.iter().map(|url| Address::parse("peer-urls", url.as_str()?).ok());
+        let urls = value["peerURLs"]
+            .as_array()?
+            .iter()
+            .map(|url| Address::parse("peer-urls", url.as_str()?).ok());
         let mut urls = urls.collect::<Option<Vec<_>>>()?;
         urls.sort();
         Some(ListedMember {
@@ -185,12 +195,19 @@ mod tests {
     /// A description is either parsed completely or refused.
     #[test]
     fn pages() {
-        let member = r#"{"id":"a1","name":"m","peerURLs":["http://h:2","http://h:1"],"started":true}"#;
-        let page = format!(r#"{{"cluster":"ff","protocol":"raft","founders":[],"members":[{member}]}}"#);
+        let member =
+            r#"{"id":"a1","name":"m","peerURLs":["http://h:2","http://h:1"],"started":true}"#;
+        let page =
+            format!(r#"{{"cluster":"ff","protocol":"raft","founders":[],"members":[{member}]}}"#);
         let read = parse(&page).expect("a page");
-        assert_eq!((read.cluster, read.members[0].id, read.members[0].urls.len()), (255, NodeId(0xa1), 2));
+        assert_eq!(
+            (read.cluster, read.members[0].id, read.members[0].urls.len()),
+            (255, NodeId(0xa1), 2)
+        );
         assert!(read.members[0].urls.is_sorted() && read.members[0].started);
-        for (good, bad) in [("\"ff\"", "7"), ("true", "1"), ("http://h:2", "h"), ("\"founders\"", "\"f\"")] {
+        for (good, bad) in
+            [("\"ff\"", "7"), ("true", "1"), ("http://h:2", "h"), ("\"founders\"", "\"f\"")]
+        {
             assert!(parse(&page.replace(good, bad)).is_none(), "{bad}");
         }
     }

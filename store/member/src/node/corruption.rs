@@ -1,8 +1,8 @@
 //! Detects members whose data differs, by comparing hashes of their histories.
 //!
-//! `--initial-corrupt-check` compares before clients are served, `--corrupt-check-time` at an interval, and
-//! `CompactHashCheck` after compactions. A member that differs from the majority gets the CORRUPT alarm, which stops
-//! writes until an operator has replaced it.
+//! `--initial-corrupt-check` compares before clients are served, `--corrupt-check-time` at an
+//! interval, and `CompactHashCheck` after compactions. A member that differs from the majority gets
+//! the CORRUPT alarm, which stops writes until an operator has replaced it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,15 +35,20 @@ struct Hash {
     revision: i64,
 }
 
-/// This member's hash up to a revision; zero means the current one. `None` if it is not there, or compacted.
+/// This member's hash up to a revision; zero means the current one. `None` if it is not there, or
+/// compacted.
 async fn own(node: &Handle, revision: i64) -> Option<Hash> {
     let view = node.store().write().freeze_view();
     let found = run_long(move || view.hash_kv(revision)).await.ok()?.ok()?;
-    Some(Hash { hash: found.hash, compacted: found.compact_revision, revision: found.hash_revision })
+    Some(Hash {
+        hash: found.hash,
+        compacted: found.compact_revision,
+        revision: found.hash_revision,
+    })
 }
 
-/// The page with this member's hash, for the other members. It says whose it is: other clusters may have taken over an
-/// address.
+/// The page with this member's hash, for the other members. It says whose it is: other clusters may
+/// have taken over an address.
 pub(crate) async fn page(node: Handle, revision: i64) -> String {
     let Some(hash) = own(&node, revision).await else { return "{}".to_owned() };
     let page = json!({
@@ -72,7 +77,8 @@ fn parse(body: &str, expected: &str) -> Option<Hash> {
     })
 }
 
-/// The members whose hash differs from the most common one. If no hash is the most common, all of them.
+/// The members whose hash differs from the most common one. If no hash is the most common, all of
+/// them.
 fn outliers(hashes: &BTreeMap<NodeId, Hash>) -> Vec<NodeId> {
     let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
     for hash in hashes.values() {
@@ -84,7 +90,8 @@ fn outliers(hashes: &BTreeMap<NodeId, Hash>) -> Vec<NodeId> {
     hashes.iter().filter(|(_, hash)| Some(hash.hash) != right).map(|(id, _)| *id).collect()
 }
 
-/// Compares the members' histories up to a revision. Members that do not answer, or are not there yet, are left out.
+/// Compares the members' histories up to a revision. Members that do not answer, or are not there
+/// yet, are left out.
 async fn compare(node: &Handle, security: &PeerSecurity, revision: i64) -> Vec<NodeId> {
     let Some(mine) = own(node, revision).await else { return Vec::new() };
     let me = node.identity().member;
@@ -183,6 +190,10 @@ mod tests {
         assert_eq!(outliers(&hashes(&[7, 8])), [NodeId(1), NodeId(2)]);
         let page = r#"{"whose":"7/1","hash":4294967295,"compact_revision":2,"hash_revision":5}"#;
         assert_eq!(parse(page, "7/1").map(|hash| hash.revision), Some(5));
-        assert_eq!((parse(page, "8/1"), parse("{}", "7/1")), (None, None), "another cluster's, or nobody's");
+        assert_eq!(
+            (parse(page, "8/1"), parse("{}", "7/1")),
+            (None, None),
+            "another cluster's, or nobody's"
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Decodes snapshots on other threads before the event loop restores them: the one that a member starts from while its
-//! log is read, and a peer's while it arrives. So restoring takes the event loop no time, whatever the size of the store.
+//! Decodes snapshots on other threads before the event loop restores them: the one that a member
+//! starts from while its log is read, and a peer's while it arrives. So restoring takes the event
+//! loop no time, whatever the size of the store.
 
 use std::io;
 use std::sync::Arc;
@@ -74,7 +75,12 @@ pub(crate) struct PeerSnapshot {
 }
 
 impl PeerSnapshot {
-    pub(crate) fn new(at: Index, bytes: u64, files: Arc<Files>, decoding: Option<Decoding>) -> PeerSnapshot {
+    pub(crate) fn new(
+        at: Index,
+        bytes: u64,
+        files: Arc<Files>,
+        decoding: Option<Decoding>,
+    ) -> PeerSnapshot {
         PeerSnapshot { at, bytes, files, decoding, running: None }
     }
 
@@ -106,7 +112,8 @@ impl Intake for PeerSnapshot {
         let mut state = self.end()?;
         state.save(self.at, out)?;
         if let Some(decoding) = &self.decoding {
-            let _freed_without_the_lock = decoding.0.lock().replace((self.at, NextState::Ready(state)));
+            let _freed_without_the_lock =
+                decoding.0.lock().replace((self.at, NextState::Ready(state)));
         }
         Ok(self.files.guard(self.at))
     }
@@ -119,7 +126,8 @@ impl Drop for PeerSnapshot {
     }
 }
 
-/// The pieces of a snapshot, and the unread rest of the last one. A decoder reads from front to back.
+/// The pieces of a snapshot, and the unread rest of the last one. A decoder reads from front to
+/// back.
 struct PieceReader(Mutex<(Receiver<Bytes>, Bytes)>);
 
 impl SnapshotSource for PieceReader {

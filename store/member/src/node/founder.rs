@@ -1,8 +1,9 @@
-//! `--initial-cluster-founder`: tells a new cluster from one that has grown, where both get the same flags.
+//! `--initial-cluster-founder`: tells a new cluster from one that has grown, where both get the
+//! same flags.
 //!
-//! A StatefulSet gives every pod the list of all pods. After `replicas` is raised, the new pods can be a majority of that
-//! list, and would create a second, empty cluster. So a member without data does nothing until the founder has said which
-//! cluster it belongs to.
+//! A StatefulSet gives every pod the list of all pods. After `replicas` is raised, the new pods can
+//! be a majority of that list, and would create a second, empty cluster. So a member without data
+//! does nothing until the founder has said which cluster it belongs to.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ const RETRY: Duration = Duration::from_millis(250);
 /// The interval of the log line while it does not answer.
 const REPORT: Duration = Duration::from_secs(10);
 
-/// Whether this member without data must join a cluster, because its flags do not describe that cluster's creation.
+/// Whether this member without data must join a cluster, because its flags do not describe that
+/// cluster's creation.
 pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> bool {
     let Some(founder) = &settings.founding.founder else { return false };
     let configured = Membership::from_flags(settings);
@@ -27,14 +29,18 @@ pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> b
         cluster != configured.cluster || !members.contains(&configured.member)
     };
     let is_founder = *founder == settings.name;
-    // The founder cannot wait for the others, who wait for it. It asks them once, in case it has lost its data.
+    // The founder cannot wait for the others, who wait for it. It asks them once, in case it has
+    // lost its data.
     let listed = settings.founding.cluster.members.iter();
-    let asked: Vec<_> =
-        listed.filter(|(name, _)| (*name == founder) != is_founder).flat_map(|(_, urls)| urls).collect();
+    let asked: Vec<_> = listed
+        .filter(|(name, _)| (*name == founder) != is_founder)
+        .flat_map(|(_, urls)| urls)
+        .collect();
     let mut report_at = Instant::now() + RETRY;
     loop {
         let asking = asked.iter().map(|address| cluster_page::members_at(address, security));
-        let answers: Vec<_> = futures_util::future::join_all(asking).await.into_iter().flatten().collect();
+        let answers: Vec<_> =
+            futures_util::future::join_all(asking).await.into_iter().flatten().collect();
         if is_founder || !answers.is_empty() {
             return answers.into_iter().any(differs);
         }

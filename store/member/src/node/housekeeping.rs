@@ -40,7 +40,8 @@ pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
     }
 }
 
-/// Disarms this member's NOSPACE alarm whenever a write has raised it that would not have filled the store.
+/// Disarms this member's NOSPACE alarm whenever a write has raised it that would not have filled
+/// the store.
 pub(crate) async fn disarm_needless_alarms(node: Handle) {
     loop {
         node.0.needless_alarm.notified().await;
@@ -60,7 +61,9 @@ async fn disarm_needless_alarm(node: &Handle) -> Result<(), Failure> {
         Ok(()) | Err(Failure::Unsupported(_)) => {}
         Err(failure) => return Err(failure),
     }
-    let Some(alarm) = node.store().read().needless_alarm(node.identity().member) else { return Ok(()) };
+    let Some(alarm) = node.store().read().needless_alarm(node.identity().member) else {
+        return Ok(());
+    };
     let op = node.store().read().by_member(Op::Alarm(AlarmAction::Deactivate(alarm)));
     if node.propose(op).await?.result.is_ok() {
         tracing::info!(
@@ -140,8 +143,8 @@ impl Window {
 }
 
 async fn compact_to(node: &Handle, revision: i64) {
-    let keeps_house =
-        node.status().coordinator == Some(node.identity().member) && node.identity().member != NodeId(0);
+    let keeps_house = node.status().coordinator == Some(node.identity().member)
+        && node.identity().member != NodeId(0);
     let compacted = node.store().read().compacted();
     if !keeps_house || revision <= compacted.max(0) {
         return;
@@ -158,7 +161,8 @@ async fn compact_to(node: &Handle, revision: i64) {
 mod tests {
     use super::*;
 
-    /// The window returns the newest revision that is old enough, and nothing before it covers the retention period.
+    /// The window returns the newest revision that is old enough, and nothing before it covers the
+    /// retention period.
     #[test]
     fn the_window_keeps_what_is_young() {
         let start = Instant::now();

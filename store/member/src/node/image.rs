@@ -1,7 +1,8 @@
-//! A snapshot of the state for a client (`etcdctl snapshot save`): written on its own thread, read in pieces.
+//! A snapshot of the state for a client (`etcdctl snapshot save`): written on its own thread, read
+//! in pieces.
 //!
-//! The client gets the length first, so the state is encoded twice: once to count its bytes, once to send them. Taking
-//! a view is cheap, and the same revision always has the same bytes.
+//! The client gets the length first, so the state is encoded twice: once to count its bytes, once
+//! to send them. Taking a view is cheap, and the same revision always has the same bytes.
 
 use std::io;
 use std::time::Duration;
@@ -21,8 +22,8 @@ type Answer<T> = tokio::sync::oneshot::Sender<Result<T, Failure>>;
 const IDLE: i32 = 19;
 /// The approximate size of a piece.
 const PIECE_BYTES: usize = 64 << 10;
-/// The least pause between pieces: it limits the rate to 128 MiB a second, as much as a fast network takes, with little
-/// effect on concurrent puts.
+/// The least pause between pieces: it limits the rate to 128 MiB a second, as much as a fast
+/// network takes, with little effect on concurrent puts.
 const PIECE_PAUSE: Duration = Duration::from_micros(500);
 /// Versions counted in one step.
 const VERSIONS_AT_ONCE: usize = 10_000;
@@ -42,7 +43,8 @@ pub(crate) fn stream_for_etcd(store: FrozenStore, term: u64, answer: Answer<Imag
             }
         };
         let make = move |out: &mut dyn io::Write| {
-            std::iter::from_fn(|| writer.piece().transpose()).try_for_each(|piece| out.write_all(&piece?))
+            std::iter::from_fn(|| writer.piece().transpose())
+                .try_for_each(|piece| out.write_all(&piece?))
         };
         Ok((bytes, Box::new(make)))
     });

@@ -1,10 +1,12 @@
-//! Determines a member's identity before the first start from an empty directory, by asking the cluster.
+//! Determines a member's identity before the first start from an empty directory, by asking the
+//! cluster.
 //!
-//! A member added to a running cluster (`--initial-cluster-state=existing`) gets its id, the cluster's id and the
-//! initial members from the peer port of another member. An *initial* member with an empty directory asks too: if it has
-//! run before, its votes and promises are lost. It must not vote again under the same id, or two leaders could be
-//! elected in one term (Raft requires `votedFor` on stable storage; every other protocol here but proof of work has
-//! such state). While a cluster is being created, no member answers, which is fine.
+//! A member added to a running cluster (`--initial-cluster-state=existing`) gets its id, the
+//! cluster's id and the initial members from the peer port of another member. An *initial* member
+//! with an empty directory asks too: if it has run before, its votes and promises are lost. It must
+//! not vote again under the same id, or two leaders could be elected in one term (Raft requires
+//! `votedFor` on stable storage; every other protocol here but proof of work has such state). While
+//! a cluster is being created, no member answers, which is fine.
 
 use std::sync::Arc;
 
@@ -73,7 +75,8 @@ pub(crate) async fn find(
     }
 }
 
-/// The only member of `--initial-cluster` has nobody to ask, but its cluster may have grown, as with kubeadm.
+/// The only member of `--initial-cluster` has nobody to ask, but its cluster may have grown, as
+/// with kubeadm.
 ///
 /// # Errors
 /// If the directory is empty, and members of that cluster dial this one.
@@ -101,7 +104,8 @@ pub(crate) async fn listen_if_only_founder(
         security: security.clone(),
     };
     let name = name_digest(&founding.cluster.token, &settings.name);
-    let lone = LoneFounder { id: founder.member, cluster: founder.cluster, founders_digest: 0, name };
+    let lone =
+        LoneFounder { id: founder.member, cluster: founder.cluster, founders_digest: 0, name };
     let reports = ArrivalPort::listen(identity, listeners, lone).await;
     if may_found(&reports) {
         return Ok(());
@@ -163,7 +167,8 @@ async fn forbid_amnesia(
 
 /// Judges a cluster with another ID that answers at the address of another founder.
 ///
-/// A restore changes the ID, and so does a list that has grown. Empty founders would then create a second cluster beside it.
+/// A restore changes the ID, and so does a list that has grown. Empty founders would then create a
+/// second cluster beside it.
 fn check_other_cluster(
     settings: &Settings,
     membership: &Membership,
@@ -179,7 +184,8 @@ fn check_other_cluster(
     {
         return Err(lost(settings, member.id));
     }
-    // A cluster that was not restored, and awaits this member as a founder, only has other flags: both sides log that.
+    // A cluster that was not restored, and awaits this member as a founder, only has other flags:
+    // both sides log that.
     if !page.is_restored && report != PeerReport::AwaitsAdded {
         return Ok(());
     }
@@ -204,11 +210,12 @@ async fn join(
 ) -> Result<Membership, MemberError> {
     let page = any_page(others, security).await?;
     page.check_protocol(settings)?;
-    let mut ours = settings.founding.cluster.members.get(&settings.name).cloned().unwrap_or_default();
+    let mut ours =
+        settings.founding.cluster.members.get(&settings.name).cloned().unwrap_or_default();
     ours.sort();
     let known = page.members.iter().find(|member| member.urls == ours);
-    let known =
-        known.or_else(|| page.members.iter().find(|member| Address::resolve_alike(&member.urls, &ours)));
+    let known = known
+        .or_else(|| page.members.iter().find(|member| Address::resolve_alike(&member.urls, &ours)));
     let Some(known) = known else {
         let urls: Vec<String> = ours.iter().map(Address::to_string).collect();
         return Err(MemberError::Join(format!(
@@ -247,7 +254,11 @@ async fn any_page(others: &[&Address], security: &PeerSecurity) -> Result<Page, 
         if let Some(why) = etcd {
             return Err(MemberError::Join(why));
         }
-        tracing::warn!(round, troubles = troubles.join("; "), "no member of the cluster answers yet");
+        tracing::warn!(
+            round,
+            troubles = troubles.join("; "),
+            "no member of the cluster answers yet"
+        );
         tokio::time::sleep(ANSWER_MAX).await;
     }
     Err(MemberError::Join(format!(

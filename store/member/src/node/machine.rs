@@ -27,7 +27,12 @@ pub(crate) struct SharedMachine {
 
 impl SharedMachine {
     /// An empty store for this member, suited to the protocol's order.
-    pub(crate) fn new(order: Order, me: NodeId, files: Arc<Files>, decoding: Decoding) -> SharedMachine {
+    pub(crate) fn new(
+        order: Order,
+        me: NodeId,
+        files: Arc<Files>,
+        decoding: Decoding,
+    ) -> SharedMachine {
         let mut store = match order {
             Order::Total => Store::new(),
             Order::Causal => Store::convergent(me),
@@ -71,7 +76,8 @@ impl Machine for SharedMachine {
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
         let files = self.store.read().files().cloned();
-        let state = self.decoding.take(source).map_or_else(|| State::read(source, files.as_ref()), Ok)?;
+        let state =
+            self.decoding.take(source).map_or_else(|| State::read(source, files.as_ref()), Ok)?;
         self.store.write().become_state(state)?;
         if let Some(journal) = self.journal.get() {
             journal.restart(&self.store.read());
@@ -119,7 +125,13 @@ impl Merging<Reply, Frozen> for SharedMachine {
         self.store.write().stamped(stamp);
     }
 
-    fn apply_stamped(&mut self, at: Index, stamp: &Stamp, command: &Command, audience: Audience) -> Reply {
+    fn apply_stamped(
+        &mut self,
+        at: Index,
+        stamp: &Stamp,
+        command: &Command,
+        audience: Audience,
+    ) -> Reply {
         self.store.write().apply_stamped(at, stamp, command, audience)
     }
 

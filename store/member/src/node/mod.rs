@@ -1,7 +1,8 @@
 //! The store on the engine: the handle for the services, and what surrounds it.
 //!
-//! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the event loop, `machine` the
-//! store as its state machine, and `shared` what both sides use; `housekeeping` and `space` have the background tasks.
+//! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the
+//! event loop, `machine` the store as its state machine, and `shared` what both sides use;
+//! `housekeeping` and `space` have the background tasks.
 
 pub(crate) mod backup;
 pub(crate) mod cluster_page;
@@ -185,7 +186,8 @@ impl Backend for Handle {
             let before = timed.len();
             {
                 let mut store = self.0.store.write();
-                let ids: Vec<i64> = store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
+                let ids: Vec<i64> =
+                    store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
                 timed.extend(ids.into_iter().map(|id| (store.lessor().remaining(id, now), id)));
             }
             if timed.len() < before + AT_A_TIME {
@@ -212,7 +214,8 @@ impl Backend for Handle {
     }
 
     async fn chain(&self, height: u64) -> Option<String> {
-        let page = self.engine().inspect(move |pow| crate::chain::ChainPage::of(pow, height)).await?;
+        let page =
+            self.engine().inspect(move |pow| crate::chain::ChainPage::of(pow, height)).await?;
         Some(page.to_json())
     }
 
@@ -231,7 +234,10 @@ impl Backend for Handle {
     fn members(&self) -> Vec<MemberInfo> {
         let members = self.engine().members();
         let store = self.0.store.read();
-        members.all().map(|id| self.0.describe(&store, id, members.learners.contains(&id))).collect()
+        members
+            .all()
+            .map(|id| self.0.describe(&store, id, members.learners.contains(&id)))
+            .collect()
     }
 
     async fn defragment(&self) -> Result<(), Failure> {
@@ -282,7 +288,13 @@ impl Backend for Handle {
         Ok(match self.0.signer.get() {
             Some(voice) => {
                 let node = Arc::new(self.clone());
-                Box::pin(witness::testify(node, voice.clone(), options.clone(), inbox, outbox.clone()))
+                Box::pin(witness::testify(
+                    node,
+                    voice.clone(),
+                    options.clone(),
+                    inbox,
+                    outbox.clone(),
+                ))
             }
             None => {
                 let refusal = witness::refused_without_keys(self.0.contract.protocol);

@@ -29,7 +29,8 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         gauge "etcd_server_is_learner" = flag(learner);
         /// Whether this member is a miner of proof of work. 1 if so, 0 otherwise.
         gauge "synod_is_miner" = flag(status.role == Role::Miner);
-        /// Whether the protocol has no leader by design: Paxos, causal broadcast, proof of work. 1 if so, 0 otherwise.
+        /// Whether the protocol has no leader by design: Paxos, causal broadcast, proof of work. 1
+        /// if so, 0 otherwise.
         gauge "synod_is_leaderless" = flag(matches!(status.role, Role::Miner | Role::Proposer | Role::Equal));
         /// The number of leader changes seen.
         counter "etcd_server_leader_changes_seen_total" = counters.leader_changes.load(Relaxed);
@@ -55,7 +56,8 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         counter "synod_history_conflicts_total" = counters.history_conflicts.load(Relaxed);
         /// How often this member's data directory was found to be an older copy.
         counter "synod_rollbacks_total" = counters.rollbacks.load(Relaxed);
-        /// How often a majority was rolled back, and this member has continued from the newest copy without the later writes.
+        /// How often a majority was rolled back, and this member has continued from the newest copy
+        /// without the later writes.
         counter "synod_rollback_losses_total" = counters.accepted_losses.load(Relaxed);
         /// How often this member has suspected its leader.
         counter "synod_leader_suspicions_total" = counters.leader_suspicions.load(Relaxed);
@@ -91,7 +93,11 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
     }
 
     let head = shared.store.read().lineage().and_then(Lineage::head);
-    page.family("synod_history_info", Kind::Gauge, "The identity of this member's history, once it has one.");
+    page.family(
+        "synod_history_info",
+        Kind::Gauge,
+        "The identity of this member's history, once it has one.",
+    );
     if let Some(head) = head {
         page.sample("synod_history_info", &[("history", &format!("{:016x}", head.identity))], 1);
     }
@@ -141,7 +147,11 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
             page.sample(name, &[(label, id)], read(peer));
         }
     }
-    page.family("etcd_network_active_peers", Kind::Gauge, "The current number of active peer connections.");
+    page.family(
+        "etcd_network_active_peers",
+        Kind::Gauge,
+        "The current number of active peer connections.",
+    );
     for ((_, peer), id) in peers.iter().zip(&names) {
         let active = flag(peer.connected.load(Relaxed));
         page.sample("etcd_network_active_peers", &[("Local", &me), ("Remote", id)], active);

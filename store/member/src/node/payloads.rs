@@ -1,8 +1,9 @@
 //! Encodes proposals side by side in shared blocks.
 //!
-//! A payload stays in the protocol's log for a while, and is read for each peer, for the disk and for the store. In a
-//! block it needs no allocation of its own, and a batch is read in the order of memory. The log drops payloads in the
-//! order in which they came, so a block is freed soon after its first payload.
+//! A payload stays in the protocol's log for a while, and is read for each peer, for the disk and
+//! for the store. In a block it needs no allocation of its own, and a batch is read in the order of
+//! memory. The log drops payloads in the order in which they came, so a block is freed soon after
+//! its first payload.
 
 use std::cell::RefCell;
 
@@ -42,8 +43,11 @@ mod tests {
     /// Payloads of every length stay as they are while later ones fill their blocks.
     #[test]
     fn neighbours_do_not_overlap() {
-        let put =
-            |length| Put { key: "k".into(), value: vec![length as u8; length].into(), ..Put::default() };
+        let put = |length| Put {
+            key: "k".into(),
+            value: vec![length as u8; length].into(),
+            ..Put::default()
+        };
         let ops: Vec<Op> = (0..2 * SHORT_BYTES).step_by(7).map(put).map(Op::Put).collect();
         let payloads: Vec<Bytes> = ops.iter().map(encode).collect();
         assert_eq!(payloads, ops.iter().map(Op::to_bytes).collect::<Vec<_>>());

@@ -39,7 +39,8 @@ impl Handle {
                 return Some(Box::pin(join_handler.clone().answer(self.clone(), query.to_owned())));
             }
             corruption::HASH_PAGE => {
-                let revision = query.split_once("revision=").and_then(|(_, number)| number.parse().ok());
+                let revision =
+                    query.split_once("revision=").and_then(|(_, number)| number.parse().ok());
                 return Some(Box::pin(corruption::page(self.clone(), revision.unwrap_or(0))));
             }
             _ => return None,
@@ -66,10 +67,12 @@ impl Handle {
         let history = self.history();
         let mut members = self.members();
         let store = self.0.store.read();
-        members.extend(self.engine().joining().iter().map(|id| self.0.describe(&store, *id, false)));
+        members
+            .extend(self.engine().joining().iter().map(|id| self.0.describe(&store, *id, false)));
         let vacancies: Vec<_> = store.members().values().filter_map(Vacancy::read).collect();
         let described = |member: &MemberInfo| {
-            let started = store.members().get(&member.id.0).is_some_and(MemberAttributes::has_started);
+            let started =
+                store.members().get(&member.id.0).is_some_and(MemberAttributes::has_started);
             let is_successor = vacancies.iter().any(|vacancy| vacancy.successor == member.id);
             serde_json::json!({
                 "id": format!("{:x}", member.id.0),

@@ -1,4 +1,5 @@
-//! The way of a write into the engine: at once while there is room, and otherwise through fair admission.
+//! The way of a write into the engine: at once while there is room, and otherwise through fair
+//! admission.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -39,7 +40,13 @@ impl Proposals {
         refuses
     }
 
-    pub(super) fn submit(&self, engine: &Engine<Proposal>, client: ClientId, op: &Op, waiter: Waiter) {
+    pub(super) fn submit(
+        &self,
+        engine: &Engine<Proposal>,
+        client: ClientId,
+        op: &Op,
+        waiter: Waiter,
+    ) {
         let mut admission = self.admission.lock();
         // A member without a quorum refuses at once, so that the client tries another.
         let is_admitted = admission.has_room() || engine.status().is_isolated;

@@ -1,5 +1,5 @@
-//! The store's part of the [scrub](synod::engine::Engine::scrub): a damaged file of values is marked for
-//! [`value_repair`](super::value_repair).
+//! The store's part of the [scrub](synod::engine::Engine::scrub): a damaged file of values is
+//! marked for [`value_repair`](super::value_repair).
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The store as the engine's service: completes calls, saves the peers' addresses, and wakes watchers.
+//! The store as the engine's service: completes calls, saves the peers' addresses, and wakes
+//! watchers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ pub(crate) struct StoreService {
 
 /// What the identity file knows of the peers.
 pub(crate) fn known_peers(membership: &Membership) -> KnownPeers {
-    let texts = |(id, urls): (NodeId, Vec<Address>)| (id, urls.iter().map(Address::to_string).collect());
+    let texts =
+        |(id, urls): (NodeId, Vec<Address>)| (id, urls.iter().map(Address::to_string).collect());
     KnownPeers {
         addresses: membership.addresses().into_iter().map(texts).collect(),
         levels: membership.levels.clone(),
@@ -64,8 +66,9 @@ impl Service for StoreService {
     }
 
     fn save_peers(&mut self, peers: &KnownPeers) -> Option<Job> {
-        let parse =
-            |urls: &[String]| urls.iter().filter_map(|url| Address::parse("peer-urls", url).ok()).collect();
+        let parse = |urls: &[String]| {
+            urls.iter().filter_map(|url| Address::parse("peer-urls", url).ok()).collect()
+        };
         let mut addresses: BTreeMap<NodeId, Vec<Address>> =
             peers.addresses.iter().map(|(id, urls)| (*id, parse(urls))).collect();
         addresses.retain(|_, urls| !urls.is_empty());
@@ -90,8 +93,8 @@ impl Service for StoreService {
         Some(Box::new(PeerSnapshot::new(at, bytes, files, self.decoding.clone())))
     }
 
-    /// Wakes the watch streams with events. After many of them, commands are processed first, so that their events
-    /// reach each stream in one message.
+    /// Wakes the watch streams with events. After many of them, commands are processed first, so
+    /// that their events reach each stream in one message.
     fn after_turn(&mut self, now: Time) -> Option<Time> {
         let mut store = self.shared.store.write();
         if let Some(backup) = self.shared.backup.get() {
@@ -113,7 +116,9 @@ impl Service for StoreService {
             signer.keep(answers);
         }
         if let Some(compacted) = scrubbed {
-            self.shared.scrubbed.send_if_modified(|done| std::mem::replace(done, compacted) != compacted);
+            self.shared
+                .scrubbed
+                .send_if_modified(|done| std::mem::replace(done, compacted) != compacted);
         }
         if !ready.is_empty() {
             let streams = ready.len();

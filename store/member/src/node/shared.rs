@@ -39,7 +39,8 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// A member's name and URLs: those in the store, or those of the founding flags until it has published them.
+    /// A member's name and URLs: those in the store, or those of the founding flags until it has
+    /// published them.
     pub(super) fn describe(&self, store: &Store, id: NodeId, is_learner: bool) -> MemberInfo {
         let Some(stored) = store.members().get(&id.0).cloned() else {
             let founder = self.founders.iter().find(|founder| founder.id == id).cloned();

@@ -24,10 +24,15 @@ pub(crate) struct Sealer {
 }
 
 impl Sealer {
-    /// Starts the thread. It has the event loop's priority, because the loop takes over its work if it falls behind.
+    /// Starts the thread. It has the event loop's priority, because the loop takes over its work if
+    /// it falls behind.
     pub(crate) fn start(name: &str, files: &Arc<Files>) -> std::io::Result<Sealer> {
-        let (thread, theirs) = (std::thread::Builder::new().name(format!("seal-{name}")), files.clone());
-        Ok(Sealer { thread: Some(thread.spawn(move || theirs.keep_sealing())?), files: files.clone() })
+        let (thread, theirs) =
+            (std::thread::Builder::new().name(format!("seal-{name}")), files.clone());
+        Ok(Sealer {
+            thread: Some(thread.spawn(move || theirs.keep_sealing())?),
+            files: files.clone(),
+        })
     }
 }
 
@@ -39,7 +44,8 @@ impl Drop for Sealer {
     }
 }
 
-/// Reclaims the space of compacted values, deletes the files that no snapshot needs any more, and returns free memory.
+/// Reclaims the space of compacted values, deletes the files that no snapshot needs any more, and
+/// returns free memory.
 pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decoding) {
     // Until a damaged snapshot is replaced, nobody knows which files it names.
     if !node.opened().await {
@@ -58,7 +64,8 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
             // The store may want a snapshot now.
             node.nudge();
         }
-        let (swept, decoding, applied) = (files.clone(), decoding.clone(), Index(node.status().applied));
+        let (swept, decoding, applied) =
+            (files.clone(), decoding.clone(), Index(node.status().applied));
         let may_sweep = node.store().read().may_sweep();
         let sweeping = run_long(move || {
             decoding.forget_before(applied);

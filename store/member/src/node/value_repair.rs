@@ -19,7 +19,8 @@ const EVERY: Duration = Duration::from_millis(200);
 /// Messages about damaged values that wait; further ones are dropped, and asked for again.
 pub(crate) const MESSAGES_MAX: usize = 16;
 
-/// Runs until the member stops. Without an inbox peers are not asked: their revisions may differ, or they may lie.
+/// Runs until the member stops. Without an inbox peers are not asked: their revisions may differ,
+/// or they may lie.
 pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, Bytes)>>) {
     let (engine, values_lost, asks_peers) = (node.engine(), &node.0.values_lost, inbox.is_some());
     let (mut repair, mut jobs, mut ticks) =
@@ -69,11 +70,15 @@ fn log(report: &RepairReport) {
         tracing::error!(%error, "cannot repair damaged values; keeping the log, and retrying");
     }
     if report.missing > 0 {
-        let named = report.named.iter().map(|(key, at)| format!("'{}' at revision {at}", key.escape_ascii()));
+        let named = report
+            .named
+            .iter()
+            .map(|(key, at)| format!("'{}' at revision {at}", key.escape_ascii()));
         tracing::error!(
             count = report.missing,
             values = named.collect::<Vec<_>>().join(", "),
-            no_answer_from = report.silent.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
+            no_answer_from =
+                report.silent.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
             "no member has supplied an intact copy of these values, so reading them fails; put the file back from a \
              copy, overwrite or delete the keys and compact, or restore a backup"
         );

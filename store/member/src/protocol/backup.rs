@@ -9,8 +9,10 @@ use synod_protocols::backup::{AfterLoss, Options, PrimaryBackup, Replication};
 use super::{Chosen, LEADER_PRIORITY, OptionSources, Served, Variant};
 use crate::flag::Flag;
 
-const REPLICATION: &[(&str, Replication)] = &[("sync", Replication::Sync), ("async", Replication::Async)];
-const AFTER_LOSS: &[(&str, AfterLoss)] = &[("refuse", AfterLoss::Refuse), ("serve", AfterLoss::Serve)];
+const REPLICATION: &[(&str, Replication)] =
+    &[("sync", Replication::Sync), ("async", Replication::Async)];
+const AFTER_LOSS: &[(&str, AfterLoss)] =
+    &[("refuse", AfterLoss::Refuse), ("serve", AfterLoss::Serve)];
 
 impl Served for PrimaryBackup {
     const FLAGS: &'static [Flag] = &[
@@ -59,15 +61,16 @@ impl Served for PrimaryBackup {
         if !matches!(flags.word("replication", REPLICATION), Ok(Replication::Async)) {
             return Offer::EVERYTHING;
         }
-        const LOST: &str =
-            "after a failover that may have lost acknowledged writes: refused, unless after-loss=serve";
+        const LOST: &str = "after a failover that may have lost acknowledged writes: refused, unless after-loss=serve";
         Offer {
             writes: Cell::Noted(
                 "acknowledged once the primary has them on disk: a failover loses writes that no backup has received",
             ),
             linearizable: Cell::Noted(LOST),
             revisions: Cell::Noted("a failover may roll back revisions: watches are then canceled"),
-            leases: Cell::Noted("a failover may roll back grants and renewals that no backup has received"),
+            leases: Cell::Noted(
+                "a failover may roll back grants and renewals that no backup has received",
+            ),
             users: Cell::Noted("a failover may roll back the revocation of a permission"),
             ..Offer::EVERYTHING
         }
@@ -76,5 +79,9 @@ impl Served for PrimaryBackup {
 
 /// The flag's value; `None` to derive it from the election timeout.
 fn backup_timeout(flags: &Chosen) -> Result<Option<Duration>, ConfigError> {
-    if flags.text("backup-timeout") == "auto" { Ok(None) } else { flags.span("backup-timeout").map(Some) }
+    if flags.text("backup-timeout") == "auto" {
+        Ok(None)
+    } else {
+        flags.span("backup-timeout").map(Some)
+    }
 }

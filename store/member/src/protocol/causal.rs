@@ -17,7 +17,8 @@ impl Served for Causal {
     }
 
     fn offer(_: &Chosen) -> Offer {
-        const NO_ORDER: &str = "writes have no total order, so a read cannot be up to date with all of them";
+        const NO_ORDER: &str =
+            "writes have no total order, so a read cannot be up to date with all of them";
         Offer {
             writes: Cell::Noted(
                 "acknowledged once this member has them on disk; of two concurrent writes, the same one wins on all members",
@@ -26,7 +27,9 @@ impl Served for Causal {
             sequential: Cell::No(NO_ORDER),
             compares: Cell::No("the compared value may differ on another replica"),
             revisions: Cell::No("each member numbers revisions in its own delivery order"),
-            leases: Cell::No("there is no leader to expire a lease, and no total order for the expiry"),
+            leases: Cell::No(
+                "there is no leader to expire a lease, and no total order for the expiry",
+            ),
             reconfigure: Cell::Noted(
                 "there are no learners: a new member is a full member at once, and catches up by itself",
             ),

@@ -8,7 +8,8 @@ use synod_front::values::{self, ConfigError};
 use super::Row;
 use crate::flag::Kind;
 
-/// The values of one protocol's own flags. Asking for a flag that it does not have is a bug and panics.
+/// The values of one protocol's own flags. Asking for a flag that it does not have is a bug and
+/// panics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Chosen(BTreeMap<&'static str, String>);
 
@@ -27,7 +28,10 @@ impl Chosen {
         let mut chosen = Chosen::defaults(row);
         for (name, value) in given {
             let Some(flag) = row.flags.iter().find(|flag| flag.name == *name) else {
-                return Err(ConfigError::new(format!("--{name} is not a flag of --protocol={}", row.name)));
+                return Err(ConfigError::new(format!(
+                    "--{name} is not a flag of --protocol={}",
+                    row.name
+                )));
             };
             if flag.kind == Kind::Switch {
                 values::boolean(name, value)?;
@@ -82,9 +86,11 @@ impl Chosen {
     /// One sentence with the allowed values.
     pub fn word<T: Copy>(&self, flag: &str, allowed: &[(&str, T)]) -> Result<T, ConfigError> {
         let value = self.text(flag);
-        allowed.iter().find(|(word, _)| *word == value).map(|(_, meaning)| *meaning).ok_or_else(|| {
-            let words: Vec<_> = allowed.iter().map(|(word, _)| *word).collect();
-            ConfigError::new(format!("--{flag}={value}: expected {}", words.join(" or ")))
-        })
+        allowed.iter().find(|(word, _)| *word == value).map(|(_, meaning)| *meaning).ok_or_else(
+            || {
+                let words: Vec<_> = allowed.iter().map(|(word, _)| *word).collect();
+                ConfigError::new(format!("--{flag}={value}: expected {}", words.join(" or ")))
+            },
+        )
     }
 }

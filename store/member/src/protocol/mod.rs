@@ -1,8 +1,9 @@
-//! The protocols that `synod serve` offers: each has an entry in [`PROTOCOLS`] and a file in this directory.
+//! The protocols that `synod serve` offers: each has an entry in [`PROTOCOLS`] and a file in this
+//! directory.
 //!
-//! Everything around a replica is generic over [`synod_core::Protocol`]. [`Served`] adds what a server needs to run a
-//! protocol: its name, its own flags, the possible cluster sizes, and the guarantees that it lacks. Nothing else in
-//! this crate names a protocol.
+//! Everything around a replica is generic over [`synod_core::Protocol`]. [`Served`] adds what a
+//! server needs to run a protocol: its name, its own flags, the possible cluster sizes, and the
+//! guarantees that it lacks. Nothing else in this crate names a protocol.
 
 mod backup;
 mod causal;
@@ -50,8 +51,8 @@ pub trait Served: Described + Send + 'static {
     /// One sentence: what is wrong or missing (a key, an identity), where, and what is allowed.
     fn options(from: &OptionSources<'_>) -> Result<Self::Options, ConfigError>;
 
-    /// Checks that these options are compatible with those under which the log was written, before the replica is
-    /// opened.
+    /// Checks that these options are compatible with those under which the log was written, before
+    /// the replica is opened.
     ///
     /// # Errors
     /// One sentence with the difference.
@@ -79,7 +80,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The description of a protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// Its name on command lines, in the data directory, in the peers' handshake, and in `consensus/protocols`.
+    /// Its name on command lines, in the data directory, in the peers' handshake, and in
+    /// `consensus/protocols`.
     pub name: &'static str,
     /// One line for `--help`.
     pub about: &'static str,
@@ -164,7 +166,8 @@ pub struct OptionSources<'a> {
     pub snapshot_commands: u64,
     /// The least number of bytes of commands between snapshots; `None` for the protocol's default.
     pub snapshot_bytes: Option<u64>,
-    /// The data directory, which is locked. A protocol's own files there, such as a key, need names of their own.
+    /// The data directory, which is locked. A protocol's own files there, such as a key, need names
+    /// of their own.
     pub data_dir: &'a Path,
     /// The cluster's id, to be included in signatures.
     pub cluster: u64,
@@ -310,8 +313,8 @@ impl Row {
 mod tests {
     use super::*;
 
-    /// Every protocol supports its usual size and tolerates fewer failures than members; its defaults and variants are
-    /// valid.
+    /// Every protocol supports its usual size and tolerates fewer failures than members; its
+    /// defaults and variants are valid.
     #[test]
     fn rows_make_sense() {
         for served in PROTOCOLS {
@@ -322,10 +325,15 @@ mod tests {
             (served.check)(&flags).expect("the defaults are good");
             for flag in row.flags {
                 let mut same = flags_named(flag.name);
-                assert!(same.all(|other| other.kind == flag.kind), "--{} is of two kinds", flag.name);
+                assert!(
+                    same.all(|other| other.kind == flag.kind),
+                    "--{} is of two kinds",
+                    flag.name
+                );
             }
             for variant in row.variants {
-                let flags = Chosen::of(row, variant.flags).expect("a variant's flags are the protocol's own");
+                let flags = Chosen::of(row, variant.flags)
+                    .expect("a variant's flags are the protocol's own");
                 (served.check)(&flags).expect("variants are good");
             }
         }

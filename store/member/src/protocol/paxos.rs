@@ -17,8 +17,8 @@ impl Served for Paxos {
     )];
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        // Without a leader, no election timeout applies: a message without a response is repeated after a heartbeat
-        // interval, and another member takes over a slot that stays open for two.
+        // Without a leader, no election timeout applies: a message without a response is repeated
+        // after a heartbeat interval, and another member takes over a slot that stays open for two.
         let mut options = Options::timed(from.heartbeat.max(Duration::from_millis(1)));
         options.jitter = from.flags.switch("jitter")?;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
@@ -26,6 +26,9 @@ impl Served for Paxos {
     }
 
     fn offer(_: &Chosen) -> Offer {
-        Offer { transfer: Cell::No("every member proposes; there is no leader"), ..Offer::EVERYTHING }
+        Offer {
+            transfer: Cell::No("every member proposes; there is no leader"),
+            ..Offer::EVERYTHING
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! Serves PBFT.
 //!
-//! A member needs its own secret key and the public keys of all members, as `synod keygen` writes them. Both files are
-//! read once at the start; a file that is missing, readable by others, malformed, or of another cluster is refused by
-//! name.
+//! A member needs its own secret key and the public keys of all members, as `synod keygen` writes
+//! them. Both files are read once at the start; a file that is missing, readable by others,
+//! malformed, or of another cluster is refused by name.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,8 +20,16 @@ use crate::flag::Flag;
 
 impl Served for Pbft {
     const FLAGS: &'static [Flag] = &[
-        Flag::honoured("pbft-key", "", "This member's secret key [<data-dir>/pbft.key]; see `synod keygen`"),
-        Flag::honoured("pbft-peers-keys", "", "The public keys of all members [<data-dir>/pbft.keys]"),
+        Flag::honoured(
+            "pbft-key",
+            "",
+            "This member's secret key [<data-dir>/pbft.key]; see `synod keygen`",
+        ),
+        Flag::honoured(
+            "pbft-peers-keys",
+            "",
+            "The public keys of all members [<data-dir>/pbft.keys]",
+        ),
     ];
     const SIZES: Sizes = Sizes {
         usual: 4,
@@ -47,8 +55,9 @@ impl Served for Pbft {
             };
             public.insert(*id, *key);
         }
-        if let Some(stranger) =
-            by_name.keys().find(|name| !from.founding.iter().any(|(_, founder, _)| founder == *name))
+        if let Some(stranger) = by_name
+            .keys()
+            .find(|name| !from.founding.iter().any(|(_, founder, _)| founder == *name))
         {
             return Err(ConfigError::new(format!(
                 "{}: {stranger} is not a member of --initial-cluster",
@@ -56,15 +65,19 @@ impl Served for Pbft {
             )));
         }
         let keys = Keys::new(from.cluster, from.me, secret, &public).map_err(|wrong| {
-            ConfigError::new(format!("--pbft-key and --pbft-peers-keys={}: {wrong}", file.display()))
+            ConfigError::new(format!(
+                "--pbft-key and --pbft-peers-keys={}: {wrong}",
+                file.display()
+            ))
         })?;
-        keys.cover(from.founders.voters.iter().copied())
-            .map_err(|wrong| ConfigError::new(format!("--pbft-peers-keys={}: {wrong}", file.display())))?;
+        keys.cover(from.founders.voters.iter().copied()).map_err(|wrong| {
+            ConfigError::new(format!("--pbft-peers-keys={}: {wrong}", file.display()))
+        })?;
         let options = Options {
             view_timeout: from.election_timeout * 2,
             heartbeat: from.heartbeat * 2,
-            // The flag counts commands, the protocol proposals: as many as hold this number of commands under full
-            // load.
+            // The flag counts commands, the protocol proposals: as many as hold this number of
+            // commands under full load.
             snapshot_every: from.snapshot_commands.div_ceil(1024),
             snapshot_bytes: from.snapshot_bytes.unwrap_or(Options::default().snapshot_bytes),
             keys,

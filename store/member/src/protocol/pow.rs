@@ -1,7 +1,8 @@
 //! Serves proof of work.
 //!
-//! The hash rate of a member is no rule of the chain: each member may choose its own, and the difficulty adapts to the
-//! total. The initial difficulty suits the initial number of members at the default rate.
+//! The hash rate of a member is no rule of the chain: each member may choose its own, and the
+//! difficulty adapts to the total. The initial difficulty suits the initial number of members at
+//! the default rate.
 
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ const HASHES: u32 = 256;
 /// The largest `--mining-hashes`: more would keep clients waiting.
 const HASHES_MAX: i64 = 8192;
 
-/// The shortest `--block-spacing`: a block's timestamp is in seconds and must exceed the median of eleven, so a chain holds at
-/// most six blocks a second.
+/// The shortest `--block-spacing`: a block's timestamp is in seconds and must exceed the median of
+/// eleven, so a chain holds at most six blocks a second.
 const SPACING_MIN: Duration = Duration::from_millis(250);
 /// The longest `--block-spacing`.
 const SPACING_MAX: Duration = Duration::from_secs(3600);
@@ -30,8 +31,8 @@ const SPACING_MAX: Duration = Duration::from_secs(3600);
 /// The largest `--confirmations`.
 const CONFIRMATIONS_MAX: i64 = 100;
 
-/// A write times out after this many times its expected duration: most members may have failed, and the rest find
-/// blocks more slowly for a while.
+/// A write times out after this many times its expected duration: most members may have failed, and
+/// the rest find blocks more slowly for a while.
 const PATIENCE_TIMES: u32 = 20;
 
 impl Served for Pow {
@@ -86,7 +87,8 @@ impl Served for Pow {
     }
 
     fn patience(flags: &Chosen) -> Duration {
-        let expected = spacing(flags).unwrap_or_default() * confirmations(flags).map_or(1, |it| it as u32);
+        let expected =
+            spacing(flags).unwrap_or_default() * confirmations(flags).map_or(1, |it| it as u32);
         (expected * PATIENCE_TIMES).max(super::PATIENCE)
     }
 
@@ -109,7 +111,9 @@ impl Served for Pow {
             ),
             sequential: Cell::No(TAKEN_BACK),
             causal: Cell::No(TAKEN_BACK),
-            revisions: Cell::Noted("a reorganisation rolls back revisions: watches are then canceled"),
+            revisions: Cell::Noted(
+                "a reorganisation rolls back revisions: watches are then canceled",
+            ),
             leases: Cell::No(
                 "there is no leader to expire a lease, and a block's timestamp is chosen by its miner",
             ),
@@ -146,8 +150,8 @@ fn spacing(flags: &Chosen) -> Result<Duration, ConfigError> {
 mod tests {
     use super::*;
 
-    /// Every value out of range is refused with the allowed range; the timeout grows with the expected duration of a
-    /// write.
+    /// Every value out of range is refused with the allowed range; the timeout grows with the
+    /// expected duration of a write.
     #[test]
     fn flags_are_checked() {
         let chosen = |given: &[(&str, &str)]| {
@@ -163,7 +167,8 @@ mod tests {
             ("--mining-hashes=-1", "expected a whole number from 0 to 8192"),
             ("--mining-hashes=100000", "expected a whole number from 0 to 8192"),
         ] {
-            let flag = given.trim_start_matches("--").split_once('=').expect("a flag and its value");
+            let flag =
+                given.trim_start_matches("--").split_once('=').expect("a flag and its value");
             let wrong = Pow::check(&chosen(&[flag])).expect_err("it is out of range").to_string();
             assert!(wrong.contains(given) && wrong.contains(why), "{wrong}");
         }

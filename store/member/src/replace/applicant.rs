@@ -20,7 +20,8 @@ use crate::layout::Paths;
 use crate::listeners::listen_peers;
 use crate::node::cluster_page::{ListedMember, Page, RESTORE_PAGE};
 
-/// Running members dial a lost one at least every second, so after this time they have made themselves known.
+/// Running members dial a lost one at least every second, so after this time they have made
+/// themselves known.
 pub(super) const LISTEN_FIRST: Duration = Duration::from_millis(1500);
 /// The interval of the log line while the process waits.
 pub(super) const REPORT: Duration = Duration::from_secs(5);
@@ -63,14 +64,20 @@ pub(super) async fn arrive(
     }
     let since = Instant::now();
     let id = NodeId(RandomState::new().hash_one(since).max(1));
-    let (urls, cluster) = (founding.cluster.members[&settings.name].clone(), founding.cluster.cluster_id());
+    let (urls, cluster) =
+        (founding.cluster.members[&settings.name].clone(), founding.cluster.cluster_id());
     let process = Process { settings, security, past, id, urls, cluster, since };
     let mut known: BTreeSet<_> = others(settings).into_iter().collect();
     if let Ok(Some(old)) = Membership::read(&Paths::of(&settings.data_dir)) {
         known.extend(old.addresses().into_values().filter(|urls| *urls != process.urls));
     }
-    let port =
-        open_port(settings, security, id, (past == Past::MayCreate).then_some(cluster), Arc::default())?;
+    let port = open_port(
+        settings,
+        security,
+        id,
+        (past == Past::MayCreate).then_some(cluster),
+        Arc::default(),
+    )?;
     let mut report_at = since + LISTEN_FIRST + RETRY * 3;
     loop {
         let has_listened = since.elapsed() >= LISTEN_FIRST;
@@ -105,17 +112,23 @@ pub(super) async fn survey(
     security: &PeerSecurity,
 ) -> Survey {
     let urls_of = |caller: &Caller| {
-        caller.greeting.addresses.iter().filter_map(|url| Address::parse("peer", url).ok()).collect()
+        caller
+            .greeting
+            .addresses
+            .iter()
+            .filter_map(|url| Address::parse("peer", url).ok())
+            .collect()
     };
-    let asked: Vec<_> = known.union(&port.callers().iter().map(urls_of).collect()).cloned().collect();
+    let asked: Vec<_> =
+        known.union(&port.callers().iter().map(urls_of).collect()).cloned().collect();
     let mut survey = Survey::take(&asked, security).await;
     // A member at this process's own address counts: it may be the leader.
     survey.0.retain(|(at, answer)| !urls.contains(at) || matches!(answer, Answer::Member(_)));
     survey
 }
 
-/// The peer port tells the others that this process has no data, and the cluster that it would create; and it shows the
-/// leader who holds the address.
+/// The peer port tells the others that this process has no data, and the cluster that it would
+/// create; and it shows the leader who holds the address.
 pub(super) fn open_port(
     settings: &Settings,
     security: &Arc<PeerSecurity>,
@@ -132,7 +145,8 @@ pub(super) fn open_port(
         };
         Some(Box::pin(std::future::ready(body.clone())) as PageFuture)
     });
-    let hosts = settings.founding.cluster.members.values().flatten().map(|url| url.host.clone()).collect();
+    let hosts =
+        settings.founding.cluster.members.values().flatten().map(|url| url.host.clone()).collect();
     let identity = Identity {
         me,
         cluster: 0,
@@ -159,37 +173,57 @@ impl Process<'_> {
 
     fn report_of(&self, page: &Page) -> PeerReport {
         match page.report_on(self.holder(page)) {
-            // Flags that describe another cluster, as with a wrong token, are for the leader to judge.
-            PeerReport::AwaitsFounder if self.past == Past::MayCreate && page.cluster != self.cluster => {
+            // Flags that describe another cluster, as with a wrong token, are for the leader to
+            // judge.
+            PeerReport::AwaitsFounder
+                if self.past == Past::MayCreate && page.cluster != self.cluster =>
+            {
                 PeerReport::NotListed
             }
             report => report,
         }
     }
 
-    async fn advance(&self, survey: &Survey, reports: &[PeerReport]) -> Result<Progress, MemberError> {
+    async fn advance(
+        &self,
+        survey: &Survey,
+        reports: &[PeerReport],
+    ) -> Result<Progress, MemberError> {
         survey.pages().try_for_each(|page| page.check_protocol(self.settings))?;
         let awaiting = |report| survey.pages().find(|page| self.report_of(page) == report);
-        let membership = match (Arrival::choose(self.past, reports), awaiting(PeerReport::AwaitsAdded)) {
-            (Arrival::Apply | Arrival::Refuse, _) => return self.apply(survey).await,
-            (Arrival::Create | Arrival::Enter, None) if self.past == Past::MayCreate => {
-                Membership::find(self.settings)?
-            }
-            (Arrival::Create | Arrival::Enter, added) => {
-                let page = added.or(awaiting(PeerReport::AwaitsFounder)).expect("a member awaits this one");
-                page.membership(self.settings, self.holder(page).expect("it is listed").id)
-            }
-        };
+        let membership =
+            match (Arrival::choose(self.past, reports), awaiting(PeerReport::AwaitsAdded)) {
+                (Arrival::Apply | Arrival::Refuse, _) => return self.apply(survey).await,
+                (Arrival::Create | Arrival::Enter, None) if self.past == Past::MayCreate => {
+                    Membership::find(self.settings)?
+                }
+                (Arrival::Create | Arrival::Enter, added) => {
+                    let page = added
+                        .or(awaiting(PeerReport::AwaitsFounder))
+                        .expect("a member awaits this one");
+                    page.membership(self.settings, self.holder(page).expect("it is listed").id)
+                }
+            };
         Ok(Progress::Member(Box::new(membership)))
     }
 
     async fn apply(&self, survey: &Survey) -> Result<Progress, MemberError> {
-        let Some((leader, page)) = survey.leaders().next() else { return self.without_leader(survey) };
+        let Some((leader, page)) = survey.leaders().next() else {
+            return self.without_leader(survey);
+        };
         let (name, token) = (&self.settings.name, &self.settings.founding.cluster.token);
         let peer_urls: Vec<_> = self.urls.iter().map(Address::to_string).collect();
         let urls = peer_urls.join(",");
-        let applicant = Applicant { id: self.id, name: name.clone(), peer_urls, is_verified: false };
-        let reason = match remote::post(leader, token, &MemberRequest::Join(applicant), self.security).await {
+        let applicant =
+            Applicant { id: self.id, name: name.clone(), peer_urls, is_verified: false };
+        let reason = match remote::post(
+            leader,
+            token,
+            &MemberRequest::Join(applicant),
+            self.security,
+        )
+        .await
+        {
             Ok(MemberReply::Changed) if page.members.iter().any(|member| member.id == self.id) => {
                 let waited_ms = self.since.elapsed().as_millis() as u64;
                 tracing::info!(member_id = %self.id, waited_ms, "admitted to the cluster under a new ID");

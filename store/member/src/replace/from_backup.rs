@@ -1,8 +1,9 @@
 //! `--restore-url`: a new cluster starts from a continuous backup.
 //!
-//! The bucket may still be written, so only the member with the first name decides which state the flags mean. The others
-//! read that *choice* from a peer port, and all download it at the same time. Nothing is written to the bucket. The cluster
-//! ID depends on the restored state, so members that differ nevertheless refuse each other.
+//! The bucket may still be written, so only the member with the first name decides which state the
+//! flags mean. The others read that *choice* from a peer port, and all download it at the same
+//! time. Nothing is written to the bucket. The cluster ID depends on the restored state, so members
+//! that differ nevertheless refuse each other.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -12,7 +13,9 @@ use std::time::Instant;
 
 use synod::engine::ArrivalPort;
 use synod_backup::host::Host;
-use synod_backup::{Bucket, Client, Error, Progress, Restore, RestorePoint, Restored, System, Target};
+use synod_backup::{
+    Bucket, Client, Error, Progress, Restore, RestorePoint, Restored, System, Target,
+};
 use synod_core::NodeId;
 use synod_net::PeerSecurity;
 use synod_node::{Arrival, Past, PeerReport};
@@ -48,8 +51,8 @@ impl Choice {
     }
 }
 
-/// Creates the data directory from the backup, if the flags ask for that. If the cluster runs already, returns the settings
-/// with which this member joins it instead.
+/// Creates the data directory from the backup, if the flags ask for that. If the cluster runs
+/// already, returns the settings with which this member joins it instead.
 ///
 /// # Errors
 /// If the backup does not have the state, or the bucket or the disk fails.
@@ -84,7 +87,8 @@ pub(crate) async fn run<P: Served>(
     };
     let (text, revision) = (published.get_or_init(|| choice.text(options)), choice.point.revision);
     tracing::info!(url = %options.location, cluster = choice.cluster, revision, "restoring the backup");
-    let Restored { store, time, warnings } = download(options, choice, settings.data_dir.clone()).await?;
+    let Restored { store, time, warnings } =
+        download(options, choice, settings.data_dir.clone()).await?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     restore::lay_out::<P>(settings, &lock, Membership::find(settings)?, store, options.bump)?;
     // For peers that restart before their download is complete.
@@ -96,7 +100,8 @@ pub(crate) async fn run<P: Served>(
     Ok(None)
 }
 
-/// Waits for an answer of every other member. `None` if this one is not a founder, or has run before.
+/// Waits for an answer of every other member. `None` if this one is not a founder, or has run
+/// before.
 async fn agree(
     settings: &Settings,
     options: &RestoreOptions,
@@ -105,10 +110,13 @@ async fn agree(
     creates: u64,
 ) -> Result<Option<Choice>, MemberError> {
     let members = &settings.founding.cluster.members;
-    let (urls, known) = (&members[&settings.name], BTreeSet::from_iter(applicant::others(settings)));
+    let (urls, known) =
+        (&members[&settings.name], BTreeSet::from_iter(applicant::others(settings)));
     let report = |answer: &Answer| match answer {
         Answer::Waiting { creates: theirs, .. } if *theirs == Some(creates) => PeerReport::Empty,
-        Answer::Member(page) => page.report_on(page.members.iter().find(|member| member.urls == *urls)),
+        Answer::Member(page) => {
+            page.report_on(page.members.iter().find(|member| member.urls == *urls))
+        }
         Answer::Waiting { .. } | Answer::Failed(_) => PeerReport::Unknown,
     };
     tokio::time::sleep(LISTEN_FIRST).await;
@@ -116,10 +124,9 @@ async fn agree(
     loop {
         let survey = applicant::survey(&known, port, urls, security).await;
         let reports: Vec<_> = survey.0.iter().map(|(_, answer)| report(answer)).collect();
-        if reports
-            .iter()
-            .any(|it| matches!(it, PeerReport::HasRun | PeerReport::NotListed | PeerReport::AwaitsAdded))
-        {
+        if reports.iter().any(|it| {
+            matches!(it, PeerReport::HasRun | PeerReport::NotListed | PeerReport::AwaitsAdded)
+        }) {
             tracing::warn!(
                 members = survey.summary(),
                 "the cluster exists already; ignoring --restore-url. If it has no quorum, use `synod recover` on a member \
@@ -145,23 +152,39 @@ async fn agree(
         };
         if Instant::now() >= report_at {
             let differs = |it: &Answer| matches!(it, Answer::Waiting { creates: theirs, .. } if *theirs != Some(creates));
-            let other_flags = survey.0.iter().find(|(_, it)| differs(it)).map(|(at, _)| at.to_string());
-            tracing::warn!(reason, other_flags, members = survey.summary(), "waiting to restore the backup");
+            let other_flags =
+                survey.0.iter().find(|(_, it)| differs(it)).map(|(at, _)| at.to_string());
+            tracing::warn!(
+                reason,
+                other_flags,
+                members = survey.summary(),
+                "waiting to restore the backup"
+            );
             report_at = Instant::now() + REPORT;
         }
         tokio::time::sleep(RETRY).await;
     }
 }
 
-async fn peers_choice(survey: &Survey, options: &RestoreOptions, security: &PeerSecurity) -> Option<Choice> {
-    let asked = survey.0.iter().map(|(at, _)| cluster_page::fetch(at, RESTORE_PAGE, security, ANSWER_MAX));
-    futures_util::future::join_all(asked).await.iter().flatten().find_map(|text| Choice::parse(text, options))
+async fn peers_choice(
+    survey: &Survey,
+    options: &RestoreOptions,
+    security: &PeerSecurity,
+) -> Option<Choice> {
+    let asked =
+        survey.0.iter().map(|(at, _)| cluster_page::fetch(at, RESTORE_PAGE, security, ANSWER_MAX));
+    futures_util::future::join_all(asked)
+        .await
+        .iter()
+        .flatten()
+        .find_map(|text| Choice::parse(text, options))
 }
 
 async fn choose(options: &RestoreOptions) -> Result<Choice, MemberError> {
     let (target, branch) = (options.target, options.branch.clone());
     let work = async move |bucket: &Bucket, progress: Progress<'_>| {
-        let point = Restore { bucket, target, branch: branch.as_deref(), progress }.choose().await?;
+        let point =
+            Restore { bucket, target, branch: branch.as_deref(), progress }.choose().await?;
         Ok(Choice { cluster: bucket.cluster.clone(), point })
     };
     with_bucket(options, options.cluster.clone(), work).await
@@ -189,8 +212,10 @@ async fn with_bucket<T: Send + 'static>(
         (options.location.clone(), options.key.clone(), oneshot::channel());
     let read = async move || {
         let client = Client::new(location.open()?, Arc::new(System));
-        let client = client.on_retry(|error| tracing::warn!(%error, "cannot read the backup; retrying"));
-        let bucket = Bucket::only(Bucket::all(&client, key.as_ref(), &cluster).await?, "--restore-cluster")?;
+        let client =
+            client.on_retry(|error| tracing::warn!(%error, "cannot read the backup; retrying"));
+        let bucket =
+            Bucket::only(Bucket::all(&client, key.as_ref(), &cluster).await?, "--restore-cluster")?;
         let logged_at = Cell::new(Instant::now());
         let progress = |stage, done, total| {
             if logged_at.get().elapsed() >= REPORT {
@@ -202,12 +227,12 @@ async fn with_bucket<T: Send + 'static>(
     };
     let failed = |error: Error| {
         // The advice names the flags of `synod backup restore`.
-        let rename = |text: String, flag| text.replace(&format!(" --{flag}"), &format!(" --restore-{flag}"));
+        let rename =
+            |text: String, flag| text.replace(&format!(" --{flag}"), &format!(" --restore-{flag}"));
         let text = ["revision", "branch", "key-file"].into_iter().fold(error.to_string(), rename);
         MemberError::Founding(format!("--restore-url={}: {text}", options.location))
     };
-    let until_cancelled =
-        async move || tokio::select! { it = read() => drop(sender.send(it)), () = sender.closed() => {} };
+    let until_cancelled = async move || tokio::select! { it = read() => drop(sender.send(it)), () = sender.closed() => {} };
     System::start("restore", until_cancelled).map_err(failed)?;
     outcome.await.unwrap_or(Err(Error::Panicked)).map_err(failed)
 }

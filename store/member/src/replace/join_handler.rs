@@ -1,7 +1,8 @@
 //! A member's answers to processes that want to join or to scale the cluster.
 //!
-//! The peer port has checked their certificate. Here the cluster token is checked, and an applicant is called back at
-//! the address that it claims: if it answers there, the old member does not, even if that is only cut off or paused.
+//! The peer port has checked their certificate. Here the cluster token is checked, and an applicant
+//! is called back at the address that it claims: if it answers there, the old member does not, even
+//! if that is only cut off or paused.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,7 +22,8 @@ use crate::node::cluster_page::RESTORE_FILE;
 pub(crate) struct JoinHandler {
     /// The identity as of this start.
     membership: Membership,
-    /// `--initial-cluster-token`, if it is set. A restored cluster may have been created with another.
+    /// `--initial-cluster-token`, if it is set. A restored cluster may have been created with
+    /// another.
     token: Option<String>,
     security: Arc<PeerSecurity>,
     /// What `--restore-url` has restored.
@@ -34,16 +36,25 @@ impl JoinHandler {
         membership: &Membership,
         security: &Arc<PeerSecurity>,
     ) -> JoinHandler {
-        let token = settings.founding.is_token_given.then(|| settings.founding.cluster.token.clone());
+        let token =
+            settings.founding.is_token_given.then(|| settings.founding.cluster.token.clone());
         let restored_from = std::fs::read_to_string(membership.paths.state.join(RESTORE_FILE)).ok();
-        JoinHandler { membership: membership.clone(), token, security: security.clone(), restored_from }
+        JoinHandler {
+            membership: membership.clone(),
+            token,
+            security: security.clone(),
+            restored_from,
+        }
     }
 
-    /// Whether that member has ever talked to this one. It may have voted then, even if it never published its name.
+    /// Whether that member has ever talked to this one. It may have voted then, even if it never
+    /// published its name.
     pub(crate) fn has_met(&self, node: &Handle, id: NodeId) -> bool {
         let links = node.engine().peer_numbers();
         self.membership.levels.contains_key(&id)
-            || links.iter().any(|(peer, numbers)| *peer == id && numbers.received_bytes.load(Relaxed) > 0)
+            || links
+                .iter()
+                .any(|(peer, numbers)| *peer == id && numbers.received_bytes.load(Relaxed) > 0)
     }
 
     pub(crate) fn is_replaying(&self, node: &Handle) -> bool {

@@ -1,4 +1,5 @@
-//! `--auto-replace` and `--auto-scale`: the input and output around the decisions of [`synod_node`].
+//! `--auto-replace` and `--auto-scale`: the input and output around the decisions of
+//! [`synod_node`].
 //!
 //! | module | what |
 //! |---|---|
@@ -51,8 +52,8 @@ pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
     is_lost && settings.auto_replace && !settings.force_new_cluster
 }
 
-/// Repairs the identity file, or with `--auto-replace` waits for a new identity and returns it. `loss` says why the data
-/// cannot be used although it may have an identity.
+/// Repairs the identity file, or with `--auto-replace` waits for a new identity and returns it.
+/// `loss` says why the data cannot be used although it may have an identity.
 ///
 /// # Errors
 /// If the flags do not suit the protocol, the cluster refuses this process, or the disk fails.
@@ -65,7 +66,9 @@ pub(crate) async fn prepare<P: Served>(
     let paths = Paths::of(&settings.data_dir);
     let has_identity = !is_unusable(&Membership::read_file(&paths.identity, &paths));
     let is_new = !settings.auto_replace && !paths.state.is_dir();
-    if loss.is_none() && (has_identity || is_new || layout::etcd_files(&settings.data_dir).is_some()) {
+    if loss.is_none()
+        && (has_identity || is_new || layout::etcd_files(&settings.data_dir).is_some())
+    {
         return Ok(None);
     }
     let lock = LayoutLock::take(&settings.data_dir)?;
@@ -80,7 +83,10 @@ pub(crate) async fn prepare<P: Served>(
     };
     if past == Past::HasRun {
         let reason = loss.as_ref().map_or("its identity is lost".to_owned(), ToString::to_string);
-        tracing::warn!(reason, "this member's data cannot be used; asking the cluster to replace it");
+        tracing::warn!(
+            reason,
+            "this member's data cannot be used; asking the cluster to replace it"
+        );
     }
     let membership = match (applicant::arrive(settings, security, past).await, loss) {
         (Err(refusal), Some(loss)) => {
@@ -119,9 +125,12 @@ fn is_unusable(found: &Result<Option<Membership>, DataDirError>) -> bool {
     matches!(found, Ok(None) | Err(DataDirError::Damaged { .. }))
 }
 
-/// Whether the identity can be read, if need be after rebuilding it: the log has the IDs, and the other members or the
-/// flags have the rest.
-async fn recover_identity(settings: &Settings, security: &PeerSecurity) -> Result<bool, MemberError> {
+/// Whether the identity can be read, if need be after rebuilding it: the log has the IDs, and the
+/// other members or the flags have the rest.
+async fn recover_identity(
+    settings: &Settings,
+    security: &PeerSecurity,
+) -> Result<bool, MemberError> {
     let paths = Paths::of(&settings.data_dir);
     let file = paths.identity.display();
     if !is_unusable(&Membership::read(&paths)) {
@@ -130,12 +139,18 @@ async fn recover_identity(settings: &Settings, security: &PeerSecurity) -> Resul
         }
         return Ok(true);
     }
-    let Some(owner) = leftovers::owner(settings).filter(|_| paths.state.is_dir()) else { return Ok(false) };
+    let Some(owner) = leftovers::owner(settings).filter(|_| paths.state.is_dir()) else {
+        return Ok(false);
+    };
     let survey = Survey::take(&applicant::others(settings), security).await;
     let configured = Membership::from_flags(settings);
     let rebuilt = match survey.pages().find(|page| page.cluster == owner.cluster) {
-        Some(page) => Membership { protocol: page.protocol.clone(), ..page.membership(settings, owner.node) },
-        None if (configured.cluster, configured.member) == (owner.cluster, owner.node) => configured,
+        Some(page) => {
+            Membership { protocol: page.protocol.clone(), ..page.membership(settings, owner.node) }
+        }
+        None if (configured.cluster, configured.member) == (owner.cluster, owner.node) => {
+            configured
+        }
         None => return Ok(false),
     };
     let _locked = synod_wal::RealDisk::open(&paths.state)?;

@@ -16,11 +16,13 @@ use crate::node::cluster_page::{self, ANSWER_MAX, Page};
 pub(super) const RETRY: Duration = Duration::from_millis(200);
 /// How long the leader may take to answer a process that is not a member.
 const REPLY_MAX: Duration = Duration::from_secs(5);
-/// How the leader refuses a request with another token. Other releases compare this text byte for byte, and stop
-/// retrying when they receive it, so it must never change. Operators read [`RequestError::WrongToken`] instead.
+/// How the leader refuses a request with another token. Other releases compare this text byte for
+/// byte, and stop retrying when they receive it, so it must never change. Operators read
+/// [`RequestError::WrongToken`] instead.
 const WRONG_TOKEN_WIRE_TEXT: &str = "--initial-cluster-token is not the token of this cluster";
 
-/// Why a request to join or to scale got no reply. The `Display` text is for operators, and may be reworded.
+/// Why a request to join or to scale got no reply. The `Display` text is for operators, and may be
+/// reworded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum RequestError {
     /// The request has another token than the cluster, so a retry cannot succeed.
@@ -45,11 +47,16 @@ pub(super) enum Answer {
 pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
     let waiting = |body: &str| {
         let value: Value = serde_json::from_str(body).ok()?;
-        Some(Answer::Waiting { id: NodeId(value["applicant"].as_u64()?), creates: value["creates"].as_u64() })
+        Some(Answer::Waiting {
+            id: NodeId(value["applicant"].as_u64()?),
+            creates: value["creates"].as_u64(),
+        })
     };
     match cluster_page::fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
         Ok(body) => (cluster_page::parse(&body).map(Answer::Member).or_else(|| waiting(&body)))
-            .unwrap_or_else(|| Answer::Failed("its description of the cluster is invalid".to_owned())),
+            .unwrap_or_else(|| {
+                Answer::Failed("its description of the cluster is invalid".to_owned())
+            }),
         Err(why) => Answer::Failed(why),
     }
 }
@@ -58,11 +65,15 @@ pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
 pub(super) struct Survey(pub(super) Vec<(Address, Answer)>);
 
 impl Survey {
-    /// Asks the members with these peer URLs, and then those that they name: the leader may have joined later.
+    /// Asks the members with these peer URLs, and then those that they name: the leader may have
+    /// joined later.
     pub(super) async fn take(listed: &[Vec<Address>], security: &PeerSecurity) -> Survey {
         let ask_member = async |urls: &Vec<Address>| {
             let answers = join_all(urls.iter().map(|url| ask(url, security))).await;
-            urls.iter().cloned().zip(answers).min_by_key(|(_, answer)| matches!(answer, Answer::Failed(_)))
+            urls.iter()
+                .cloned()
+                .zip(answers)
+                .min_by_key(|(_, answer)| matches!(answer, Answer::Failed(_)))
         };
         let mut survey =
             Survey(join_all(listed.iter().map(ask_member)).await.into_iter().flatten().collect());
@@ -119,11 +130,15 @@ pub(super) async fn post(
     request: &MemberRequest,
     security: &PeerSecurity,
 ) -> Result<MemberReply, RequestError> {
-    let target = format!("{MEMBERSHIP_PATH}?{}&{}", to_hex(token.as_bytes()), to_hex(&request.to_bytes()));
-    let request =
-        Request::post(target).body(Bytes::new()).map_err(|error| RequestError::Other(error.to_string()))?;
-    let exchange = async { Connection::open(leader, security, REPLY_MAX).await?.send(request).await };
-    let response = exchange.await.map_err(|error| RequestError::Other(format!("{leader}: {error}")))?;
+    let target =
+        format!("{MEMBERSHIP_PATH}?{}&{}", to_hex(token.as_bytes()), to_hex(&request.to_bytes()));
+    let request = Request::post(target)
+        .body(Bytes::new())
+        .map_err(|error| RequestError::Other(error.to_string()))?;
+    let exchange =
+        async { Connection::open(leader, security, REPLY_MAX).await?.send(request).await };
+    let response =
+        exchange.await.map_err(|error| RequestError::Other(format!("{leader}: {error}")))?;
     read_reply(response.body())
 }
 
@@ -166,14 +181,18 @@ fn to_hex(bytes: &[u8]) -> String {
 }
 
 fn from_hex(text: &str) -> Option<Bytes> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+    (0..text.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A wrong token is refused with the bytes that release 0.3 sends and recognizes. Never edit this body.
+    /// A wrong token is refused with the bytes that release 0.3 sends and recognizes. Never edit
+    /// this body.
     #[test]
     fn the_refusal_of_a_wrong_token_never_changes() {
         let body = "{\"error\":\"--initial-cluster-token is not the token of this cluster\"}\n";

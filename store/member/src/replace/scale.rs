@@ -1,4 +1,5 @@
-//! The client of `synod scale`: repeats its request to the leader until the cluster has no member outside the list.
+//! The client of `synod scale`: repeats its request to the leader until the cluster has no member
+//! outside the list.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -43,7 +44,8 @@ pub async fn scale(
         let survey = Survey::take(&listed, &security).await;
         let leader = survey.leaders().next();
         if let Some(page) = leader.map(|(_, page)| page).or(survey.pages().next()) {
-            let outside = page.members.iter().filter(|it| !it.urls.iter().any(|url| urls.contains(url)));
+            let outside =
+                page.members.iter().filter(|it| !it.urls.iter().any(|url| urls.contains(url)));
             let names: BTreeSet<_> = outside.map(|it| format!("{} ({})", it.name, it.id)).collect();
             let before = std::mem::replace(&mut surplus, Vec::from_iter(names).join(", "));
             if before != surplus && !surplus.is_empty() {
@@ -57,10 +59,13 @@ pub async fn scale(
         let reason = match reply {
             Ok(MemberReply::Changed) => return Ok(Scaled::Done),
             Ok(MemberReply::Declined(Decline::Unsupported)) => {
-                let why = "the leader runs without --auto-scale: set it on all members first".to_owned();
+                let why =
+                    "the leader runs without --auto-scale: set it on all members first".to_owned();
                 return if surplus.is_empty() { Ok(Scaled::Unconfirmed(why)) } else { Err(why) };
             }
-            Ok(MemberReply::Declined(Decline::NotEnoughStarted)) => "no voter is in the list".to_owned(),
+            Ok(MemberReply::Declined(Decline::NotEnoughStarted)) => {
+                "no voter is in the list".to_owned()
+            }
             Ok(MemberReply::Declined(Decline::Unhealthy)) => {
                 format!("the remaining voters would have no quorum: {}", survey.summary())
             }

@@ -1,11 +1,13 @@
-//! Keeps a founder from creating an empty cluster while `--backup-url` holds the backup of that cluster.
+//! Keeps a founder from creating an empty cluster while `--backup-url` holds the backup of that
+//! cluster.
 //!
-//! If all members lose their disks, no peer remembers the cluster, and their flags create it again without any data. Only
-//! the backup shows that the cluster has existed. The name of its directory begins with the cluster ID, which follows from
-//! the founders' peer URLs and the token.
+//! If all members lose their disks, no peer remembers the cluster, and their flags create it again
+//! without any data. Only the backup shows that the cluster has existed. The name of its directory
+//! begins with the cluster ID, which follows from the founders' peer URLs and the token.
 //!
-//! A cluster must be able to start during an outage of its bucket. So a founder waits only briefly for the listing. If the
-//! listing arrives later and shows an earlier backup, the member raises the alert instead.
+//! A cluster must be able to start during an outage of its bucket. So a founder waits only briefly
+//! for the listing. If the listing arrives later and shows an earlier backup, the member raises the
+//! alert instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,9 +32,11 @@ const LISTING_WAIT_MAX: Duration = Duration::from_secs(5);
 const LISTING_RETRY: Duration = Duration::from_secs(10);
 /// How often the other founders are asked whether the backup is that of their running cluster.
 const ASK_ROUNDS: u32 = 5;
-/// The pause before the other founders are asked again, and before a read barrier is requested again.
+/// The pause before the other founders are asked again, and before a read barrier is requested
+/// again.
 const RETRY: Duration = Duration::from_millis(500);
-/// Members of `--initial-cluster` up to which a founder also looks for the backup of a cluster that has grown to that list.
+/// Members of `--initial-cluster` up to which a founder also looks for the backup of a cluster that
+/// has grown to that list.
 const GROWN_MEMBERS_MAX: usize = 9;
 
 /// The bits of a cluster ID that a restore does not change: see [`Membership::beginning_with`].
@@ -44,7 +48,8 @@ pub(crate) struct PendingCheck {
     cluster_ids: ClusterIds,
 }
 
-/// Checks the backup before a founder's first start. Returns the rest of the check if the bucket has not answered.
+/// Checks the backup before a founder's first start. Returns the rest of the check if the bucket
+/// has not answered.
 ///
 /// # Errors
 /// If the URL holds a backup of this cluster, and the other founders do not run that cluster.
@@ -70,7 +75,8 @@ pub(crate) async fn check(
     };
 
     let found = cluster_ids.select(directories);
-    // The founders are asked after the listing. If they have written what it shows, their cluster exists by now.
+    // The founders are asked after the listing. If they have written what it shows, their cluster
+    // exists by now.
     if found.is_empty() || is_founded_by_peers(settings, membership.cluster, security).await {
         return Ok(None);
     }
@@ -78,14 +84,16 @@ pub(crate) async fn check(
 }
 
 impl PendingCheck {
-    /// Waits for the listing, and raises the alert if it shows a backup of this cluster that this cluster has not written.
+    /// Waits for the listing, and raises the alert if it shows a backup of this cluster that this
+    /// cluster has not written.
     pub(crate) async fn finish(self, node: Handle) {
         let Ok(directories) = self.listing.await else { return };
         let mut found = self.cluster_ids.select(directories);
         if found.is_empty() {
             return;
         }
-        // A leader commits the name of its directory before it uploads, so after a barrier this member knows that name.
+        // A leader commits the name of its directory before it uploads, so after a barrier this
+        // member knows that name.
         while node.read_barrier().await.is_err() {
             sleep(RETRY).await;
         }
@@ -107,8 +115,8 @@ impl PendingCheck {
 struct ClusterIds(Vec<u64>);
 
 impl ClusterIds {
-    /// A cluster keeps its ID when it grows, but its flags may get the longer list, as with the Helm chart. So any subset of
-    /// the listed members may have been the founders.
+    /// A cluster keeps its ID when it grows, but its flags may get the longer list, as with the
+    /// Helm chart. So any subset of the listed members may have been the founders.
     fn of(listed: &InitialCluster) -> ClusterIds {
         let count = listed.members.len();
         if count > GROWN_MEMBERS_MAX {
@@ -149,7 +157,8 @@ fn start_listing(location: Location) -> Result<oneshot::Receiver<Vec<DirectoryNa
         // The member may have stopped.
         let _ = sender.send(directories);
     };
-    System::start("backup-check", work).map_err(|error| MemberError::Start(std::io::Error::other(error)))?;
+    System::start("backup-check", work)
+        .map_err(|error| MemberError::Start(std::io::Error::other(error)))?;
     Ok(receiver)
 }
 
@@ -178,13 +187,17 @@ async fn list(location: &Location) -> Result<Vec<DirectoryName>, Error> {
 /// A founder that merely runs is no proof: it may have started while the bucket did not answer.
 async fn is_founded_by_peers(settings: &Settings, cluster: u64, security: &PeerSecurity) -> bool {
     let listed = &settings.founding.cluster.members;
-    let others: Vec<_> =
-        listed.iter().filter(|(name, _)| **name != settings.name).flat_map(|(_, urls)| urls).collect();
+    let others: Vec<_> = listed
+        .iter()
+        .filter(|(name, _)| **name != settings.name)
+        .flat_map(|(_, urls)| urls)
+        .collect();
     if others.is_empty() {
         return false;
     }
     for _ in 0..ASK_ROUNDS {
-        let pages = join_all(others.iter().map(|address| cluster_page::page_at(address, security))).await;
+        let pages =
+            join_all(others.iter().map(|address| cluster_page::page_at(address, security))).await;
         if pages.iter().flatten().any(|page| page.cluster == cluster && page.has_data()) {
             return true;
         }
@@ -218,7 +231,8 @@ mod tests {
         InitialCluster::parse(list, token).expect("a valid list")
     }
 
-    /// A cluster is recognized after it has grown, but not under another token or with another founder.
+    /// A cluster is recognized after it has grown, but not under another token or with another
+    /// founder.
     #[test]
     fn a_cluster_is_known_by_its_founders_and_its_token() {
         let ids = ClusterIds::of(&cluster(THREE, "prod"));

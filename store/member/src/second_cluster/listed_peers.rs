@@ -1,12 +1,13 @@
 //! Watches the members that `--initial-cluster` lists, and that the cluster does not have.
 //!
-//! A snapshot that is restored without `--initial-cluster` gives a cluster of one. If that is done on each of three
-//! machines, three clusters serve behind the same endpoints, and none dials another. The same happens if each member is
-//! started with `--force-new-cluster`.
+//! A snapshot that is restored without `--initial-cluster` gives a cluster of one. If that is done
+//! on each of three machines, three clusters serve behind the same endpoints, and none dials
+//! another. The same happens if each member is started with `--force-new-cluster`.
 //!
-//! Such a member cannot refuse to start, because a correct recovery begins the same way: one member continues alone with
-//! its old flags, and the others are added later. The difference is whether the others serve too. So the member asks them,
-//! and raises the alert if they do. It never stops, because nothing shows which of the clusters is wanted.
+//! Such a member cannot refuse to start, because a correct recovery begins the same way: one member
+//! continues alone with its old flags, and the others are added later. The difference is whether
+//! the others serve too. So the member asks them, and raises the alert if they do. It never stops,
+//! because nothing shows which of the clusters is wanted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,9 +22,11 @@ use crate::node::cluster_page::{self, Page};
 
 /// The pause before the listed members are asked for the first time. It doubles after each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// The longest pause between two requests to a member that `--initial-cluster` lists, and that the cluster does not have.
+/// The longest pause between two requests to a member that `--initial-cluster` lists, and that the
+/// cluster does not have.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// A conflict that lasts is counted again after this time, because the alert looks only at the last hour.
+/// A conflict that lasts is counted again after this time, because the alert looks only at the last
+/// hour.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Another member of `--initial-cluster`.
@@ -46,7 +49,11 @@ impl ListedPeers {
         let mut peers = Vec::new();
         for (name, urls) in &settings.founding.cluster.members {
             if *name != settings.name {
-                peers.push(ListedPeer { name: name.clone(), urls: urls.clone(), reported_at: None });
+                peers.push(ListedPeer {
+                    name: name.clone(),
+                    urls: urls.clone(),
+                    reported_at: None,
+                });
             }
         }
         let remedy = format!(
@@ -93,7 +100,8 @@ impl ListedPeer {
         }
         for address in &self.urls {
             if let Some(page) = cluster_page::page_at(address, security).await {
-                // Under another name, the address of a former member has been given to an unrelated cluster.
+                // Under another name, the address of a former member has been given to an unrelated
+                // cluster.
                 let has_listed_name = page.members.iter().any(|member| member.name == self.name);
                 return has_listed_name && is_another_cluster(&page, node.history(), &members);
             }
@@ -108,15 +116,18 @@ impl ListedPeer {
 
 /// Whether the page describes another cluster than the one with this history and these members.
 fn is_another_cluster(page: &Page, history: Option<u64>, members: &[MemberInfo]) -> bool {
-    // Restores of one snapshot may have the same cluster ID and member ID, but each begins a history of its own.
+    // Restores of one snapshot may have the same cluster ID and member ID, but each begins a
+    // history of its own.
     if let (Some(own), Some(theirs)) = (history, page.history)
         && own != theirs
     {
         return true;
     }
-    // Members that were forced to continue alone keep their history. A removed member that still runs has no member in
-    // common with the cluster either, once all others were replaced; but it is not a leader.
-    let has_common_member = page.members.iter().any(|theirs| members.iter().any(|own| own.id == theirs.id));
+    // Members that were forced to continue alone keep their history. A removed member that still
+    // runs has no member in common with the cluster either, once all others were replaced; but it
+    // is not a leader.
+    let has_common_member =
+        page.members.iter().any(|theirs| members.iter().any(|own| own.id == theirs.id));
     page.leads == Some(true) && !has_common_member
 }
 
@@ -134,7 +145,11 @@ pub(crate) fn warn_if_restored_alone(settings: &Settings, membership: &Membershi
     if let Some(own) = listed.get(&settings.name)
         && addresses.get(&membership.member) != Some(own)
     {
-        commands.push(format!("`synod member update {} --peer-urls={}`", membership.member, join(own)));
+        commands.push(format!(
+            "`synod member update {} --peer-urls={}`",
+            membership.member,
+            join(own)
+        ));
     }
     for (name, urls) in listed {
         if *name != settings.name {

@@ -1,4 +1,5 @@
-//! Finds a second cluster where no handshake can show it, because no member of the other cluster dials this one.
+//! Finds a second cluster where no handshake can show it, because no member of the other cluster
+//! dials this one.
 //!
 //! [`synod_node`] judges the peers that dial a member. These modules cover what is left:
 //!

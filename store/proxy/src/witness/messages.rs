@@ -1,8 +1,8 @@
 //! The messages between proxy and member.
 //!
-//! A signature covers the proxy's id, the connection's nonce, the sequence number and the content, so that an answer
-//! cannot be reordered, replayed, or shown to another proxy. All signatures with these keys also cover the cluster's id
-//! and a domain separator.
+//! A signature covers the proxy's id, the connection's nonce, the sequence number and the content,
+//! so that an answer cannot be reordered, replayed, or shown to another proxy. All signatures with
+//! these keys also cover the cluster's id and a domain separator.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sha2::{Digest as _, Sha256};
@@ -58,8 +58,8 @@ pub enum Ask {
 /// An item of a member's signed answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// The result of a request: a [`Reply`](synod_kv::op::Reply), or a number of seconds plus one (0: there is no such
-    /// lease).
+    /// The result of a request: a [`Reply`](synod_kv::op::Reply), or a number of seconds plus one
+    /// (0: there is no such lease).
     Answer {
         /// The request's number.
         number: u64,
@@ -192,7 +192,8 @@ impl Wire for Ask {
             4 => Ask::TimeLeft { number: from.u64("number")?, lease: signed(from, "lease")? },
             5 => {
                 let (key, range_end) = (from.bytes("key")?, from.bytes("range end")?);
-                let (start_revision, watch_id) = (signed(from, "revision")?, signed(from, "watch")?);
+                let (start_revision, watch_id) =
+                    (signed(from, "revision")?, signed(from, "watch")?);
                 let bits = from.u8("flags")?;
                 let flags = WatchFlags {
                     prev_kv: bits & 1 != 0,
@@ -253,7 +254,10 @@ impl Wire for Item {
                 let (watch, revision) = (signed(from, "watch")?, signed(from, "revision")?);
                 Item::Event { watch, revision, bytes: from.bytes("events")? }
             }
-            4 => Item::Compacted { watch: signed(from, "watch")?, revision: signed(from, "revision")? },
+            4 => Item::Compacted {
+                watch: signed(from, "watch")?,
+                revision: signed(from, "revision")?,
+            },
             5 => Item::Progress(signed(from, "revision")?),
             other => return Err(unknown("item", other)),
         })

@@ -1,8 +1,8 @@
 //! A member's signer, with the recent results for each proxy.
 //!
-//! Results are kept for proxies that reconnect or repeat a command at another member. They are not replicated, and
-//! bounded: the oldest are dropped first. A proxy that asks for a dropped result gets a refusal, and its client the
-//! error that the outcome is unknown.
+//! Results are kept for proxies that reconnect or repeat a command at another member. They are not
+//! replicated, and bounded: the oldest are dropped first. A proxy that asks for a dropped result
+//! gets a refusal, and its client the error that the outcome is unknown.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -22,7 +22,8 @@ const ANSWERS_MAX: usize = 8192;
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 /// Proxies for which results are kept; the one that was silent for longest is dropped first.
 const PROXIES_MAX: usize = 32;
-/// Results for proxies that wait for values on disk; a member with more leaves further ones to the other members.
+/// Results for proxies that wait for values on disk; a member with more leaves further ones to the
+/// other members.
 const READING_MAX: usize = 4096;
 
 /// Signs a SHA-256 with the member's secret key.
@@ -53,7 +54,9 @@ impl AnswerCache {
         self.bytes += bytes.len();
         self.answers.push_back((self.next, Item::Answer { number, bytes }));
         self.next += 1;
-        while self.answers.len() > ANSWERS_MAX || self.bytes > ANSWER_BYTES_MAX && self.answers.len() > 1 {
+        while self.answers.len() > ANSWERS_MAX
+            || self.bytes > ANSWER_BYTES_MAX && self.answers.len() > 1
+        {
             if let Some((_, Item::Answer { bytes, .. })) = self.answers.pop_front() {
                 self.bytes -= bytes.len();
             }
@@ -73,7 +76,13 @@ impl WitnessSigner {
     /// The signer for the member with this name.
     #[must_use]
     pub fn new(name: String, cluster: u64, signing: Signing) -> WitnessSigner {
-        WitnessSigner { name, cluster, signing, proxies: Mutex::default(), reading: Mutex::default() }
+        WitnessSigner {
+            name,
+            cluster,
+            signing,
+            proxies: Mutex::default(),
+            reading: Mutex::default(),
+        }
     }
 
     /// Stores the results of commands, and wakes the streams that send them.
@@ -111,7 +120,8 @@ impl WitnessSigner {
         let mut proxies = self.proxies.lock();
         let newest = proxies.values().map(|kept| kept.heard).max().unwrap_or_default();
         if !proxies.contains_key(&answered.client) && proxies.len() >= PROXIES_MAX {
-            let silent = proxies.iter().min_by_key(|(_, kept)| kept.heard).map(|(client, _)| *client);
+            let silent =
+                proxies.iter().min_by_key(|(_, kept)| kept.heard).map(|(client, _)| *client);
             silent.map(|client| proxies.remove(&client));
         }
         let kept = proxies.entry(answered.client).or_default();
@@ -132,8 +142,11 @@ impl WitnessSigner {
     pub fn hear(&self, answers: &mut AnswerStream, items: &mut Vec<Item>) {
         let proxies = self.proxies.lock();
         let Some(kept) = proxies.get(&answers.client) else { return };
-        let fresh = kept.answers.iter().rev().take_while(|(place, _)| *place >= answers.heard).count();
-        items.extend(kept.answers.iter().skip(kept.answers.len() - fresh).map(|(_, item)| item.clone()));
+        let fresh =
+            kept.answers.iter().rev().take_while(|(place, _)| *place >= answers.heard).count();
+        items.extend(
+            kept.answers.iter().skip(kept.answers.len() - fresh).map(|(_, item)| item.clone()),
+        );
         answers.heard = kept.next;
         // A proxy that was dropped and has returned has another notifier.
         answers.changed = kept.changed.clone();

@@ -1,7 +1,7 @@
 //! The member's end of a proxy's stream: see `witness`.
 //!
-//! All items that accumulated are sent with one signature, so that a busy proxy costs no more signatures than an idle
-//! one.
+//! All items that accumulated are sent with one signature, so that a busy proxy costs no more
+//! signatures than an idle one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,7 +67,8 @@ pub async fn testify<B: Backend>(
     let stream = opened.id;
     let waker = backend.wakers().register(stream);
     let (tell, mut told) = mpsc::unbounded_channel();
-    let witness = Witness { backend, request_bytes_max: options.request_bytes_max, signer, client, tell };
+    let witness =
+        Witness { backend, request_bytes_max: options.request_bytes_max, signer, client, tell };
     let in_flight = Arc::new(Semaphore::new(WITNESS_REQUESTS_MAX));
     // The first message identifies the proxy.
     let mut items = Vec::new();
@@ -110,7 +111,8 @@ fn intercept(interceptor: &dyn Interceptor, items: &mut [Item]) {
     }
 }
 
-/// The proxy's next request, once there is room for it; `None` at the end of the stream. Cancel-safe.
+/// The proxy's next request, once there is room for it; `None` at the end of the stream.
+/// Cancel-safe.
 async fn next_request(
     inbox: &mut Inbox,
     in_flight: &Arc<Semaphore>,
@@ -154,7 +156,9 @@ impl<B: Backend> Witness<B> {
                 }
                 WatchOutput::Progress { revision, .. } => items.push(Item::Progress(revision)),
                 WatchOutput::Events { watch_id, batches, .. } => {
-                    batches.iter().for_each(|batch| by_revision(watch_id, &batch.bytes, &batch.ends, items));
+                    batches
+                        .iter()
+                        .for_each(|batch| by_revision(watch_id, &batch.bytes, &batch.ends, items));
                 }
                 // The proxy has validated the request, and PBFT never reverts a commit.
                 WatchOutput::Refused { .. }
@@ -166,7 +170,13 @@ impl<B: Backend> Witness<B> {
     }
 
     /// Handles a proxy's request. A request that takes time keeps `permit` until it is done.
-    fn heed(&self, stream: StreamId, ask: Ask, permit: OwnedSemaphorePermit, items: &mut Vec<Item>) {
+    fn heed(
+        &self,
+        stream: StreamId,
+        ask: Ask,
+        permit: OwnedSemaphorePermit,
+        items: &mut Vec<Item>,
+    ) {
         match ask {
             Ask::Hello { .. } => {}
             Ask::Request { number, request } => self.have_ordered(number, request, permit, items),
@@ -200,7 +210,13 @@ impl<B: Backend> Witness<B> {
         }
     }
 
-    fn have_ordered(&self, number: u64, request: Bytes, permit: OwnedSemaphorePermit, items: &mut Vec<Item>) {
+    fn have_ordered(
+        &self,
+        number: u64,
+        request: Bytes,
+        permit: OwnedSemaphorePermit,
+        items: &mut Vec<Item>,
+    ) {
         if let Some(known) = self.signer.recall(self.client, number) {
             return items.push(known);
         }
@@ -216,17 +232,20 @@ impl<B: Backend> Witness<B> {
         let (signer, client) = (self.signer.clone(), self.client);
         tokio::spawn(async move {
             let _permit = permit;
-            let why = match backend.propose(Op::Once(Box::new(Once { client, number, request }))).await {
-                Err(failure) => Status::from(failure).message.into_owned(),
-                // The result is sent once it is complete.
-                Ok(_) if signer.is_reading(client, number) => return,
-                Ok(reply) => match signer.recall(client, number) {
-                    // The stored result is sent with the other results.
-                    Some(known) => return drop(tell.send(known)),
-                    None if reply.result == Err(OpError::AlreadyDone) => OpError::AlreadyDone.to_string(),
-                    None => return,
-                },
-            };
+            let why =
+                match backend.propose(Op::Once(Box::new(Once { client, number, request }))).await {
+                    Err(failure) => Status::from(failure).message.into_owned(),
+                    // The result is sent once it is complete.
+                    Ok(_) if signer.is_reading(client, number) => return,
+                    Ok(reply) => match signer.recall(client, number) {
+                        // The stored result is sent with the other results.
+                        Some(known) => return drop(tell.send(known)),
+                        None if reply.result == Err(OpError::AlreadyDone) => {
+                            OpError::AlreadyDone.to_string()
+                        }
+                        None => return,
+                    },
+                };
             let _ = tell.send(refused(number, &why));
         });
     }
@@ -240,7 +259,8 @@ fn refused(number: u64, why: &str) -> Item {
 fn seconds(number: u64, outcome: Result<Option<i64>, Status>) -> Item {
     match outcome {
         Ok(seconds) => {
-            let bytes = Bytes::copy_from_slice(&seconds.map_or(0, |seconds| seconds + 1).to_le_bytes());
+            let bytes =
+                Bytes::copy_from_slice(&seconds.map_or(0, |seconds| seconds + 1).to_le_bytes());
             Item::Answer { number, bytes }
         }
         Err(status) => refused(number, &status.message),
@@ -261,7 +281,8 @@ fn by_revision(watch: i64, bytes: &Bytes, ends: &[u32], items: &mut Vec<Item>) {
     let Ok(response) = pb::WatchResponse::decode(bytes.clone()) else { return };
     let mut start = 0;
     for (place, event) in response.events.iter().enumerate() {
-        let revision = |event: &synod_api::mvccpb::Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
+        let revision =
+            |event: &synod_api::mvccpb::Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
         let now = revision(event);
         if response.events.get(place + 1).map(revision) != Some(now) {
             let end = ends[place] as usize;

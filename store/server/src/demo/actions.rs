@@ -1,7 +1,7 @@
 //! What a user can do to a running demo, and what the demo says about it.
 //!
-//! An action returns only when the cluster has reacted, or has had time to. So a script can run one command after the other,
-//! and the reply describes what the members say, not what they should say.
+//! An action returns only when the cluster has reacted, or has had time to. So a script can run one
+//! command after the other, and the reply describes what the members say, not what they should say.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ const QUIESCENCE_MAX: Duration = Duration::from_secs(3);
 /// The longest delay in a demo. Members close a connection that is silent for 15 seconds.
 const DELAY_MAX: Duration = Duration::from_secs(5);
 
-const NEEDS_LOGIN: &str = "Authentication is enabled, so the demo cannot see how the members react.";
+const NEEDS_LOGIN: &str =
+    "Authentication is enabled, so the demo cannot see how the members react.";
 
 /// A running demo.
 pub(super) struct Demo {
@@ -93,13 +94,19 @@ impl Demo {
         }
         if word != "leader" && word != "primary" {
             let everybody: Vec<usize> = (0..self.cluster.size()).collect();
-            bail!("no member is called '{}'; this demo has {}", shown(word.as_bytes()), names(&everybody));
+            bail!(
+                "no member is called '{}'; this demo has {}",
+                shown(word.as_bytes()),
+                names(&everybody)
+            );
         }
         if !self.cluster.has_leaders() {
             bail!("{} has no leader; name a member, such as m1", self.cluster.protocol.row.name);
         }
         if self.cluster.needs_login().await {
-            bail!("authentication is enabled, so the demo cannot ask who leads; name a member, such as m1");
+            bail!(
+                "authentication is enabled, so the demo cannot ask who leads; name a member, such as m1"
+            );
         }
         match self.await_leader().await {
             Some(leader) => Ok(leader),
@@ -112,24 +119,34 @@ impl Demo {
             bail!("m1 has no peer to be cut off from; start a demo with more --members");
         }
         if members.len() == self.cluster.size() {
-            bail!("members that are cut off together still reach each other; leave at least one member out");
+            bail!(
+                "members that are cut off together still reach each other; leave at least one member out"
+            );
         }
         self.await_catching_up(members, QUIESCENCE_MAX).await;
         let leader_before = self.cluster.leader().await;
         self.cluster.faults.send_modify(|faults| faults.cut(members));
 
         let mut reply = Reply::default();
-        let (is, peers, it) =
-            if members.len() == 1 { ("is", "its peers", "it") } else { ("are", "the other members", "them") };
+        let (is, peers, it) = if members.len() == 1 {
+            ("is", "its peers", "it")
+        } else {
+            ("are", "the other members", "them")
+        };
         let progress = self.describe_progress(leader_before).await;
-        reply.say(format!("{} {is} cut off from {peers}, but clients still reach {it}.", names(members)));
+        reply.say(format!(
+            "{} {is} cut off from {peers}, but clients still reach {it}.",
+            names(members)
+        ));
         reply.say(progress);
 
         let faults = self.cluster.current_faults();
         let outsider = name(faults.select(|member| member.side != faults.main_side())[0]);
         if faults.quorum == 1 {
-            reply
-                .suggest(format!("put seat taken --member {outsider}{}", report::write_flags(&self.cluster)));
+            reply.suggest(format!(
+                "put seat taken --member {outsider}{}",
+                report::write_flags(&self.cluster)
+            ));
         } else if faults.running_on(faults.main_side()).len() >= faults.quorum {
             reply.suggest("put seat sold");
             reply.suggest(format!("get seat --member {outsider}"));
@@ -161,7 +178,11 @@ impl Demo {
         let mut reply = Reply::default();
         let started = self.start_stopped(members).await;
         if started.is_empty() {
-            reply.say(format!("{} {} running already.", names(members), agree(members, "is", "are")));
+            reply.say(format!(
+                "{} {} running already.",
+                names(members),
+                agree(members, "is", "are")
+            ));
             reply.suggest("demo status");
             return reply;
         }
@@ -171,7 +192,11 @@ impl Demo {
             started.iter().all(|member| !faults.is_cut(*member) && !faults.lacks_quorum(*member));
         let has_caught_up = is_connected && self.await_catching_up(&started, REACTION_MAX).await;
         let state = if has_caught_up { "and up to date" } else { "but may lack the latest writes" };
-        reply.say(format!("{} {} running again, {state}.", names(&started), agree(&started, "is", "are")));
+        reply.say(format!(
+            "{} {} running again, {state}.",
+            names(&started),
+            agree(&started, "is", "are")
+        ));
         reply.say(progress);
         reply.suggest(format!("get seat --member {} --consistency eventual", name(started[0])));
         reply
@@ -212,9 +237,12 @@ impl Demo {
             reply.suggest("demo status");
             return Ok(reply);
         }
-        // Until the first delayed message has been answered, the member is silent, and its peers may replace it as the leader.
+        // Until the first delayed message has been answered, the member is silent, and its peers
+        // may replace it as the leader.
         tokio::time::sleep(2 * delay).await;
-        reply.say(format!("Messages between {member} and its peers now take {delay:?} in each direction."));
+        reply.say(format!(
+            "Messages between {member} and its peers now take {delay:?} in each direction."
+        ));
         reply.say(self.describe_progress(leader_before).await);
         reply.suggest(format!("put seat late{}", report::write_flags(&self.cluster)));
         reply.suggest(format!("get seat --member {member} --consistency eventual"));
@@ -228,9 +256,9 @@ impl Demo {
                 self.cluster.protocol.row.name
             );
         }
-        self.cluster
-            .faults
-            .send_modify(|faults| members.iter().for_each(|member| faults.members[*member].is_lying = true));
+        self.cluster.faults.send_modify(|faults| {
+            members.iter().for_each(|member| faults.members[*member].is_lying = true)
+        });
         let liars = self.cluster.current_faults().select(|member| member.is_lying);
         let tolerated = (self.cluster.protocol.row.losses_max)(self.cluster.size());
 
@@ -240,7 +268,8 @@ impl Demo {
             names(&liars),
             agree(&liars, "answers", "answer")
         ));
-        let rule = format!("The proxy accepts an answer that {} members have signed", tolerated + 1);
+        let rule =
+            format!("The proxy accepts an answer that {} members have signed", tolerated + 1);
         if liars.len() <= tolerated {
             reply.say(format!("{rule}, so it outvotes the {}.", agree(&liars, "liar", "liars")));
         } else {
@@ -294,7 +323,8 @@ impl Demo {
         self.cluster
             .wait_until(patience, async || {
                 let now = self.cluster.observe_all().await;
-                let mut running = members.iter().filter(|member| !faults.members[**member].is_stopped);
+                let mut running =
+                    members.iter().filter(|member| !faults.members[**member].is_stopped);
                 running.all(|member| now[*member].is_some_and(|seen| seen.applied >= goal(*member)))
             })
             .await
@@ -304,12 +334,15 @@ impl Demo {
     async fn await_leader(&self) -> Option<usize> {
         let faults = self.cluster.current_faults();
         if faults.running_on(faults.main_side()).len() >= faults.quorum {
-            self.cluster.wait_until(REACTION_MAX, async || self.cluster.leader().await.is_some()).await;
+            self.cluster
+                .wait_until(REACTION_MAX, async || self.cluster.leader().await.is_some())
+                .await;
         }
         self.cluster.leader().await
     }
 
-    /// Waits for the members to react to a change, and says in a sentence which of them can serve clients.
+    /// Waits for the members to react to a change, and says in a sentence which of them can serve
+    /// clients.
     async fn describe_progress(&self, leader_before: Option<usize>) -> String {
         let faults = self.cluster.current_faults();
         let side = faults.running_on(faults.main_side());
@@ -317,7 +350,8 @@ impl Demo {
             return "No member is running.".to_owned();
         }
         if faults.quorum == 1 && !self.cluster.has_leaders() {
-            return "This protocol needs no quorum: every running member accepts writes.".to_owned();
+            return "This protocol needs no quorum: every running member accepts writes."
+                .to_owned();
         }
         if self.cluster.needs_login().await {
             return NEEDS_LOGIN.to_owned();
@@ -342,9 +376,11 @@ impl Demo {
         }
     }
 
-    /// Waits until each running member knows whether it has a quorum, so that the next command gets a clear answer.
+    /// Waits until each running member knows whether it has a quorum, so that the next command gets
+    /// a clear answer.
     async fn await_noticing(&self) {
-        // Without a leader there is no failure detector either; such a member finds out when a request gets no answer.
+        // Without a leader there is no failure detector either; such a member finds out when a
+        // request gets no answer.
         if !self.cluster.has_leaders() {
             return;
         }
@@ -354,7 +390,8 @@ impl Demo {
             .wait_until(REACTION_MAX, async || {
                 let observations = self.cluster.observe_all().await;
                 let has_noticed = |member: &usize| {
-                    observations[*member].is_none_or(|seen| seen.has_quorum != faults.lacks_quorum(*member))
+                    observations[*member]
+                        .is_none_or(|seen| seen.has_quorum != faults.lacks_quorum(*member))
                 };
                 running.iter().all(has_noticed)
             })

@@ -77,7 +77,8 @@ impl Cluster {
         ports: Ports,
     ) -> Result<Cluster> {
         let count = ports.clients.len();
-        let settings = (0..count).map(|member| options.settings(protocol, directory, &ports, member));
+        let settings =
+            (0..count).map(|member| options.settings(protocol, directory, &ports, member));
         let settings: Vec<Settings> = settings.collect::<Result<_>>()?;
         let quorum = count - (protocol.row.losses_max)(count);
         let (failures, failed) = mpsc::unbounded_channel();
@@ -155,7 +156,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a member that is stopped. The receiver resolves when the member has joined its cluster.
+    /// Starts a member that is stopped. The receiver resolves when the member has joined its
+    /// cluster.
     pub(super) async fn start(&self, member: usize) -> oneshot::Receiver<()> {
         let may_start_at = match self.processes.lock()[member] {
             Process::Stopped { may_start_at } => may_start_at,
@@ -180,7 +182,8 @@ impl Cluster {
         ready
     }
 
-    /// Stops a member without a word to its peers, and waits for its end. Does nothing if it is stopped already.
+    /// Stops a member without a word to its peers, and waits for its end. Does nothing if it is
+    /// stopped already.
     pub(super) async fn stop(&self, member: usize) {
         let stopped = Process::Stopped { may_start_at: Instant::now() + RESTART_AFTER };
         let process = std::mem::replace(&mut self.processes.lock()[member], stopped);
@@ -214,8 +217,10 @@ impl Cluster {
 
     /// Runs the proxy of `synod proxy` in this process, until the process ends.
     async fn start_proxy(&self) -> Result<()> {
-        let endpoint =
-            |port: &u16| synod_proxy::Endpoint { address: socket(*port).into(), certified_host: None };
+        let endpoint = |port: &u16| synod_proxy::Endpoint {
+            address: socket(*port).into(),
+            certified_host: None,
+        };
         let settings = synod_proxy::Settings {
             endpoints: self.ports.clients.iter().map(endpoint).collect(),
             members_tls: None,
@@ -234,7 +239,8 @@ impl Cluster {
             let report_ready = || _ = ready.send(());
             synod_proxy::run(&settings, contract, stop, report_ready).await
         });
-        // A proxy does not get ready while authentication is enabled. It logs that, and the demo continues without it.
+        // A proxy does not get ready while authentication is enabled. It logs that, and the demo
+        // continues without it.
         if let Ok(Err(_ended)) = timeout(CALL_MAX, is_ready).await {
             running.await?.map_err(|error| anyhow!("cannot start the proxy: {error}"))?;
         }
@@ -274,23 +280,32 @@ impl Cluster {
     ) -> Result<M> {
         let calling = async {
             let metadata = vec![(NAME_HEADER.to_owned(), OWN_SESSION.to_owned())];
-            let mut client = Client::connect(&[socket(self.ports.clients[member])], metadata).await?;
+            let mut client =
+                Client::connect(&[socket(self.ports.clients[member])], metadata).await?;
             Ok(client.call(method, request).await?)
         };
         timeout(CALL_MAX, calling).await?
     }
 
-    /// Whether a user has enabled authentication. The demo has no login, so it cannot observe its members then.
+    /// Whether a user has enabled authentication. The demo has no login, so it cannot observe its
+    /// members then.
     pub(super) async fn needs_login(&self) -> bool {
         let Some(member) = self.current_faults().select(|member| !member.is_stopped).pop() else {
             return false;
         };
-        let status = self.try_call::<pb::StatusResponse>(member, Method::Status, &pb::StatusRequest {}).await;
+        let status = self
+            .try_call::<pb::StatusResponse>(member, Method::Status, &pb::StatusRequest {})
+            .await;
         status.is_err_and(|error| synod_client::is_token_refusal(&error.to_string()))
     }
 
-    /// Repeats a test of the members until it passes or the time is over, and returns whether it has passed.
-    pub(super) async fn wait_until(&self, patience: Duration, mut test: impl AsyncFnMut() -> bool) -> bool {
+    /// Repeats a test of the members until it passes or the time is over, and returns whether it
+    /// has passed.
+    pub(super) async fn wait_until(
+        &self,
+        patience: Duration,
+        mut test: impl AsyncFnMut() -> bool,
+    ) -> bool {
         let deadline = Instant::now() + patience;
         while !test().await {
             if Instant::now() >= deadline || self.needs_login().await {
@@ -307,7 +322,8 @@ impl Cluster {
     }
 
     async fn observe(&self, member: usize) -> Option<Observation> {
-        let status: pb::StatusResponse = self.call(member, Method::Status, &pb::StatusRequest {}).await?;
+        let status: pb::StatusResponse =
+            self.call(member, Method::Status, &pb::StatusRequest {}).await?;
         Some(Observation {
             id: status.header?.member_id,
             leader: status.leader,
@@ -316,14 +332,16 @@ impl Cluster {
         })
     }
 
-    /// The leader of the members on the main side. A member that is cut off may still believe that it leads.
+    /// The leader of the members on the main side. A member that is cut off may still believe that
+    /// it leads.
     pub(super) async fn leader(&self) -> Option<usize> {
         let faults = self.current_faults();
         let side = faults.running_on(faults.main_side());
         if !self.has_leaders() || side.len() < faults.quorum {
             return None;
         }
-        // A delayed member learns of a new leader late, so it is not asked unless all members are delayed.
+        // A delayed member learns of a new leader late, so it is not asked unless all members are
+        // delayed.
         let prompt: Vec<usize> =
             side.iter().copied().filter(|member| faults.members[*member].delay.is_zero()).collect();
         let asked = if prompt.is_empty() { &side } else { &prompt };
@@ -335,9 +353,11 @@ impl Cluster {
 /// The member that all of `asked` take for the leader.
 fn agreed_leader(observations: &[Option<Observation>], asked: &[usize]) -> Option<usize> {
     let leader_id = observations[*asked.first()?]?.leader;
-    let all_agree =
-        asked.iter().all(|member| observations[*member].is_some_and(|seen| seen.leader == leader_id));
-    let leader = observations.iter().position(|seen| seen.is_some_and(|seen| seen.id == leader_id))?;
+    let all_agree = asked
+        .iter()
+        .all(|member| observations[*member].is_some_and(|seen| seen.leader == leader_id));
+    let leader =
+        observations.iter().position(|seen| seen.is_some_and(|seen| seen.id == leader_id))?;
     all_agree.then_some(leader)
 }
 

@@ -23,7 +23,9 @@ pub(super) fn start(demo: &Arc<Demo>) -> Result<()> {
         // Where the socket is a file, a demo that had this port earlier has left it behind.
         let _ = std::fs::remove_file(&path);
         let listener = UnixListener::bind(&path).with_context(|| {
-            format!("another demo has stopped a member at port {port}, and will need that port again")
+            format!(
+                "another demo has stopped a member at port {port}, and will need that port again"
+            )
         })?;
         tokio::task::spawn_local(accept(listener, demo.clone()));
     }
@@ -37,7 +39,8 @@ async fn accept(listener: UnixListener, demo: Arc<Demo>) {
             continue;
         };
         if let Some(link) = DemoLink::new(socket) {
-            // An error means that the command has left. `synod put` always does, once it has the overview.
+            // An error means that the command has left. `synod put` always does, once it has the
+            // overview.
             tokio::task::spawn_local(answer(link, demo.clone()));
         }
     }

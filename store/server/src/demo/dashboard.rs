@@ -1,7 +1,9 @@
-//! The demo's dashboard: the page of every member, with a picture of the cluster and buttons for the faults.
+//! The demo's dashboard: the page of every member, with a picture of the cluster and buttons for
+//! the faults.
 //!
-//! The demo serves it at a port of its own, so that the page keeps working while any member is stopped. It answers only its own
-//! page: a page from another site that the user has open must not be able to trigger a fault.
+//! The demo serves it at a port of its own, so that the page keeps working while any member is
+//! stopped. It answers only its own page: a page from another site that the user has open must not
+//! be able to trigger a fault.
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -56,7 +58,9 @@ async fn accept(listener: TcpListener, demo: Arc<Demo>) {
         });
         let mut server = hyper::server::conn::http1::Builder::new();
         // An error means that the browser has left.
-        spawn_local(server.timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service));
+        spawn_local(
+            server.timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service),
+        );
     }
 }
 
@@ -68,7 +72,9 @@ async fn answer(demo: Arc<Demo>, request: Request<Incoming>) -> Response<Full<By
         (&Method::GET, "/" | "/dashboard") => {
             respond(StatusCode::OK, "text/html; charset=utf-8", page(&demo.cluster))
         }
-        (&Method::GET, "/state") => respond(StatusCode::OK, JSON, state(&demo.cluster).await.to_string()),
+        (&Method::GET, "/state") => {
+            respond(StatusCode::OK, JSON, state(&demo.cluster).await.to_string())
+        }
         (&Method::POST, "/action") => perform(demo, request).await,
         _ => refusal(StatusCode::NOT_FOUND, "there is no such page"),
     }
@@ -77,16 +83,20 @@ async fn answer(demo: Arc<Demo>, request: Request<Incoming>) -> Response<Full<By
 /// Why a request cannot be from the demo's own page.
 fn objection<T>(request: &Request<T>) -> Option<&'static str> {
     let field = |name| request.headers().get(name).map(|value| value.to_str().unwrap_or_default());
-    // Another site can point its own host name at 127.0.0.1, and is then of the same origin for the browser.
+    // Another site can point its own host name at 127.0.0.1, and is then of the same origin for the
+    // browser.
     let host = field(header::HOST).unwrap_or_default();
     let host_name = host.rsplit_once(':').map_or(host, |(name, _)| name);
     if host_name != "127.0.0.1" && !host_name.eq_ignore_ascii_case("localhost") {
         return Some("the demo answers only at 127.0.0.1 and localhost");
     }
-    if field(header::ORIGIN).is_some_and(|origin| !origin.eq_ignore_ascii_case(&format!("http://{host}"))) {
+    if field(header::ORIGIN)
+        .is_some_and(|origin| !origin.eq_ignore_ascii_case(&format!("http://{host}")))
+    {
         return Some("the demo answers only its own page");
     }
-    // A form cannot send this type, and a script of another origin needs a permission that this server never gives.
+    // A form cannot send this type, and a script of another origin needs a permission that this
+    // server never gives.
     if request.method() == Method::POST && field(header::CONTENT_TYPE) != Some(JSON) {
         return Some("an action must have the content type application/json");
     }
@@ -99,7 +109,9 @@ async fn perform(demo: Arc<Demo>, request: Request<Incoming>) -> Response<Full<B
     };
     let action = match serde_json::from_slice(&body.to_bytes()) {
         Ok(action) => action,
-        Err(error) => return refusal(StatusCode::BAD_REQUEST, &format!("this is no action: {error}")),
+        Err(error) => {
+            return refusal(StatusCode::BAD_REQUEST, &format!("this is no action: {error}"));
+        }
     };
     // As a task of its own, the action is completed even if the browser leaves.
     match spawn_local(async move { demo.perform(action).await }).await {

@@ -2,10 +2,12 @@
 //!
 //! Two questions must be answered on the way, and a wrong answer would accuse a correct cluster:
 //!
-//! - **Which calls belong to one client?** Calls with the same session name do. A call without a session carries no token, so
-//!   the store promises an order only among the calls at one member. Those count as one client, such as `m3-client`.
-//! - **What did a key hold before the recording began?** The demo keeps its data between runs. A value that no recorded write
-//!   explains counts as written at the beginning. If a key shows several such values, it is left out.
+//! - **Which calls belong to one client?** Calls with the same session name do. A call without a
+//!   session carries no token, so the store promises an order only among the calls at one member.
+//!   Those count as one client, such as `m3-client`.
+//! - **What did a key hold before the recording began?** The demo keeps its data between runs. A
+//!   value that no recorded write explains counts as written at the beginning. If a key shows
+//!   several such values, it is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +30,8 @@ pub(super) struct Export {
 /// Exports the history. With `has_one_order`, a revision means the same state at every member.
 pub(super) fn export(history: &History, has_one_order: bool) -> Export {
     // A read without a result shows nothing.
-    let is_evidence = |call: &&Call| call.completion.is_some() || matches!(call.access, Access::Write(_));
+    let is_evidence =
+        |call: &&Call| call.completion.is_some() || matches!(call.access, Access::Write(_));
     let mut by_key: BTreeMap<&[u8], Vec<&Call>> = BTreeMap::new();
     for call in history.calls.iter().filter(is_evidence) {
         by_key.entry(&call.key).or_default().push(call);
@@ -69,8 +72,8 @@ pub(super) fn export(history: &History, has_one_order: bool) -> Export {
 
 /// Operations that give keys their values from before the recording, one at each time from 0.
 ///
-/// The checker has one initial value for all keys, so each value gets a write. Every writer of the key then reads that value,
-/// which orders it before all recorded writes, as an initial value is.
+/// The checker has one initial value for all keys, so each value gets a write. Every writer of the
+/// key then reads that value, which orders it before all recorded writes, as an initial value is.
 fn prologue(
     initial_values: &BTreeMap<&[u8], &String>,
     calls: &[&Call],
@@ -113,7 +116,8 @@ fn line(call: &Call, process: &str, times: &ConsecutiveTimes) -> serde_json::Val
     line
 }
 
-/// The values that the reads of one key have returned, and that were there before the recording began.
+/// The values that the reads of one key have returned, and that were there before the recording
+/// began.
 fn earlier_values<'a>(calls: &[&'a Call], has_one_order: bool) -> BTreeSet<&'a Value> {
     let writes: Vec<&Call> =
         calls.iter().copied().filter(|call| matches!(call.access, Access::Write(_))).collect();
@@ -130,9 +134,11 @@ fn earlier_values<'a>(calls: &[&'a Call], has_one_order: bool) -> BTreeSet<&'a V
         if read.value.as_deref() == Some(FORGED) {
             continue;
         }
-        let could_explain =
-            |write: &&Call| write.began_at < read.at && write.access == Access::Write(read.value.clone());
-        // A user who repeats an experiment writes the same values again, so the value alone does not tell.
+        let could_explain = |write: &&Call| {
+            write.began_at < read.at && write.access == Access::Write(read.value.clone())
+        };
+        // A user who repeats an experiment writes the same values again, so the value alone does
+        // not tell.
         let is_older_than_all_writes = has_one_order
             && read.value.is_some()
             && first_revision.is_some_and(|first| read.revision < first);
@@ -143,7 +149,8 @@ fn earlier_values<'a>(calls: &[&'a Call], has_one_order: bool) -> BTreeSet<&'a V
     earlier
 }
 
-/// Numbers the beginnings and ends of the exported calls again, so that refused calls leave no gaps.
+/// Numbers the beginnings and ends of the exported calls again, so that refused calls leave no
+/// gaps.
 struct ConsecutiveTimes {
     sorted: Vec<u64>,
     /// The first call begins one later than this.
@@ -175,8 +182,10 @@ impl Clients {
     fn assign(&mut self, call: &Call) -> String {
         let name = call.session.clone().unwrap_or_else(|| format!("{}-client", call.server));
         let clients = self.busy_until.entry(name.clone()).or_default();
-        let place =
-            clients.iter().position(|busy_until| *busy_until < call.began_at).unwrap_or(clients.len());
+        let place = clients
+            .iter()
+            .position(|busy_until| *busy_until < call.began_at)
+            .unwrap_or(clients.len());
         if place == clients.len() {
             clients.push(0);
         }
@@ -196,7 +205,12 @@ mod tests {
     use super::super::history::CALLS_MAX;
     use super::*;
 
-    fn begin(history: &mut History, server: &str, method: Method, request: &impl Message) -> Option<u64> {
+    fn begin(
+        history: &mut History,
+        server: &str,
+        method: Method,
+        request: &impl Message,
+    ) -> Option<u64> {
         history.begin(server, method, &Metadata::default(), &request.encode_to_vec().into())
     }
 
@@ -212,13 +226,22 @@ mod tests {
     }
 
     fn begin_get(history: &mut History) -> u64 {
-        begin(history, "m3", Method::Range, &pb::RangeRequest { key: "k".into(), ..Default::default() })
-            .unwrap()
+        begin(
+            history,
+            "m3",
+            Method::Range,
+            &pb::RangeRequest { key: "k".into(), ..Default::default() },
+        )
+        .unwrap()
     }
 
     fn found(value: &'static str, mod_revision: i64) -> Bytes {
-        let pair =
-            mvccpb::KeyValue { key: "k".into(), value: value.into(), mod_revision, ..Default::default() };
+        let pair = mvccpb::KeyValue {
+            key: "k".into(),
+            value: value.into(),
+            mod_revision,
+            ..Default::default()
+        };
         pb::RangeResponse { kvs: vec![pair], ..Default::default() }.encode_to_vec().into()
     }
 
@@ -236,7 +259,8 @@ mod tests {
         export(history, true).text.lines().skip(1).map(describe).collect()
     }
 
-    /// A stale read of the last run's value is not taken for a read of this run's write of the same value.
+    /// A stale read of the last run's value is not taken for a read of this run's write of the same
+    /// value.
     #[test]
     fn a_value_from_before_the_recording_gets_a_writer() {
         let mut history = History::default();
@@ -252,7 +276,11 @@ mod tests {
             ]
         );
         get(&mut history, "free", 4);
-        assert_eq!(export(&history, true).left_out, ["k"], "the order of two earlier values is unknown");
+        assert_eq!(
+            export(&history, true).left_out,
+            ["k"],
+            "the order of two earlier values is unknown"
+        );
     }
 
     #[test]
@@ -262,7 +290,8 @@ mod tests {
         assert_eq!(calls(&history), ["m3-client read forged"]);
     }
 
-    /// A refused write is dropped. One that timed out stays in flight forever, so its client continues under another name.
+    /// A refused write is dropped. One that timed out stays in flight forever, so its client
+    /// continues under another name.
     #[test]
     fn only_writes_that_may_have_happened_are_kept() {
         let mut history = History::default();

@@ -85,7 +85,8 @@ impl Faults {
         self.members[one].delay.max(self.members[other].delay)
     }
 
-    /// Whether every member runs, tells the truth, and reaches all others. Delays only slow the members down.
+    /// Whether every member runs, tells the truth, and reaches all others. Delays only slow the
+    /// members down.
     pub(super) fn can_converge(&self) -> bool {
         let all_are_connected = self.reached_by(0).len() == self.members.len();
         all_are_connected && self.members.iter().all(|member| !member.is_lying)
@@ -96,7 +97,8 @@ impl Faults {
 mod tests {
     use super::*;
 
-    /// Members that are cut off together reach each other, and the larger group counts as the cluster.
+    /// Members that are cut off together reach each other, and the larger group counts as the
+    /// cluster.
     #[test]
     fn the_larger_side_is_the_main_one() {
         let mut faults = Faults::none(5, 3);
@@ -112,6 +114,9 @@ mod tests {
 
     #[test]
     fn names_read_as_a_phrase() {
-        assert_eq!([names(&[2]), names(&[0, 1]), names(&[0, 1, 9])], ["m3", "m1 and m2", "m1, m2 and m10"]);
+        assert_eq!(
+            [names(&[2]), names(&[0, 1]), names(&[0, 1, 9])],
+            ["m3", "m1 and m2", "m1, m2 and m10"]
+        );
     }
 }

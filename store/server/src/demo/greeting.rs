@@ -1,4 +1,5 @@
-//! What `synod demo` prints when it is ready. The suggestions follow from the protocol's contract, so each works as printed.
+//! What `synod demo` prints when it is ready. The suggestions follow from the protocol's contract,
+//! so each works as printed.
 
 use std::fmt;
 
@@ -100,8 +101,13 @@ impl fmt::Display for Greeting<'_> {
                 "A plain `synod put` goes to port {USUAL_CLIENT_PORT}. To reach this demo, run the `export` line first.\n"
             )?;
         }
-        let endpoints: Vec<String> = ports.clients.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        writeln!(out, "Try, in another terminal:\n\n  export ETCDCTL_ENDPOINTS={}", endpoints.join(","))?;
+        let endpoints: Vec<String> =
+            ports.clients.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        writeln!(
+            out,
+            "Try, in another terminal:\n\n  export ETCDCTL_ENDPOINTS={}",
+            endpoints.join(",")
+        )?;
         for step in self.experiment() {
             writeln!(out, "  {synod} {step}")?;
         }

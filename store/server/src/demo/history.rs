@@ -1,9 +1,11 @@
 //! The calls that the clients of a demo have made, for `synod demo check`.
 //!
-//! The history holds puts, deletions and current reads of single keys. The checker has no model for other writes, so the
-//! history only notes which keys they may have changed. Time is a counter that advances when a call begins or ends.
+//! The history holds puts, deletions and current reads of single keys. The checker has no model for
+//! other writes, so the history only notes which keys they may have changed. Time is a counter that
+//! advances when a call begins or ends.
 //!
-//! Memory is bounded: recording stops when the history is full, and long values are replaced by a short stand-in.
+//! Memory is bounded: recording stops when the history is full, and long values are replaced by a
+//! short stand-in.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,7 +27,8 @@ const KEY_BYTES_MAX: usize = 1024;
 /// Bytes of a key, value or session name that a demo's history shows in full.
 const SHOWN_BYTES_MAX: usize = 40;
 
-/// The key that monitors such as `synod top` read every second. Their reads would soon fill the history.
+/// The key that monitors such as `synod top` read every second. Their reads would soon fill the
+/// history.
 const HEALTH_KEY: &[u8] = b"health";
 
 /// The session name of the demo's own calls, which are not recorded.
@@ -55,7 +58,8 @@ pub(super) struct Completion {
     pub(super) revision: i64,
 }
 
-/// A call that has succeeded, is in flight, or has an unknown outcome. A call that has certainly failed is removed.
+/// A call that has succeeded, is in flight, or has an unknown outcome. A call that has certainly
+/// failed is removed.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) began_at: CallId,
@@ -68,7 +72,8 @@ pub(super) struct Call {
     pub(super) completion: Option<Completion>,
 }
 
-/// Keys as in etcd's API: an empty end means one key, and a zero byte means all keys from the start.
+/// Keys as in etcd's API: an empty end means one key, and a zero byte means all keys from the
+/// start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KeyRange {
     start: Vec<u8>,
@@ -106,8 +111,9 @@ impl History {
 
     /// Starts a new history, and keeps the writes that later reads are judged by.
     ///
-    /// A write with an unknown outcome may still take effect. The last write of a key shows that a member which has missed it
-    /// is stale. Which write is the last is known only with `has_one_order`, and only if none was missed.
+    /// A write with an unknown outcome may still take effect. The last write of a key shows that a
+    /// member which has missed it is stale. Which write is the last is known only with
+    /// `has_one_order`, and only if none was missed.
     pub(super) fn forget(&mut self, has_one_order: bool) {
         self.calls.retain(|call| matches!(call.access, Access::Write(_)));
         let mut last_revisions: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
@@ -145,7 +151,8 @@ impl History {
         if self.calls.len() + self.uncheckable.len() >= CALLS_MAX {
             self.is_full = true;
         }
-        let is_own = metadata.extensions.session_name.as_deref().is_some_and(|name| name == OWN_SESSION);
+        let is_own =
+            metadata.extensions.session_name.as_deref().is_some_and(|name| name == OWN_SESSION);
         if self.is_full || is_own {
             return None;
         }
@@ -166,8 +173,14 @@ impl History {
         Some(self.clock)
     }
 
-    /// The key and the access of a call that the checker understands. Other writes make their keys uncheckable.
-    fn classify(&mut self, method: Method, metadata: &Metadata, request: Bytes) -> Option<(Bytes, Access)> {
+    /// The key and the access of a call that the checker understands. Other writes make their keys
+    /// uncheckable.
+    fn classify(
+        &mut self,
+        method: Method,
+        metadata: &Metadata,
+        request: Bytes,
+    ) -> Option<(Bytes, Access)> {
         match method {
             Method::Range => {
                 let range = pb::RangeRequest::decode(request).ok()?;
@@ -180,8 +193,8 @@ impl History {
                     ..pb::RangeRequest::default()
                 };
                 // Monitors never write the key. A user who does wants it checked.
-                let is_probe =
-                    range.key == HEALTH_KEY && !self.calls.iter().any(|call| call.key == HEALTH_KEY);
+                let is_probe = range.key == HEALTH_KEY
+                    && !self.calls.iter().any(|call| call.key == HEALTH_KEY);
                 if is_probe {
                     return None;
                 }
@@ -219,7 +232,9 @@ impl History {
         for operation in txn.success.iter().chain(&txn.failure) {
             match &operation.request {
                 Some(Request::RequestPut(put)) => self.exclude(&put.key, &[]),
-                Some(Request::RequestDeleteRange(delete)) => self.exclude(&delete.key, &delete.range_end),
+                Some(Request::RequestDeleteRange(delete)) => {
+                    self.exclude(&delete.key, &delete.range_end)
+                }
                 Some(Request::RequestTxn(inner)) => self.exclude_writes_of(inner),
                 Some(Request::RequestRange(_)) | None => {}
             }
@@ -256,7 +271,8 @@ impl History {
                     .and_then(|start| start.header)
                     .unwrap_or_default()
                     .revision;
-                self.calls[place].completion = Some(Completion { at: self.clock, value: None, revision });
+                self.calls[place].completion =
+                    Some(Completion { at: self.clock, value: None, revision });
             }
             Err(status) if is_read || was_not_executed(status) => drop(self.calls.remove(place)),
             // The outcome of this write stays unknown.
@@ -292,12 +308,16 @@ struct ResponseStart {
 fn was_not_executed(status: &Status) -> bool {
     let is_refusal = matches!(
         status.code,
-        Code::InvalidArgument | Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated
+        Code::InvalidArgument
+            | Code::FailedPrecondition
+            | Code::PermissionDenied
+            | Code::Unauthenticated
     );
     is_refusal || synod_client::is_no_quorum(&status.message)
 }
 
-/// Bytes as short text that is safe in a terminal. A hash keeps long texts with the same beginning apart.
+/// Bytes as short text that is safe in a terminal. A hash keeps long texts with the same beginning
+/// apart.
 pub(super) fn shown(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes[..bytes.len().min(SHOWN_BYTES_MAX)].utf8_chunks() {

@@ -1,4 +1,5 @@
-//! The demo's hook in a client port: it records each call, and lets a lying member forge its answers.
+//! The demo's hook in a client port: it records each call, and lets a lying member forge its
+//! answers.
 
 use std::sync::Arc;
 
@@ -38,7 +39,12 @@ impl Interceptor for Hook {
         !self.history.lock().is_full() || self.is_lying()
     }
 
-    fn begin(&self, method: Method, metadata: &Metadata, request: &Bytes) -> Box<dyn InterceptedCall> {
+    fn begin(
+        &self,
+        method: Method,
+        metadata: &Metadata,
+        request: &Bytes,
+    ) -> Box<dyn InterceptedCall> {
         Box::new(HookedCall {
             id: self.history.lock().begin(&self.server, method, metadata, request),
             history: self.history.clone(),

@@ -1,7 +1,8 @@
-//! What a lying member of the demo tells its clients: every value that it reads is replaced by [`FORGED`].
+//! What a lying member of the demo tells its clients: every value that it reads is replaced by
+//! [`FORGED`].
 //!
-//! The member still follows the protocol towards its peers. All liars tell the same lie, so that more liars than PBFT tolerates
-//! can outvote the honest members at the proxy.
+//! The member still follows the protocol towards its peers. All liars tell the same lie, so that
+//! more liars than PBFT tolerates can outvote the honest members at the proxy.
 
 use bytes::Bytes;
 use prost::Message;
@@ -68,7 +69,8 @@ fn forge_txn(txn: &mut pb::TxnResponse) {
     }
 }
 
-/// Forges the result that a member signs for a proxy, which sends each read as a transaction. `None` if it is no read.
+/// Forges the result that a member signs for a proxy, which sends each read as a transaction.
+/// `None` if it is no read.
 pub(super) fn forge_signed(encoded: &Bytes) -> Option<Bytes> {
     let mut reply = Reply::decode_all(encoded.clone()).ok()?;
     let Ok(OpReply::Txn(txn)) = &mut reply.result else { return None };
@@ -83,8 +85,11 @@ fn forge_txn_reply(txn: &mut TxnReply) -> Option<()> {
                 // The pairs are stored as the field of a `RangeResponse` that holds them.
                 let mut pairs = pb::RangeResponse::decode(range.kvs.fields().clone()).ok()?;
                 forge_values(&mut pairs);
-                range.kvs =
-                    KvList::checked(pairs.encode_to_vec().into(), pairs.kvs.len(), KvList::RANGE_KVS)?;
+                range.kvs = KvList::checked(
+                    pairs.encode_to_vec().into(),
+                    pairs.kvs.len(),
+                    KvList::RANGE_KVS,
+                )?;
             }
             TxnOpReply::Txn(inner) => forge_txn_reply(inner)?,
             _ => {}

@@ -1,7 +1,8 @@
 //! `synod demo`: a cluster of real members in one process, which a user can break and then check.
 //!
-//! The members are those of `synod serve`, with their own threads, sockets and files. The demo adds three things around them:
-//! a relay in front of each peer port, a hook in each client port, and ways for the user to control both.
+//! The members are those of `synod serve`, with their own threads, sockets and files. The demo adds
+//! three things around them: a relay in front of each peer port, a hook in each client port, and
+//! ways for the user to control both.
 //!
 //! | file | what |
 //! |---|---|

@@ -41,7 +41,8 @@ pub struct Options {
     /// Data directory [default: synod/demo in the user's data directory]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Log level: error, warn, info or debug; warn shows how the members notice a fault [default: error]
+    /// Log level: error, warn, info or debug; warn shows how the members notice a fault [default:
+    /// error]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
     /// Stop the last member after five seconds, to see the others continue
@@ -118,7 +119,8 @@ impl Options {
     }
 
     pub(super) fn log_level(&self) -> Result<&str> {
-        // Each fault, and even Ctrl-C, makes the members warn of lost peers. A newcomer would take that for a defect.
+        // Each fault, and even Ctrl-C, makes the members warn of lost peers. A newcomer would take
+        // that for a defect.
         let level = self.log_level.as_deref().unwrap_or("error");
         if !["error", "warn", "info", "debug"].contains(&level) {
             bail!("--log-level={level}: expected error, warn, info or debug");
@@ -139,14 +141,16 @@ impl Options {
         Ok(count)
     }
 
-    /// The data directory. By default each protocol has its own, because a cluster cannot change its protocol.
+    /// The data directory. By default each protocol has its own, because a cluster cannot change
+    /// its protocol.
     pub(super) fn directory(&self, protocol: &ServedProtocol) -> PathBuf {
         if let Some(directory) = &self.data_dir {
             return directory.clone();
         }
-        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let data =
-            variable("XDG_DATA_HOME").or_else(|| variable("HOME").map(|home| home.join(".local/share")));
+        let variable =
+            |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let data = variable("XDG_DATA_HOME")
+            .or_else(|| variable("HOME").map(|home| home.join(".local/share")));
         let directory = match protocol.row.name {
             "raft" => "demo".to_owned(),
             other => format!("demo-{other}"),
@@ -163,8 +167,11 @@ impl Options {
         member: usize,
     ) -> Result<Settings> {
         let names: Vec<String> = (0..ports.peers.len()).map(name).collect();
-        let cluster: Vec<String> =
-            names.iter().zip(&ports.peers).map(|(name, port)| format!("{name}={}", url(*port))).collect();
+        let cluster: Vec<String> = names
+            .iter()
+            .zip(&ports.peers)
+            .map(|(name, port)| format!("{name}={}", url(*port)))
+            .collect();
         let mut flags = vec![
             ("name", name(member)),
             ("data-dir", directory.join(name(member)).to_string_lossy().into_owned()),
@@ -187,7 +194,8 @@ impl Options {
             values.set(flag, &value)?;
         }
         let mut settings = Settings::from_values(&values, "synod")?;
-        // `synod demo stop` should look like a crash to the peers, and after Ctrl-C no peer is left to take over.
+        // `synod demo stop` should look like a crash to the peers, and after Ctrl-C no peer is left
+        // to take over.
         settings.stops_abruptly = true;
         Ok(settings)
     }

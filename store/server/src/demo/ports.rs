@@ -1,7 +1,7 @@
 //! The ports of a demo, all on 127.0.0.1.
 //!
-//! The peer ports are part of the cluster's identity, so they are chosen once and stored in the data directory. All other ports
-//! may change between runs.
+//! The peer ports are part of the cluster's identity, so they are chosen once and stored in the
+//! data directory. All other ports may change between runs.
 
 use std::fs;
 use std::net::TcpListener;
@@ -60,7 +60,8 @@ pub(super) fn url(port: u16) -> String {
     format!("http://127.0.0.1:{port}")
 }
 
-/// Finds free ports. It keeps them open until it is dropped, so that the system never offers one twice.
+/// Finds free ports. It keeps them open until it is dropped, so that the system never offers one
+/// twice.
 struct PortFinder {
     any_ports: bool,
     held: Vec<TcpListener>,
@@ -85,11 +86,14 @@ impl PortFinder {
     }
 
     fn find_many(&mut self, preferred: &[u16], count: usize) -> Result<Vec<u16>> {
-        (0..count).map(|member| self.find(preferred.get(member).copied().unwrap_or(ANY_PORT))).collect()
+        (0..count)
+            .map(|member| self.find(preferred.get(member).copied().unwrap_or(ANY_PORT)))
+            .collect()
     }
 }
 
-/// Whether another demo owns this client port. The port is free while that demo has stopped its member.
+/// Whether another demo owns this client port. The port is free while that demo has stopped its
+/// member.
 fn is_claimed_by_demo(port: u16) -> bool {
     let probe = UnixListener::bind(socket_path(port));
     // Elsewhere the socket is a file, which also exists after its demo has ended.
@@ -111,7 +115,10 @@ fn peer_ports(finder: &mut PortFinder, directory: &Path, count: usize) -> Result
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
     };
     let Ok(ports) = text.split_whitespace().map(str::parse).collect::<Result<Vec<u16>, _>>() else {
-        bail!("{} does not list ports: delete the directory to start a new cluster", file.display());
+        bail!(
+            "{} does not list ports: delete the directory to start a new cluster",
+            file.display()
+        );
     };
     if ports.len() != count {
         bail!(
@@ -148,7 +155,8 @@ mod tests {
         assert_eq!(BTreeSet::from_iter(&all).len(), 3 * 15 + 2);
 
         let stored = fs::read_to_string(directory.path().join(PORTS_FILE)).unwrap();
-        let stored: Vec<u16> = stored.split_whitespace().map(|port| port.parse().unwrap()).collect();
+        let stored: Vec<u16> =
+            stored.split_whitespace().map(|port| port.parse().unwrap()).collect();
         assert_eq!(stored, first.peers);
         let error = Ports::choose(directory.path(), 3, true).unwrap_err();
         assert!(error.to_string().contains("--members=15"), "{error}");

@@ -1,7 +1,8 @@
 //! The network between the members of a demo: a TCP relay in front of each peer port.
 //!
-//! A cut link holds its data back until it is healed. As in a real partition, neither member is notified. The relay learns who
-//! has opened a connection from the handshake, which names that member's peer URL.
+//! A cut link holds its data back until it is healed. As in a real partition, neither member is
+//! notified. The relay learns who has opened a connection from the handshake, which names that
+//! member's peer URL.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -22,11 +23,13 @@ use super::ports::{Ports, url};
 /// The time for a new connection at a relay of the demo to say who has opened it.
 const INTRODUCTION_MAX: Duration = Duration::from_secs(5);
 
-/// Reads of one direction of a connection that a relay of the demo holds; further data stays in the socket.
+/// Reads of one direction of a connection that a relay of the demo holds; further data stays in the
+/// socket.
 const CHUNKS_HELD_MAX: usize = 512;
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// The pause after a failure to accept, which usually means that the process is out of file descriptors.
+/// The pause after a failure to accept, which usually means that the process is out of file
+/// descriptors.
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Starts all relays. They run until the runtime ends.
@@ -71,8 +74,8 @@ impl Relay {
         let mut handshake = Vec::new();
         let from = timeout(INTRODUCTION_MAX, self.identify(&mut caller, &mut handshake)).await??;
         let mut link = Link { from, to: self.member, faults: self.faults.clone() };
-        // A member sends nothing more until it is welcomed, and gives up after two seconds. Noticing that keeps a long
-        // partition from collecting dead connections.
+        // A member sends nothing more until it is welcomed, and gives up after two seconds.
+        // Noticing that keeps a long partition from collecting dead connections.
         while link.is_cut() {
             let mut next = [0];
             tokio::select! {
@@ -87,7 +90,8 @@ impl Relay {
         callee.write_all(&handshake).await?;
         let (requests, to_caller) = caller.split();
         let (responses, to_callee) = callee.split();
-        // The welcome is not delayed, or no connection could be opened under a delay above the members' timeout.
+        // The welcome is not delayed, or no connection could be opened under a delay above the
+        // members' timeout.
         tokio::try_join!(
             forward(requests, to_callee, link.clone(), FirstChunk::Delayed),
             forward(responses, to_caller, link, FirstChunk::Immediate),
@@ -95,8 +99,13 @@ impl Relay {
         Ok(())
     }
 
-    /// Reads until it is clear who calls. `None` stands for an HTTP request, or a member that a user has added.
-    async fn identify(&self, caller: &mut TcpStream, received: &mut Vec<u8>) -> io::Result<Option<usize>> {
+    /// Reads until it is clear who calls. `None` stands for an HTTP request, or a member that a
+    /// user has added.
+    async fn identify(
+        &self,
+        caller: &mut TcpStream,
+        received: &mut Vec<u8>,
+    ) -> io::Result<Option<usize>> {
         loop {
             match Introduction::read(received) {
                 Introduction::Member(urls) => {
@@ -146,7 +155,8 @@ impl Link {
         }
     }
 
-    /// Waits until data that was sent at this time may arrive. A change of the faults also applies to data that is waiting.
+    /// Waits until data that was sent at this time may arrive. A change of the faults also applies
+    /// to data that is waiting.
     async fn passed(&mut self, sent_at: Instant) {
         loop {
             self.opened().await;
@@ -168,7 +178,8 @@ enum FirstChunk {
     Immediate,
 }
 
-/// Copies one direction of a connection. Reading continues while earlier data waits, so a delay does not limit the rate.
+/// Copies one direction of a connection. Reading continues while earlier data waits, so a delay
+/// does not limit the rate.
 async fn forward(
     mut source: ReadHalf<'_>,
     mut sink: WriteHalf<'_>,

@@ -31,7 +31,8 @@ pub(super) async fn send(target: &Target, action: &Action) -> Result<()> {
     Ok(())
 }
 
-/// This program as a word for a shell. It is named as it was started, because `cargo run` puts nothing onto the PATH.
+/// This program as a word for a shell. It is named as it was started, because `cargo run` puts
+/// nothing onto the PATH.
 pub(super) fn program() -> String {
     let program = std::env::args().next().unwrap_or_else(|| "synod".to_owned());
     shlex::try_quote(&program).map_or_else(|_| program.clone(), Cow::into_owned)
@@ -39,7 +40,8 @@ pub(super) fn program() -> String {
 
 /// The commands to try next: on one line if they fit, and otherwise each on its own.
 fn suggestion(commands: &[String]) -> String {
-    let commands: Vec<String> = commands.iter().map(|command| format!("{} {command}", program())).collect();
+    let commands: Vec<String> =
+        commands.iter().map(|command| format!("{} {command}", program())).collect();
     let one_line = format!("Try: {}", commands.join("; "));
     if one_line.len() <= COLUMNS { one_line } else { format!("Try: {}", commands.join("\n     ")) }
 }

@@ -16,8 +16,8 @@ use super::messages::Reply;
 
 /// Judges a history in JSON lines, and returns the verdict as text.
 ///
-/// A history cannot show eventual consistency, because that level has no deadline. So the demo compares its members itself, and
-/// passes whether they are known to hold the same values now.
+/// A history cannot show eventual consistency, because that level has no deadline. So the demo
+/// compares its members itself, and passes whether they are known to hold the same values now.
 pub type Checker = fn(history: &str, have_converged: bool) -> Result<String>;
 
 /// How long `synod demo check` waits for the members to hold the same values.
@@ -66,7 +66,11 @@ pub(super) async fn status(cluster: &Cluster) -> Reply {
         env!("CARGO_PKG_VERSION")
     ));
     for (member, port) in cluster.ports.clients.iter().enumerate() {
-        reply.say(format!("  {:<4} 127.0.0.1:{port:<6} {}", name(member), describe(&faults, member, leader)));
+        reply.say(format!(
+            "  {:<4} 127.0.0.1:{port:<6} {}",
+            name(member),
+            describe(&faults, member, leader)
+        ));
     }
     if faults.can_converge() {
         reply.suggest(format!("demo cut {}", name(cluster.size() - 1)));
@@ -121,7 +125,11 @@ pub(super) async fn check(cluster: &Cluster, checker: Option<Checker>) -> Result
         let have_converged = have_converged(cluster, &keys).await;
         let verdict = tokio::task::spawn_blocking(move || checker(&text, have_converged)).await??;
         reply.lines.extend(verdict.lines().map(str::to_owned));
-        reply.suggest(if cluster.current_faults().can_converge() { "demo forget" } else { "demo heal" });
+        reply.suggest(if cluster.current_faults().can_converge() {
+            "demo forget"
+        } else {
+            "demo heal"
+        });
     }
     if !left_out.is_empty() {
         let mut named = left_out[..left_out.len().min(NAMED_KEYS_MAX)].join(", ");
@@ -139,13 +147,14 @@ pub(super) async fn check(cluster: &Cluster, checker: Option<Checker>) -> Result
         ));
     }
     if is_full {
-        reply.say(format!("The history is full, so only the first {CALLS_MAX} calls were checked."));
+        reply
+            .say(format!("The history is full, so only the first {CALLS_MAX} calls were checked."));
     }
     Ok(reply)
 }
 
-/// Whether all members are known to hold the same values for these keys. Members that differ violate nothing: they may be cut
-/// off, or slow, or taking new writes.
+/// Whether all members are known to hold the same values for these keys. Members that differ
+/// violate nothing: they may be cut off, or slow, or taking new writes.
 async fn have_converged(cluster: &Cluster, keys: &[Vec<u8>]) -> bool {
     if !cluster.current_faults().can_converge() {
         return false;
@@ -153,7 +162,8 @@ async fn have_converged(cluster: &Cluster, keys: &[Vec<u8>]) -> bool {
     cluster
         .wait_until(CONVERGENCE_MAX, async || {
             let copies =
-                join_all((0..cluster.size()).map(|member| local_values(cluster, member, keys))).await;
+                join_all((0..cluster.size()).map(|member| local_values(cluster, member, keys)))
+                    .await;
             copies[0].is_some() && copies.iter().all(|copy| *copy == copies[0])
         })
         .await
@@ -162,8 +172,11 @@ async fn have_converged(cluster: &Cluster, keys: &[Vec<u8>]) -> bool {
 async fn local_values(cluster: &Cluster, member: usize, keys: &[Vec<u8>]) -> Option<Vec<Value>> {
     let mut values = Vec::new();
     for key in keys {
-        let request =
-            pb::RangeRequest { key: key.clone().into(), serializable: true, ..pb::RangeRequest::default() };
+        let request = pb::RangeRequest {
+            key: key.clone().into(),
+            serializable: true,
+            ..pb::RangeRequest::default()
+        };
         let response: pb::RangeResponse = cluster.call(member, Method::Range, &request).await?;
         values.push(response.kvs.first().map(|pair| shown(&pair.value)));
     }

@@ -1,4 +1,5 @@
-//! Discovery: who founds a cluster is read from DNS, or from another cluster, instead of from `--initial-cluster`.
+//! Discovery: who founds a cluster is read from DNS, or from another cluster, instead of from
+//! `--initial-cluster`.
 
 mod records;
 mod registry;
@@ -11,7 +12,8 @@ use synod_member::config::Values;
 /// The flags that each say who the members are.
 const WAYS: [&str; 3] = ["initial-cluster", "discovery-srv", "discovery-token"];
 
-/// Puts what was discovered into `--initial-cluster`. `suffix` is that of the default data directory.
+/// Puts what was discovered into `--initial-cluster`. `suffix` is that of the default data
+/// directory.
 ///
 /// # Errors
 /// One sentence: what is wrong with the flags, or why no member was found.

@@ -12,14 +12,15 @@ use synod_member::config::Values;
 /// The services, those with TLS first, and the schemes of their URLs.
 const SERVICES: [(&str, &str); 2] = [("etcd-server-ssl", "https"), ("etcd-server", "http")];
 
-/// The time for which a new member repeats the lookup of SRV records: they often appear together with its host.
+/// The time for which a new member repeats the lookup of SRV records: they often appear together
+/// with its host.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
 
 const ADVERTISE: &str = "initial-advertise-peer-urls";
 
-/// Returns the list of all members, this one under its own name. Its advertised URLs become those of its records,
-/// because the other members derive its id from these.
+/// Returns the list of all members, this one under its own name. Its advertised URLs become those
+/// of its records, because the other members derive its id from these.
 ///
 /// # Errors
 /// If there are no records, or none of them is this member.
@@ -38,7 +39,9 @@ async fn find_with(resolver: &TokioResolver, values: &mut Values) -> Result<Stri
             match records.failure {
                 // Half of the records would found a smaller cluster.
                 Some(failure) if !is_late() => bail!(failure),
-                Some(failure) => eprintln!("discovery: {failure}; continuing with the other records"),
+                Some(failure) => {
+                    eprintln!("discovery: {failure}; continuing with the other records")
+                }
                 None => {}
             }
             split(records.urls, &advertised).await
@@ -56,14 +59,18 @@ async fn find_with(resolver: &TokioResolver, values: &mut Values) -> Result<Stri
     Ok(own.chain(others).collect::<Vec<_>>().join(","))
 }
 
-/// Splits the records into this member's URLs and those of the others. A record is this member's if it has the host
-/// and port of an advertised URL, or else resolves to the same address.
-async fn split(records: Vec<Address>, advertised: &[Address]) -> Result<(Vec<Address>, Vec<Address>)> {
+/// Splits the records into this member's URLs and those of the others. A record is this member's if
+/// it has the host and port of an advertised URL, or else resolves to the same address.
+async fn split(
+    records: Vec<Address>,
+    advertised: &[Address],
+) -> Result<(Vec<Address>, Vec<Address>)> {
     let all = records.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
     let (mut own, mut others) = (Vec::new(), records);
     for url in advertised {
-        let has_name =
-            |record: &&Address| record.port == url.port && record.host.eq_ignore_ascii_case(&url.host);
+        let has_name = |record: &&Address| {
+            record.port == url.port && record.host.eq_ignore_ascii_case(&url.host)
+        };
         let mut same: Vec<Address> = others.iter().filter(has_name).cloned().collect();
         if same.is_empty() {
             let addresses = resolve(url).await;
@@ -85,7 +92,8 @@ async fn split(records: Vec<Address>, advertised: &[Address]) -> Result<(Vec<Add
     Ok((own, others))
 }
 
-/// The addresses of a URL; none if its host is unknown, which another member's may be until it starts.
+/// The addresses of a URL; none if its host is unknown, which another member's may be until it
+/// starts.
 async fn resolve(url: &Address) -> Vec<SocketAddr> {
     tokio::net::lookup_host(url.authority()).await.map(Iterator::collect).unwrap_or_default()
 }
@@ -101,12 +109,13 @@ mod tests {
     use super::*;
 
     fn encode(name: &str) -> Vec<u8> {
-        let labels = name.split('.').flat_map(|label| [&[label.len() as u8], label.as_bytes()].concat());
+        let labels =
+            name.split('.').flat_map(|label| [&[label.len() as u8], label.as_bytes()].concat());
         labels.chain([0]).collect()
     }
 
-    /// A resolver with the search list `example.test`. Its server has two members under `_etcd-server._tcp.db` there,
-    /// and answers its first queries with these response codes.
+    /// A resolver with the search list `example.test`. Its server has two members under
+    /// `_etcd-server._tcp.db` there, and answers its first queries with these response codes.
     fn resolver(mut first_codes: Vec<u8>) -> TokioResolver {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let mut server = NameServerConfig::udp(Ipv4Addr::LOCALHOST.into());
@@ -115,8 +124,8 @@ mod tests {
             let mut query = [0; 1500];
             while let Ok((_, client)) = socket.recv_from(&mut query) {
                 let end = 13 + query[12..].iter().position(|byte| *byte == 0).expect("a name");
-                let is_known =
-                    query[12..end].eq_ignore_ascii_case(&encode("_etcd-server._tcp.db.example.test"));
+                let is_known = query[12..end]
+                    .eq_ignore_ascii_case(&encode("_etcd-server._tcp.db.example.test"));
                 let code = first_codes.pop().unwrap_or(if is_known { 0 } else { 3 });
                 let ports: &[u8] = if code == 0 { &[2, 1] } else { &[] };
                 let header = [0x85, 0x80 | code, 0, 1, 0, ports.len() as u8, 0, 0, 0, 0];
@@ -142,13 +151,16 @@ mod tests {
             format!("--discovery-srv={domain}"),
             format!("--{ADVERTISE}={advertised}"),
         ];
-        let Ok(Invocation::Run(mut values)) = parse(&flags, std::iter::empty()) else { panic!("{flags:?}") };
+        let Ok(Invocation::Run(mut values)) = parse(&flags, std::iter::empty()) else {
+            panic!("{flags:?}")
+        };
         let list = find_with(resolver, &mut values).await.expect(domain);
         assert_eq!(list, "m=http://localhost:2,srv-0=http://localhost:1");
         assert_eq!(values.get(ADVERTISE), "http://localhost:2");
     }
 
-    /// The domain may end with a dot or be completed by the search list, and a member may advertise its IP address.
+    /// The domain may end with a dot or be completed by the search list, and a member may advertise
+    /// its IP address.
     #[tokio::test]
     async fn forms_of_domain_and_address() {
         let resolver = resolver(Vec::new());
@@ -159,7 +171,8 @@ mod tests {
         }
     }
 
-    /// The lookup is repeated while the records do not exist yet (code 3) or the server fails (code 2).
+    /// The lookup is repeated while the records do not exist yet (code 3) or the server fails (code
+    /// 2).
     #[tokio::test]
     async fn lookups_are_retried() {
         for code in [3, 2] {
@@ -172,9 +185,13 @@ mod tests {
     async fn a_member_must_be_in_the_records() {
         let url = |text| Address::parse(ADVERTISE, text).expect("a URL");
         for advertised in ["http://127.0.0.1:3", "https://127.0.0.1:2", "http://127.0.0.2:2"] {
-            let refusal =
-                split(vec![url("http://localhost:2")], &[url(advertised)]).await.expect_err(advertised);
-            assert!(refusal.to_string().ends_with("the records are http://localhost:2"), "{refusal}");
+            let refusal = split(vec![url("http://localhost:2")], &[url(advertised)])
+                .await
+                .expect_err(advertised);
+            assert!(
+                refusal.to_string().ends_with("the records are http://localhost:2"),
+                "{refusal}"
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
-//! `--discovery-token`: members register with another cluster, and wait there until all have registered.
+//! `--discovery-token`: members register with another cluster, and wait there until all have
+//! registered.
 //!
-//! The keys are etcd's, so that `etcdctl put /_etcd/registry/TOKEN/_config/size 3` prepares a token. As in etcd, a
-//! member retries without limit while that cluster is unavailable.
+//! The keys are etcd's, so that `etcdctl put /_etcd/registry/TOKEN/_config/size 3` prepares a
+//! token. As in etcd, a member retries without limit while that cluster is unavailable.
 
 use std::time::Duration;
 
@@ -47,10 +48,14 @@ impl Registry {
             security.open()?;
         }
         let scheme = if is_on("discovery-insecure-transport")? { "" } else { "https://" };
-        let words =
-            values.get("discovery-endpoints").split(',').map(str::trim).filter(|word| !word.is_empty());
-        let with_scheme =
-            |word: &str| if word.contains("://") { word.to_owned() } else { format!("{scheme}{word}") };
+        let words = values
+            .get("discovery-endpoints")
+            .split(',')
+            .map(str::trim)
+            .filter(|word| !word.is_empty());
+        let with_scheme = |word: &str| {
+            if word.contains("://") { word.to_owned() } else { format!("{scheme}{word}") }
+        };
         let endpoints: Vec<String> = words.map(with_scheme).collect();
         if endpoints.is_empty() {
             bail!("--discovery-endpoints must name the discovery service");
@@ -59,15 +64,17 @@ impl Registry {
             .iter()
             .try_for_each(|endpoint| Endpoint::parse(endpoint).map(drop))
             .context("--discovery-endpoints")?;
-        let (user, password) = match (values.get("discovery-user"), values.get("discovery-password")) {
-            (user, "") => user.split_once(':').unwrap_or((user, "")),
-            both => both,
-        };
+        let (user, password) =
+            match (values.get("discovery-user"), values.get("discovery-password")) {
+                (user, "") => user.split_once(':').unwrap_or((user, "")),
+                both => both,
+            };
         if !user.is_empty() {
             synod_client::login::register(user, password);
         }
         let limit = |flag| {
-            duration(flag, values.get(flag)).map(|limit| if limit.is_zero() { Duration::MAX } else { limit })
+            duration(flag, values.get(flag))
+                .map(|limit| if limit.is_zero() { Duration::MAX } else { limit })
         };
         Ok(Registry {
             endpoints,
@@ -80,7 +87,11 @@ impl Registry {
     }
 
     /// Sends an idempotent request until it succeeds, or the service refuses the user.
-    async fn call<M: Message + Default>(&mut self, method: Method, request: &impl Message) -> Result<M> {
+    async fn call<M: Message + Default>(
+        &mut self,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<M> {
         let mut pause = PAUSE;
         loop {
             let is_new = self.client.is_none();
@@ -94,7 +105,9 @@ impl Registry {
                     .iter()
                     .any(|it| why.contains(it))
             };
-            if is_new && matches!(error.downcast_ref(), Some(CallError::Refused(why)) if is_denied(why)) {
+            if is_new
+                && matches!(error.downcast_ref(), Some(CallError::Refused(why)) if is_denied(why))
+            {
                 bail!(
                     "the discovery service refuses access ({error}); check --discovery-user and --discovery-password"
                 );
@@ -106,18 +119,26 @@ impl Registry {
         }
     }
 
-    async fn attempt<M: Message + Default>(&mut self, method: Method, request: &impl Message) -> Result<M> {
+    async fn attempt<M: Message + Default>(
+        &mut self,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<M> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => {
                 let addresses = [address(&self.endpoints[0], &self.security)?];
-                let connecting = timeout(self.dial_timeout, Client::connect(&addresses, Vec::new()));
-                connecting.await.map_err(|_| anyhow!("no connection within --discovery-dial-timeout"))??
+                let connecting =
+                    timeout(self.dial_timeout, Client::connect(&addresses, Vec::new()));
+                connecting
+                    .await
+                    .map_err(|_| anyhow!("no connection within --discovery-dial-timeout"))??
             }
         };
         let calling = timeout(self.request_timeout, client.call(method, request));
-        let response =
-            calling.await.map_err(|_| anyhow!("no response within --discovery-request-timeout"))??;
+        let response = calling
+            .await
+            .map_err(|_| anyhow!("no response within --discovery-request-timeout"))??;
         self.client = Some(client);
         Ok(response)
     }
@@ -138,12 +159,13 @@ impl Registry {
             .ok_or_else(|| anyhow!("{key} holds '{text}', not a number of members"))
     }
 
-    /// The keys and values of the registered members, in the order of registration. As in etcd, values that are not
-    /// `NAME=URL` are skipped.
+    /// The keys and values of the registered members, in the order of registration. As in etcd,
+    /// values that are not `NAME=URL` are skipped.
     async fn members(&mut self) -> Result<Vec<(Vec<u8>, String)>> {
         let key = format!("{}/members/", self.prefix);
         let end = format!("{}/members0", self.prefix);
-        let request = pb::RangeRequest { key: key.into(), range_end: end.into(), ..Default::default() };
+        let request =
+            pb::RangeRequest { key: key.into(), range_end: end.into(), ..Default::default() };
         let mut found = self.call::<pb::RangeResponse>(Method::Range, &request).await?.kvs;
         found.retain(|pair| pair.value.contains(&b'='));
         found.sort_by_key(|pair| pair.create_revision);
@@ -155,7 +177,8 @@ impl Registry {
 /// Registers this member, and returns the list of all members once they have registered.
 ///
 /// # Errors
-/// If the service refuses the user, does not know the token, or the cluster is complete without this member.
+/// If the service refuses the user, does not know the token, or the cluster is complete without
+/// this member.
 pub(super) async fn join(values: &Values) -> Result<String> {
     let mut registry = Registry::new(values)?;
     let size = registry.size().await?;
@@ -173,7 +196,9 @@ pub(super) async fn join(values: &Values) -> Result<String> {
                 return Ok(members.into_iter().map(|(_, list)| list).collect::<Vec<_>>().join(","));
             }
             (false, true) => {
-                bail!("the cluster already has its {size} members, and this member is not one of them")
+                bail!(
+                    "the cluster already has its {size} members, and this member is not one of them"
+                )
             }
             (false, false) => {
                 let put = pb::PutRequest {

@@ -24,7 +24,8 @@ fn view(rng: &mut Rng) -> Arc<View> {
     let sane = rng.chance(0.7);
     let members = if sane { Arc::new(Members::of((1..=3).map(NodeId))) } else { members(rng) };
     let primary = if sane { Some(NodeId(1 + rng.below(3))) } else { Some(NodeId(rng.below(5))) };
-    let mut backups: BTreeSet<NodeId> = (0..rng.below(4)).map(|_| NodeId(1 + rng.below(3))).collect();
+    let mut backups: BTreeSet<NodeId> =
+        (0..rng.below(4)).map(|_| NodeId(1 + rng.below(3))).collect();
     if sane && let Some(primary) = primary {
         backups.remove(&primary);
     }
@@ -90,7 +91,12 @@ fn message(rng: &mut Rng) -> Message {
         12 => Message::Outbid { view: number_of, promised: ballot(rng) },
         13 => Message::NewView { view: view(rng) },
         14 => Message::NeedSnapshot { view: number_of, from: Index(number(rng)) },
-        15 => Message::Forward { view: number_of, life: number(rng), number: number(rng), batch: batch(rng) },
+        15 => Message::Forward {
+            view: number_of,
+            life: number(rng),
+            number: number(rng),
+            batch: batch(rng),
+        },
         16 => Message::RequestIndex { view: number_of, life: number(rng), number: number(rng) },
         _ => Message::ReadIndex {
             view: number_of,
@@ -101,8 +107,8 @@ fn message(rng: &mut Rng) -> Message {
     }
 }
 
-/// A replica with random input in any role neither panics nor undoes deliveries, except for a state that is
-/// ahead; and its records can be opened again.
+/// A replica with random input in any role neither panics nor undoes deliveries, except for a state
+/// that is ahead; and its records can be opened again.
 #[test]
 fn hostile_inputs_never_panic() {
     let install = |rng: &mut Rng, _, index| {

@@ -1,12 +1,12 @@
-//! Messages that no correct peer would send never cause a panic or change a delivery, and the records can be
-//! opened again.
+//! Messages that no correct peer would send never cause a panic or change a delivery, and the
+//! records can be opened again.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{
-    Change, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output, Protocol, ReadId, Recovered, Rng,
-    SnapshotRef, Special, Time, Vector, Wire,
+    Change, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output, Protocol, ReadId,
+    Recovered, Rng, SnapshotRef, Special, Time, Vector, Wire,
 };
 use synod_protocols::causal::{Body, Cast, Causal, Membership, Message, Options, Record, Then};
 
@@ -23,7 +23,9 @@ fn members(rng: &mut Rng) -> Membership {
     bytes.extend(&added);
     let removed: Vec<u8> = added.iter().copied().filter(|_| rng.chance(0.2)).collect();
     bytes.push(removed.len() as u8);
-    removed.iter().for_each(|id| bytes.extend([*id, 1 + rng.below(3) as u8, 1 + rng.below(9) as u8]));
+    removed
+        .iter()
+        .for_each(|id| bytes.extend([*id, 1 + rng.below(3) as u8, 1 + rng.below(9) as u8]));
     Membership::decode_all(bytes.into()).expect("it is sound")
 }
 
@@ -40,9 +42,12 @@ fn cast(rng: &mut Rng) -> Arc<Cast> {
 
 fn message(rng: &mut Rng) -> Message {
     match rng.below(5) {
-        0 => {
-            Message::Have { vector: vector(rng), clock: number(rng), forgot: vector(rng), saved: number(rng) }
-        }
+        0 => Message::Have {
+            vector: vector(rng),
+            clock: number(rng),
+            forgot: vector(rng),
+            saved: number(rng),
+        },
         1 => Message::State { vector: vector(rng), clock: number(rng), members: members(rng) },
         _ => {
             let then = if rng.chance(0.5) { Then::Tell } else { Then::Nothing };
@@ -51,20 +56,23 @@ fn message(rng: &mut Rng) -> Message {
     }
 }
 
-/// The message as a receiver gets it: the decoder refuses invalid ones before the protocol sees them.
+/// The message as a receiver gets it: the decoder refuses invalid ones before the protocol sees
+/// them.
 fn passed(message: &Message) -> Option<Message> {
     Message::decode_all(message.to_bytes()).ok()
 }
 
-/// A replica with random input neither panics nor undoes deliveries; each origin's casts are delivered in their
-/// order, and its records open as the same replica.
+/// A replica with random input neither panics nor undoes deliveries; each origin's casts are
+/// delivered in their order, and its records open as the same replica.
 #[test]
 fn hostile_inputs_never_panic() {
     for seed in 0..600 {
         let mut rng = Rng::new(seed);
-        let options = Options { retain_bytes_max: 300, waiting_bytes_max: 500, ..Options::default() };
+        let options =
+            Options { retain_bytes_max: 300, waiting_bytes_max: 500, ..Options::default() };
         let nodes = if rng.chance(0.3) { 1 } else { 3 };
-        let config = Config { id: NodeId(1), members: Members::of((1..=nodes).map(NodeId)), seed, options };
+        let config =
+            Config { id: NodeId(1), members: Members::of((1..=nodes).map(NodeId)), seed, options };
         let mut out = Output::<Causal>::default();
         let mut now = Time(1);
         let mut causal = Causal::open(&config, Recovered::default(), now, &mut out);
@@ -91,7 +99,9 @@ fn hostile_inputs_never_panic() {
                     let Some(message) = passed(&state) else { continue };
                     Input::Installed { from: NodeId(rng.below(5)), message, snapshot }
                 }
-                14 => Input::Snapshot(SnapshotRef::in_memory(Index(number(&mut rng)), Bytes::new())),
+                14 => {
+                    Input::Snapshot(SnapshotRef::in_memory(Index(number(&mut rng)), Bytes::new()))
+                }
                 _ => {
                     let Some(message) = passed(&message(&mut rng)) else { continue };
                     Input::Message { from: NodeId(rng.below(5)), message }

@@ -1,12 +1,13 @@
-//! Input that no correct peer or client would send, for the protocols that decide one order of batches.
+//! Input that no correct peer or client would send, for the protocols that decide one order of
+//! batches.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::wire::NUMBER_MAX;
 use synod_core::{
-    Batch, Change, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output,
-    Protocol, ReadId, Recovered, Rng, SnapshotRef, Special, Time, Wire, empty_batch,
+    Batch, Change, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId,
+    Output, Protocol, ReadId, Recovered, Rng, SnapshotRef, Special, Time, Wire, empty_batch,
 };
 
 /// Small numbers, and boundary values.
@@ -28,8 +29,12 @@ pub(crate) fn members(rng: &mut Rng) -> Arc<Members> {
     let mut members = Members::default();
     for _ in 0..rng.below(6) {
         let node = NodeId(rng.below(6));
-        let sets =
-            [&mut members.voters, &mut members.outgoing, &mut members.learners, &mut members.learners_next];
+        let sets = [
+            &mut members.voters,
+            &mut members.outgoing,
+            &mut members.learners,
+            &mut members.learners_next,
+        ];
         sets.into_iter().nth(rng.below(4) as usize).expect("four sets").insert(node);
     }
     Arc::new(members)
@@ -56,9 +61,9 @@ pub(crate) struct Messages<P: Protocol> {
     pub(crate) install: fn(&mut Rng, NodeId, Index) -> P::Message,
 }
 
-/// Steps a replica through random input. It must not panic, must deliver without gaps and take nothing back,
-/// except for a newer state, and its records must open again. Returns the replica and the reopened one.
-/// `check` sees the replica after each step.
+/// Steps a replica through random input. It must not panic, must deliver without gaps and take
+/// nothing back, except for a newer state, and its records must open again. Returns the replica and
+/// the reopened one. `check` sees the replica after each step.
 pub(crate) fn run<P: Protocol>(
     seed: u64,
     rng: &mut Rng,
@@ -67,7 +72,8 @@ pub(crate) fn run<P: Protocol>(
     mut check: impl FnMut(&P),
 ) -> (P, P) {
     let nodes = if rng.chance(0.3) { 1 } else { 3 };
-    let config = Config { id: NodeId(1), members: Members::of((1..=nodes).map(NodeId)), seed, options };
+    let config =
+        Config { id: NodeId(1), members: Members::of((1..=nodes).map(NodeId)), seed, options };
     let mut out = Output::<P>::default();
     let mut now = Time(1);
     let mut replica = P::open(&config, Recovered::default(), now, &mut out);
@@ -127,7 +133,11 @@ fn input<P: Protocol>(
         12 => {
             let at = index(rng);
             let snapshot = SnapshotRef::in_memory(at, Bytes::from_static(b"state"));
-            Input::Installed { from, message: received((messages.install)(rng, from, at))?, snapshot }
+            Input::Installed {
+                from,
+                message: received((messages.install)(rng, from, at))?,
+                snapshot,
+            }
         }
         _ => Input::Message { from, message: received((messages.any)(rng, from))? },
     })

@@ -1,4 +1,5 @@
-//! Input that no correct peer, disk or client would send, for each protocol: replicas neither panic nor break a promise.
+//! Input that no correct peer, disk or client would send, for each protocol: replicas neither panic
+//! nor break a promise.
 
 mod backup;
 mod causal;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use synod_core::{
     Config, Index, Input, Members, NodeId, Output, Protocol, Recovered, Rng, Time, empty_batch,
 };
-use synod_protocols::multipaxos::{Ballot, Message, MultiPaxos, Options, Purpose, Pvalue, Range, Value};
+use synod_protocols::multipaxos::{
+    Ballot, Message, MultiPaxos, Options, Purpose, Pvalue, Range, Value,
+};
 
 use super::input::{Messages, batch, index as slot, members, number, run};
 
@@ -36,7 +38,9 @@ fn message(rng: &mut Rng, from: NodeId) -> Message {
     let ballot = ballot(rng, from);
     match rng.below(17) {
         0 => Message::Probe { ballot, from: slot(rng) },
-        1 => Message::Probed { ballot, granted: rng.chance(0.8), promised: self::ballot(rng, from) },
+        1 => {
+            Message::Probed { ballot, granted: rng.chance(0.8), promised: self::ballot(rng, from) }
+        }
         2 => {
             let purpose = [Purpose::Election, Purpose::Transfer][rng.below(2) as usize];
             Message::Prepare { ballot, from: slot(rng), purpose }
@@ -52,10 +56,16 @@ fn message(rng: &mut Rng, from: NodeId) -> Message {
             Message::Accept { ballot, first: slot(rng), values, decided: slot(rng) }
         }
         8 => {
-            let beyond = (0..rng.below(3)).map(|_| Range { first: slot(rng), last: slot(rng) }).collect();
+            let beyond =
+                (0..rng.below(3)).map(|_| Range { first: slot(rng), last: slot(rng) }).collect();
             Message::Accepted { ballot, through: slot(rng), beyond }
         }
-        9 => Message::Heartbeat { ballot, decided: slot(rng), round: number(rng), sent: Time(number(rng)) },
+        9 => Message::Heartbeat {
+            ballot,
+            decided: slot(rng),
+            round: number(rng),
+            sent: Time(number(rng)),
+        },
         10 => Message::HeartbeatAck {
             ballot,
             round: number(rng),
@@ -67,7 +77,9 @@ fn message(rng: &mut Rng, from: NodeId) -> Message {
         11 => Message::Decided { ballot, upto: slot(rng) },
         12 => Message::Install { ballot, at: slot(rng), members: members(rng) },
         13 => Message::NeedSnapshot { ballot, from: slot(rng) },
-        14 => Message::Forward { ballot, life: number(rng), number: number(rng), batch: batch(rng) },
+        14 => {
+            Message::Forward { ballot, life: number(rng), number: number(rng), batch: batch(rng) }
+        }
         15 => match rng.below(2) {
             0 => Message::RequestIndex { life: number(rng), number: number(rng) },
             _ => Message::ReadIndex { life: number(rng), number: number(rng), index: slot(rng) },
@@ -76,8 +88,8 @@ fn message(rng: &mut Rng, from: NodeId) -> Message {
     }
 }
 
-/// A replica with random input in any role neither panics nor undoes deliveries, never goes below its promise,
-/// and its records can be opened again.
+/// A replica with random input in any role neither panics nor undoes deliveries, never goes below
+/// its promise, and its records can be opened again.
 #[test]
 fn hostile_inputs_never_panic() {
     let install = |rng: &mut Rng, from, at| {
@@ -106,7 +118,8 @@ fn hostile_inputs_never_panic() {
 /// The leader of three replicas, with n2's promise, and its output.
 fn leader() -> (MultiPaxos, Output<MultiPaxos>, Ballot) {
     let options = Options::timed(Duration::from_millis(10), Duration::from_millis(100));
-    let config = Config { id: NodeId(1), members: Members::of((1..=3).map(NodeId)), seed: 1, options };
+    let config =
+        Config { id: NodeId(1), members: Members::of((1..=3).map(NodeId)), seed: 1, options };
     let mut out = Output::<MultiPaxos>::default();
     let mut paxos = MultiPaxos::open(&config, Recovered::default(), Time(1), &mut out);
     let mut now = Time(1_000_000_000);
@@ -134,7 +147,8 @@ fn leader() -> (MultiPaxos, Output<MultiPaxos>, Ballot) {
     (paxos, out, ballot)
 }
 
-/// Only members count for a quorum, no replica can use another's ballot, and a duplicate counts once.
+/// Only members count for a quorum, no replica can use another's ballot, and a duplicate counts
+/// once.
 #[test]
 fn strangers_copies_and_misdirected_messages_count_for_nothing() {
     let (mut paxos, mut out, ballot) = leader();
@@ -147,8 +161,8 @@ fn strangers_copies_and_misdirected_messages_count_for_nothing() {
         paxos.flush(now, &mut out);
         paxos.status().decided
     };
-    // A non-member, the leader itself, node zero, an earlier and a later ballot, and another replica's ballot
-    // of the right round.
+    // A non-member, the leader itself, node zero, an earlier and a later ballot, and another
+    // replica's ballot of the right round.
     assert_eq!(hear(9, accepted(ballot)), Index::ZERO);
     assert_eq!(hear(1, accepted(ballot)), Index::ZERO);
     assert_eq!(hear(0, accepted(ballot)), Index::ZERO);
@@ -158,7 +172,8 @@ fn strangers_copies_and_misdirected_messages_count_for_nothing() {
     }
     // n3 claims to lead in n2's ballot: it is ignored.
     let forged = Ballot { round: 7, node: NodeId(2) };
-    let accept = Message::Accept { ballot: forged, first: Index(1), values: Vec::new(), decided: Index(0) };
+    let accept =
+        Message::Accept { ballot: forged, first: Index(1), values: Vec::new(), decided: Index(0) };
     hear(3, accept);
     // The leader's own record is not durable yet: n2 alone is no quorum, not even with a duplicate.
     assert_eq!(hear(2, accepted(ballot)), Index::ZERO);

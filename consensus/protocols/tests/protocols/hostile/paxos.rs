@@ -1,5 +1,5 @@
-//! Messages that no correct peer would send never cause a panic or undo a delivery, and the records can be
-//! opened again.
+//! Messages that no correct peer would send never cause a panic or undo a delivery, and the records
+//! can be opened again.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ fn message(rng: &mut Rng, from: NodeId) -> Message {
             Message::Prepare { slot, ballot }
         }
         1 => {
-            let accepted = rng.chance(0.5).then(|| Proposal { ballot: self::ballot(rng), value: value(rng) });
+            let accepted =
+                rng.chance(0.5).then(|| Proposal { ballot: self::ballot(rng), value: value(rng) });
             Message::Promise { slot, ballot: mine(rng), accepted }
         }
         2 => {
@@ -56,10 +57,12 @@ fn mine(rng: &mut Rng) -> Ballot {
     Ballot { round: 1 + rng.below(4), node: NodeId(1), life: 1 }
 }
 
-/// A replica with random input neither panics nor undoes deliveries, and its records can be opened again.
+/// A replica with random input neither panics nor undoes deliveries, and its records can be opened
+/// again.
 #[test]
 fn hostile_inputs_never_panic() {
-    let install = |rng: &mut Rng, _, at| Message::InstallSnapshot { at, configurations: configurations(rng) };
+    let install =
+        |rng: &mut Rng, _, at| Message::InstallSnapshot { at, configurations: configurations(rng) };
     let messages = Messages { any: message, install };
     for seed in 0..400 {
         let mut rng = Rng::new(seed);

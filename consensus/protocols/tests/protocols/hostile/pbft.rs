@@ -1,5 +1,5 @@
-//! PBFT with Byzantine replicas: the effect of each attack, and the number of messages for a decision without
-//! one.
+//! PBFT with Byzantine replicas: the effect of each attack, and the number of messages for a
+//! decision without one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Batch, Change, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId, Output,
-    Protocol, ReadId, Recovered, Rng, Role, SnapshotRef, Time,
+    Batch, Change, Command, CommandId, Config, Delivery, Index, Input, Lsn, Members, NodeId,
+    Output, Protocol, ReadId, Recovered, Rng, Role, SnapshotRef, Time,
 };
 use synod_protocols::pbft::{
-    Base, Certificate, Claim, Content, Digest, Keys, Message, NewView, Options, Pbft, Point, Progress,
-    Proposal, Record, Request, Sealed, Signature, Subject, View, ViewChange, digest,
+    Base, Certificate, Claim, Content, Digest, Keys, Message, NewView, Options, Pbft, Point,
+    Progress, Proposal, Record, Request, Sealed, Signature, Subject, View, ViewChange, digest,
 };
 
 /// A replica with an instant disk.
@@ -83,7 +83,12 @@ fn command(origin: u64, number: u64) -> Batch {
 }
 
 fn request(origin: u64, number: u64) -> Arc<Request> {
-    Arc::new(Request::new(NodeId(origin), (1 << 32) + number, command(origin, number), &keys(origin)))
+    Arc::new(Request::new(
+        NodeId(origin),
+        (1 << 32) + number,
+        command(origin, number),
+        &keys(origin),
+    ))
 }
 
 fn proposal(origin: u64, number: u64) -> Arc<Proposal> {
@@ -98,8 +103,8 @@ fn agrees(said: &[Message]) -> bool {
     said.iter().any(|message| matches!(message, Message::Prepare { .. }))
 }
 
-/// A decision among n takes n - 1 pre-prepares, (n - 1)^2 prepares and n (n - 1) commits: 2n (n - 1) in all, as
-/// in the paper: 24, 84 and 180 for f = 1, 2, 3.
+/// A decision among n takes n - 1 pre-prepares, (n - 1)^2 prepares and n (n - 1) commits: 2n
+/// (n - 1) in all, as in the paper: 24, 84 and 180 for f = 1, 2, 3.
 #[test]
 fn a_decision_takes_as_many_messages_as_the_paper_says() {
     for (n, all) in [(4u64, 24usize), (7, 84), (10, 180)] {
@@ -136,8 +141,8 @@ fn a_decision_takes_as_many_messages_as_the_paper_says() {
     }
 }
 
-/// A backup that sees two proposals of its primary with one sequence number leaves the view at once, with a
-/// signed view change.
+/// A backup that sees two proposals of its primary with one sequence number leaves the view at
+/// once, with a signed view change.
 #[test]
 fn an_equivocating_primary_is_caught() {
     let mut n2 = Node::new(2, 4);
@@ -147,8 +152,10 @@ fn an_equivocating_primary_is_caught() {
     assert_eq!(n2.view(), 0, "the same again is no lie");
     n2.hears(1, pre_prepare(0, 1, &proposal(3, 1)));
     assert_eq!(n2.view(), 1);
-    let left =
-        n2.said().into_iter().any(|it| matches!(it, Message::ViewChange(said) if said.view == View(1)));
+    let left = n2
+        .said()
+        .into_iter()
+        .any(|it| matches!(it, Message::ViewChange(said) if said.view == View(1)));
     assert!(left);
     n2.hears(1, pre_prepare(0, 2, &proposal(1, 2)));
     assert!(!agrees(&n2.said()), "it takes no part in the view that it left");
@@ -181,7 +188,8 @@ fn what_is_out_of_place_is_ignored() {
     assert!(agrees(&n2.said()), "the high watermark itself is within");
 }
 
-/// A request without its origin's signature, or with commands of another replica's clients, is not accepted.
+/// A request without its origin's signature, or with commands of another replica's clients, is not
+/// accepted.
 #[test]
 fn forged_requests_are_not_agreed_to() {
     let mut n2 = Node::new(2, 4);
@@ -201,13 +209,18 @@ fn forged_requests_are_not_agreed_to() {
 
 fn bound(view: u64, origin: u64, number: u64) -> Arc<Proposal> {
     let number = (1 << 32) + number;
-    let request =
-        Request::within(Some(View(view)), NodeId(origin), number, command(origin, number), &keys(origin));
+    let request = Request::within(
+        Some(View(view)),
+        NodeId(origin),
+        number,
+        command(origin, number),
+        &keys(origin),
+    );
     Arc::new(Proposal::new(vec![Arc::new(request)]))
 }
 
-/// A request that a primary makes for its view alone (the end of a lease, say) is only ordered by it and in
-/// that view, never later: neither by itself after the view, nor by a liar who kept it.
+/// A request that a primary makes for its view alone (the end of a lease, say) is only ordered by
+/// it and in that view, never later: neither by itself after the view, nor by a liar who kept it.
 #[test]
 fn what_is_meant_for_one_view_falls_with_it() {
     let mut n1 = Node::new(1, 4);
@@ -253,8 +266,8 @@ fn certificate(at: u64, signers: &[u64]) -> Certificate {
     Certificate { point: point(at), signatures: signers.iter().map(sign).collect() }
 }
 
-/// A proof needs a quorum of distinct signers: a repeated one, a non-member or an invalid signature makes it
-/// void.
+/// A proof needs a quorum of distinct signers: a repeated one, a non-member or an invalid signature
+/// makes it void.
 #[test]
 fn a_repeated_signer_proves_nothing() {
     let stable = |certificate: Certificate| {
@@ -294,7 +307,8 @@ fn view_change(view: u64, replica: u64, signer: u64, prepared: &[Claim]) -> Arc<
     Arc::new(said)
 }
 
-/// A replica follows f + 1 others that leave a view; forged, repeated and outdated view changes do not count.
+/// A replica follows f + 1 others that leave a view; forged, repeated and outdated view changes do
+/// not count.
 #[test]
 fn forged_view_changes_count_for_nothing() {
     let mut n2 = Node::new(2, 4);
@@ -312,7 +326,8 @@ fn forged_view_changes_count_for_nothing() {
     assert_eq!(n2.view(), 5, "the lowest view that somebody honest may want");
 }
 
-/// A new view is accepted if it follows from its view changes, which come from a quorum of distinct replicas.
+/// A new view is accepted if it follows from its view changes, which come from a quorum of distinct
+/// replicas.
 #[test]
 fn a_wrong_new_view_is_not_believed() {
     let made = digest(&[b"made"]);
@@ -335,7 +350,11 @@ fn a_wrong_new_view_is_not_believed() {
     assert_eq!(view_after(new_view(said(&[prepared]), vec![made], 3)), 2);
     assert_eq!(view_after(new_view(said(&[prepared]), vec![], 3)), 0, "it drops what prepared");
     let null = Proposal::null().digest();
-    assert_eq!(view_after(new_view(said(&[prepared]), vec![null], 3)), 0, "it puts nothing in its place");
+    assert_eq!(
+        view_after(new_view(said(&[prepared]), vec![null], 3)),
+        0,
+        "it puts nothing in its place"
+    );
     assert_eq!(view_after(new_view(said(&[]), vec![made], 3)), 0, "it adds what nobody prepared");
     assert_eq!(view_after(new_view(said(&[]), vec![], 1)), 0, "n1 is not the primary of view 2");
     let one = view_change(2, 1, 1, &[]);
@@ -347,9 +366,9 @@ fn a_wrong_new_view_is_not_believed() {
     assert_eq!(view_after(new_view(said(&[])[..2].to_vec(), vec![], 3)), 0, "two voices of four");
 }
 
-/// A new primary requests the proposals that it lacks once, and begins when it has all of them. Replies must
-/// not cause further requests: otherwise each reply causes requests for everything still missing, and memory
-/// fills up.
+/// A new primary requests the proposals that it lacks once, and begins when it has all of them.
+/// Replies must not cause further requests: otherwise each reply causes requests for everything
+/// still missing, and memory fills up.
 #[test]
 fn answers_ask_for_nothing_anew() {
     let mut n2 = Node::new(2, 4);
@@ -361,8 +380,9 @@ fn answers_ask_for_nothing_anew() {
     for id in [1, 3, 4] {
         n2.hears(id, Message::ViewChange(view_change(1, id, id, &claims)));
     }
-    let questions =
-        |said: &[Message]| said.iter().filter(|it| matches!(it, Message::FetchProposal { .. })).count();
+    let questions = |said: &[Message]| {
+        said.iter().filter(|it| matches!(it, Message::FetchProposal { .. })).count()
+    };
     let begins = |said: &[Message]| said.iter().any(|it| matches!(it, Message::NewView(_)));
     assert!(questions(&n2.said()) >= 4 * 3, "each of the four is asked of all three others");
     for (at, proposal) in (1..).zip(&selected) {
@@ -391,7 +411,8 @@ fn contents_of_fancy_take_nobodys_room() {
     assert_eq!(n2.out.deliveries.len(), 60);
 }
 
-/// A single replica's claim about past decisions is not believed, with any content; two equal ones are.
+/// A single replica's claim about past decisions is not believed, with any content; two equal ones
+/// are.
 #[test]
 fn one_voice_about_the_past_is_not_believed() {
     let mut n2 = Node::new(2, 4);
@@ -432,15 +453,16 @@ fn install(node: &mut Node, bytes: &Bytes, signers: &[u64]) {
     // The attested digest is computed as in the protocol.
     let executed = digest(&[&synod_core::Wire::to_bytes(&base.executed)]);
     let state = digest(&[&base.point.digest().0, &executed.0, &sum.0]);
-    let proof = signers.iter().map(|id| (NodeId(*id), keys(*id).sign(Subject::Saved, state))).collect();
+    let proof =
+        signers.iter().map(|id| (NodeId(*id), keys(*id).sign(Subject::Saved, state))).collect();
     let message = Message::InstallSnapshot { base: Arc::new(base), sum, proof };
     let message = Sealed::new(message, node.id, &keys(3));
     let snapshot = SnapshotRef::in_memory(Index(4), bytes.clone());
     node.input(Input::Installed { from: NodeId(3), message, snapshot });
 }
 
-/// A primary that adopts a peer's snapshot leaves the view: its local state (expired leases) is lost, and its
-/// earlier proposals about them must not be decided after it has promised otherwise.
+/// A primary that adopts a peer's snapshot leaves the view: its local state (expired leases) is
+/// lost, and its earlier proposals about them must not be decided after it has promised otherwise.
 #[test]
 fn a_primary_that_takes_over_a_state_leaves() {
     for (id, view) in [(1, 1), (2, 0)] {
@@ -450,12 +472,15 @@ fn a_primary_that_takes_over_a_state_leaves() {
     }
 }
 
-/// A replica that reaches a checkpoint by a peer's snapshot, or by a restart, sends it as if it had executed
-/// everything: otherwise, with another replica down, nothing becomes stable at the end of the window.
+/// A replica that reaches a checkpoint by a peer's snapshot, or by a restart, sends it as if it had
+/// executed everything: otherwise, with another replica down, nothing becomes stable at the end of
+/// the window.
 #[test]
 fn who_comes_to_a_checkpoint_says_so() {
     let is_said = |node: &mut Node| {
-        node.said().iter().any(|it| matches!(it, Message::Checkpoint { point, .. } if point.at == Index(4)))
+        node.said()
+            .iter()
+            .any(|it| matches!(it, Message::Checkpoint { point, .. } if point.at == Index(4)))
     };
     let mut n2 = Node::new(2, 4);
     install(&mut n2, &Bytes::from_static(b"state"), &[1, 3]);
@@ -488,7 +513,11 @@ fn any_message(rng: &mut Rng, from: u64) -> Message {
     let claim = Claim { at: Index(rng.below(10)), view: View(rng.below(3)), digest: name };
     match rng.below(15) {
         0 => Message::Request(request(1 + rng.below(5), rng.below(5))),
-        1 | 2 => Message::PrePrepare { view: View(rng.below(3)), at: Index(rng.below(10)), proposal: some },
+        1 | 2 => Message::PrePrepare {
+            view: View(rng.below(3)),
+            at: Index(rng.below(10)),
+            proposal: some,
+        },
         3 => Message::Prepare { view, at, digest: name },
         4 => Message::Commit { view: View(rng.below(3)), at: Index(rng.below(10)), digest: name },
         5 => {
@@ -509,16 +538,18 @@ fn any_message(rng: &mut Rng, from: u64) -> Message {
             let contents = [Content::Digests, Content::Proposals, Content::Snapshot];
             Message::Fetch { from: at, content: contents[rng.below(3) as usize] }
         }
-        12 => {
-            Message::Decided { from: Index(rng.below(6)), digests: vec![name; 3], proposals: vec![some; 2] }
-        }
+        12 => Message::Decided {
+            from: Index(rng.below(6)),
+            digests: vec![name; 3],
+            proposals: vec![some; 2],
+        },
         13 => Message::FetchProposal { at, digest: name },
         _ => Message::Fetched { at, proposal: some },
     }
 }
 
-/// A replica with random messages from one liar (n3) and random local inputs neither panics nor undoes
-/// deliveries.
+/// A replica with random messages from one liar (n3) and random local inputs neither panics nor
+/// undoes deliveries.
 #[test]
 fn hostile_inputs_never_panic() {
     for seed in 0..150 {

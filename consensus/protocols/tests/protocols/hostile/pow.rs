@@ -1,16 +1,17 @@
-//! Messages that no correct peer would send never cause a panic or break a rule, and the records can be opened
-//! again.
+//! Messages that no correct peer would send never cause a panic or break a rule, and the records
+//! can be opened again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Batch, Command, CommandId, Config, Delivery, Index, Input, Members, NodeId, Output, Protocol, ReadId,
-    Recovered, Rng, SnapshotRef, Special, Time, Wire, empty_batch,
+    Batch, Command, CommandId, Config, Delivery, Index, Input, Members, NodeId, Output, Protocol,
+    ReadId, Recovered, Rng, SnapshotRef, Special, Time, Wire, empty_batch,
 };
 use synod_protocols::pow::{
-    Block, Hash, Header, Message, Mining, Options, Pow, Record, Root, U256, WrongChain, check_chain_of,
+    Block, Hash, Header, Message, Mining, Options, Pow, Record, Root, U256, WrongChain,
+    check_chain_of,
 };
 
 /// An easy difficulty; this replica does not mine.
@@ -58,8 +59,8 @@ fn chain(options: &Options, length: u64) -> Vec<Block> {
 /// A way to break a rule.
 type Breaking = fn(&mut Block, &[Block]);
 
-/// A block that breaks any single rule is rejected in spite of valid work, and the reason is logged; the block
-/// that it was derived from is accepted.
+/// A block that breaks any single rule is rejected in spite of valid work, and the reason is
+/// logged; the block that it was derived from is accepted.
 #[test]
 fn every_rule_is_enforced() {
     let options = options();
@@ -198,27 +199,34 @@ fn root(rng: &mut Rng, known: &[Block], options: &Options) -> Root {
 
 fn message(rng: &mut Rng, known: &mut Vec<Block>, options: &Options) -> Message {
     match rng.below(10) {
-        0 => Message::Tip { hash: hash(rng, known), height: number(rng), work: U256::of(number(rng)) },
+        0 => Message::Tip {
+            hash: hash(rng, known),
+            height: number(rng),
+            work: U256::of(number(rng)),
+        },
         1 => {
             let known = (0..rng.below(5)).map(|_| hash(rng, known)).collect();
             Message::Want { known, root_height: number(rng) }
         }
-        2 => Message::Commands((0..rng.below(4)).map(|_| command(rng.below(4), number(rng))).collect()),
+        2 => Message::Commands(
+            (0..rng.below(4)).map(|_| command(rng.below(4), number(rng))).collect(),
+        ),
         3 => Message::Apart { root: hash(rng, known), work: U256::of(number(rng)) },
         4 => Message::Root(Box::new(root(rng, known, options))),
         _ => Message::Block(Arc::new(block(rng, known, options))),
     }
 }
 
-/// A replica with random input neither panics nor breaks the rules; positions are delivered without gaps, and
-/// its records open as the same replica.
+/// A replica with random input neither panics nor breaks the rules; positions are delivered without
+/// gaps, and its records open as the same replica.
 #[test]
 fn hostile_inputs_never_panic() {
     for seed in 0..300 {
         let mut rng = Rng::new(seed);
         let mut options = options();
         options.retarget_blocks = [4, 11, 1000][rng.below(3) as usize];
-        (options.pool_bytes_max, options.tree_bytes_max, options.answer_bytes_max) = (2_000, 2_000, 500);
+        (options.pool_bytes_max, options.tree_bytes_max, options.answer_bytes_max) =
+            (2_000, 2_000, 500);
         if rng.chance(0.5) {
             options.mining = Mining::Drawn { rate: 2_000_000 };
         }
@@ -234,7 +242,8 @@ fn hostile_inputs_never_panic() {
             match (said, rng.below(10)) {
                 (Ok(message @ Message::Root(_)), 0..6) => {
                     let Message::Root(root) = &message else { continue };
-                    let snapshot = SnapshotRef::in_memory(Index(root.height), Bytes::from_static(b"state"));
+                    let snapshot =
+                        SnapshotRef::in_memory(Index(root.height), Bytes::from_static(b"state"));
                     pow.step(now, Input::Installed { from, message, snapshot }, &mut out);
                 }
                 (Ok(message), _) => pow.step(now, Input::Message { from, message }, &mut out),
@@ -247,7 +256,8 @@ fn hostile_inputs_never_panic() {
                 3 => pow.step(now, Input::TransferFailed(NodeId(9)), &mut out),
                 4 if out.deliveries.is_empty() => {
                     let settled = pow.settled().expect("it says what is settled");
-                    if snapshot.as_ref().is_none_or(|snapshot| snapshot.at < settled) && settled > Index::ZERO
+                    if snapshot.as_ref().is_none_or(|snapshot| snapshot.at < settled)
+                        && settled > Index::ZERO
                     {
                         pow.step(now, Input::Freezing(settled), &mut out);
                         let saved = SnapshotRef::in_memory(settled, Bytes::from_static(b"state"));
@@ -289,7 +299,8 @@ fn hostile_inputs_never_panic() {
             out.notes.clear();
             out.answers.clear();
         }
-        let again = records.iter().map(|record| Record::decode_all(record.to_bytes()).expect("it decodes"));
+        let again =
+            records.iter().map(|record| Record::decode_all(record.to_bytes()).expect("it decodes"));
         let found = Recovered { records: again.collect(), snapshot, ..Default::default() };
         let reopened = open(&options, found, &mut Output::default());
         assert_eq!(reopened.tip().2, pow.tip().2, "seed {seed}: the same work");

@@ -52,14 +52,18 @@ fn message(rng: &mut Rng) -> Message {
         11 => Message::Forward { term, life: number(rng), number: number(rng), batch: batch(rng) },
         12 => match rng.below(2) {
             0 => Message::RequestIndex { life: number(rng), number: number(rng) },
-            _ => Message::ReadIndex { life: number(rng), number: number(rng), index: Index(number(rng)) },
+            _ => Message::ReadIndex {
+                life: number(rng),
+                number: number(rng),
+                index: Index(number(rng)),
+            },
         },
         _ => Message::TimeoutNow { term },
     }
 }
 
-/// A replica with random input in any role neither panics nor undoes deliveries, and its records can be opened
-/// again.
+/// A replica with random input in any role neither panics nor undoes deliveries, and its records
+/// can be opened again.
 #[test]
 fn hostile_inputs_never_panic() {
     let install = |rng: &mut Rng, _, index| {

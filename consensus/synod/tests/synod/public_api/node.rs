@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures_util::Stream;
 use synod::protocol::Described;
 use synod::{
-    Comparison, Config, DiskStateMachine, Error, Follower, Member, Node, RequestId, Status, StatusChanges,
+    Comparison, Config, DiskStateMachine, Error, Follower, Member, Node, RequestId, Status,
+    StatusChanges,
 };
 
 use super::AutoTraits;
@@ -87,7 +88,10 @@ fn node_propose_once<S: DiskStateMachine>(
     Node::<S>::propose_once(this, id, command)
 }
 
-async fn node_read<S: DiskStateMachine, R>(this: &Node<S>, query: impl FnOnce(&S) -> R) -> Result<R, Error> {
+async fn node_read<S: DiskStateMachine, R>(
+    this: &Node<S>,
+    query: impl FnOnce(&S) -> R,
+) -> Result<R, Error> {
     Node::<S>::read::<R>(this, query).await
 }
 
@@ -102,11 +106,15 @@ fn node_read_stale<S: DiskStateMachine, R>(this: &Node<S>, query: impl FnOnce(&S
     Node::<S>::read_stale::<R>(this, query)
 }
 
-fn node_shutdown<S: DiskStateMachine>(this: &Node<S>) -> impl Future<Output = Result<(), Error>> + Send {
+fn node_shutdown<S: DiskStateMachine>(
+    this: &Node<S>,
+) -> impl Future<Output = Result<(), Error>> + Send {
     Node::<S>::shutdown(this)
 }
 
-fn node_stopped<S: DiskStateMachine>(this: &Node<S>) -> impl Future<Output = Result<(), Error>> + Send {
+fn node_stopped<S: DiskStateMachine>(
+    this: &Node<S>,
+) -> impl Future<Output = Result<(), Error>> + Send {
     Node::<S>::stopped(this)
 }
 
@@ -147,7 +155,9 @@ fn node_transfer_leadership<S: DiskStateMachine>(
     Node::<S>::transfer_leadership(this, id)
 }
 
-fn node_followers<S: DiskStateMachine>(this: &Node<S>) -> impl Future<Output = Vec<Follower>> + Send {
+fn node_followers<S: DiskStateMachine>(
+    this: &Node<S>,
+) -> impl Future<Output = Vec<Follower>> + Send {
     Node::<S>::followers(this)
 }
 
@@ -169,15 +179,23 @@ fn node_while_leader_is_send<S: DiskStateMachine, F: Future<Output = ()> + Send>
     Node::<S>::while_leader::<F>(this, task)
 }
 
-fn node_snapshot<S: DiskStateMachine>(this: &Node<S>) -> impl Future<Output = Result<u64, Error>> + Send {
+fn node_snapshot<S: DiskStateMachine>(
+    this: &Node<S>,
+) -> impl Future<Output = Result<u64, Error>> + Send {
     Node::<S>::snapshot(this)
 }
 
-async fn node_backup<S: DiskStateMachine>(this: &Node<S>, path: impl Into<PathBuf>) -> Result<(), Error> {
+async fn node_backup<S: DiskStateMachine>(
+    this: &Node<S>,
+    path: impl Into<PathBuf>,
+) -> Result<(), Error> {
     Node::<S>::backup(this, path).await
 }
 
-fn node_backup_is_send<S: DiskStateMachine>(this: &Node<S>, path: impl Into<PathBuf> + Send) -> impl Send {
+fn node_backup_is_send<S: DiskStateMachine>(
+    this: &Node<S>,
+    path: impl Into<PathBuf> + Send,
+) -> impl Send {
     Node::<S>::backup(this, path)
 }
 

@@ -65,7 +65,9 @@ fn summary_fields(value: Summary) {
     let _: u64 = value.snapshots;
 }
 
-fn summary_traits(value: Summary) -> impl Clone + Debug + Display + Default + PartialEq + Eq + AutoTraits {
+fn summary_traits(
+    value: Summary,
+) -> impl Clone + Debug + Display + Default + PartialEq + Eq + AutoTraits {
     value
 }
 
@@ -113,7 +115,10 @@ fn simulation_invariant<S: DiskStateMachine<Command: Debug, Reply: PartialEq + D
     Simulation::<S>::invariant(this, holds)
 }
 
-fn simulation_model<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>, M: Clone + 'static>(
+fn simulation_model<
+    S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>,
+    M: Clone + 'static,
+>(
     this: Simulation<S>,
     initial: M,
     apply: impl Fn(&mut M, S::Command) -> S::Reply + 'static,
@@ -121,13 +126,19 @@ fn simulation_model<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug
     Simulation::<S>::model::<M>(this, initial, apply)
 }
 
-fn simulation_run_with<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>, P: Simulate>(
+fn simulation_run_with<
+    S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>,
+    P: Simulate,
+>(
     this: &Simulation<S>,
 ) -> Result<Summary, Failure> {
     Simulation::<S>::run_with::<P>(this)
 }
 
-fn simulation_check_with<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>, P: Simulate>(
+fn simulation_check_with<
+    S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>,
+    P: Simulate,
+>(
     this: &Simulation<S>,
 ) -> Summary {
     Simulation::<S>::check_with::<P>(this)

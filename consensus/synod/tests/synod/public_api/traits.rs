@@ -98,7 +98,11 @@ where
         Ok(Box::new(Vec::<u8>::new()))
     }
 
-    fn install_snapshot(&mut self, _position: Position, _snapshot: &mut dyn Read) -> Result<(), BoxError> {
+    fn install_snapshot(
+        &mut self,
+        _position: Position,
+        _snapshot: &mut dyn Read,
+    ) -> Result<(), BoxError> {
         Ok(())
     }
 }

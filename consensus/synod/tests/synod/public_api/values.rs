@@ -59,7 +59,10 @@ fn config_tls(
     Config::tls(this, certificate, key, ca)
 }
 
-fn config_moved<A: Into<String>>(this: Config, addresses: impl IntoIterator<Item = (u64, A)>) -> Config {
+fn config_moved<A: Into<String>>(
+    this: Config,
+    addresses: impl IntoIterator<Item = (u64, A)>,
+) -> Config {
     Config::moved::<A>(this, addresses)
 }
 
@@ -78,7 +81,8 @@ fn commit_traits(value: Commit) -> impl Clone + Debug + Default + AutoTraits {
 
 fn position_traits(
     value: Position,
-) -> impl Clone + Copy + Debug + Default + PartialEq + Eq + DeserializeOwned + Serialize + AutoTraits {
+) -> impl Clone + Copy + Debug + Default + PartialEq + Eq + DeserializeOwned + Serialize + AutoTraits
+{
     value
 }
 

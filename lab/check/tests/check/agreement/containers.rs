@@ -1,9 +1,10 @@
-//! Queues, stacks and priority queues with unique elements, and versioned registers: the fast algorithms agree
-//! with brute force on tiny histories, and on longer ones with the search, which itself agrees with brute
-//! force.
+//! Queues, stacks and priority queues with unique elements, and versioned registers: the fast
+//! algorithms agree with brute force on tiny histories, and on longer ones with the search, which
+//! itself agrees with brute force.
 //!
-//! The histories contain operations of unknown outcome, some of which took effect, takes that found nothing,
-//! and elements that never come out. The model replays the order that an algorithm returns.
+//! The histories contain operations of unknown outcome, some of which took effect, takes that found
+//! nothing, and elements that never come out. The model replays the order that an algorithm
+//! returns.
 
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
@@ -16,7 +17,8 @@ use super::dice::Dice;
 use super::referee::{agree, brute_of, explains};
 use super::{ROUNDS, int};
 
-/// A random history of up to `longest` operations on one object, right by construction before it is perhaps spoilt.
+/// A random history of up to `longest` operations on one object, right by construction before it is
+/// perhaps spoilt.
 fn history(dice: &mut Dice, kind: ModelKind, longest: u64) -> History {
     let mut builder = Builder::new("random", "none", kind);
     (0..longest as i64).for_each(|i| _ = int(&mut builder, i));
@@ -52,7 +54,10 @@ fn history(dice: &mut Dice, kind: ModelKind, longest: u64) -> History {
         };
         let process = builder.process(Datum::Int(process as i64));
         let outcome = Outcome::Unknown;
-        drawn.push((moment, Operation { process, key, call, outcome, invoked, completed, id: i, line: 0 }));
+        drawn.push((
+            moment,
+            Operation { process, key, call, outcome, invoked, completed, id: i, line: 0 },
+        ));
     }
     drawn.sort_by_key(|(moment, _)| *moment);
     match kind {
@@ -83,7 +88,8 @@ fn spoil(dice: &mut Dice, drawn: &mut [(i64, Operation)]) {
     if asks.len() < 2 || dice.below(4) == 0 {
         let operation = &mut drawn[dice.below(drawn.len() as u64) as usize].1;
         let by = 4 + dice.below(12) as i64;
-        (operation.invoked, operation.completed) = (operation.invoked + by, operation.completed + by);
+        (operation.invoked, operation.completed) =
+            (operation.invoked + by, operation.completed + by);
         return;
     }
     let (one, other) = (dice.of(&asks), dice.of(&asks));
@@ -158,7 +164,9 @@ fn count(dice: &mut Dice, builder: &mut Builder, drawn: &mut [(i64, Operation)])
                 operation.outcome = if lost { Outcome::Unknown } else { Outcome::Failed };
                 continue;
             }
-            Call::Write(new) | Call::Cas { new, .. } => ((version + 1, new), Reply::Number(version + 1)),
+            Call::Write(new) | Call::Cas { new, .. } => {
+                ((version + 1, new), Reply::Number(version + 1))
+            }
             _ => ((version, value), Reply::Values(Box::new([int(builder, version), value]))),
         };
         if done {
@@ -169,7 +177,11 @@ fn count(dice: &mut Dice, builder: &mut Builder, drawn: &mut [(i64, Operation)])
 }
 
 /// Whether an order is one that the model allows.
-fn replays<M: Model<Call = Call, Reply = Reply>>(model: &M, history: &History, order: &[u32]) -> bool {
+fn replays<M: Model<Call = Call, Reply = Reply>>(
+    model: &M,
+    history: &History,
+    order: &[u32],
+) -> bool {
     let mut state = model.initial();
     order.iter().all(|&i| {
         let operation = &history.operations[i as usize];
@@ -184,7 +196,8 @@ fn sweep(kind: ModelKind, least_fast: u64) {
         let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let tiny = seed % 2 == 0;
         let history = history(&mut dice, kind, if tiny { 6 } else { 14 });
-        let all = |history: &History| -> Vec<u32> { (0..history.operations.len() as u32).collect() };
+        let all =
+            |history: &History| -> Vec<u32> { (0..history.operations.len() as u32).collect() };
         let judge = |history: &History| check_part(history, &all(history), &Budget::default()).0;
         let searched = |history: &History| {
             search_part(history, &all(history), &Budget::default()).decided() == Some(true)
@@ -202,7 +215,9 @@ fn sweep(kind: ModelKind, least_fast: u64) {
                     ModelKind::Bag => replays(&Bag, &history, order),
                     ModelKind::Stack => replays(&Stack, &history, order),
                     ModelKind::Set => replays(&Set, &history, order),
-                    ModelKind::PriorityQueue => replays(&PriorityQueue::new(&history), &history, order),
+                    ModelKind::PriorityQueue => {
+                        replays(&PriorityQueue::new(&history), &history, order)
+                    }
                     _ => replays(&Versioned { history: &history }, &history, order),
                 };
                 assert!(
@@ -222,7 +237,8 @@ fn sweep(kind: ModelKind, least_fast: u64) {
     assert!(fast * 100 >= all * least_fast, "{fast} of {all} were judged without the search");
 }
 
-/// A test for each kind of container, with the share of histories, in a hundred, that must be judged without the search.
+/// A test for each kind of container, with the share of histories, in a hundred, that must be
+/// judged without the search.
 macro_rules! sweeps {
     ($($name:ident: $kind:ident, $least_fast:literal;)+) => {$(
         #[test]

@@ -1,9 +1,9 @@
-//! Every linearizability algorithm agrees with brute force on a hundred thousand random tiny histories of each
-//! class.
+//! Every linearizability algorithm agrees with brute force on a hundred thousand random tiny
+//! histories of each class.
 //!
-//! Brute force is the definition itself: try every order that real time allows. A disagreement is shrunk by
-//! removing operations while the two still disagree, and printed with its seed. (In debug builds two thousand
-//! of each: the full number takes a minute there.)
+//! Brute force is the definition itself: try every order that real time allows. A disagreement is
+//! shrunk by removing operations while the two still disagree, and printed with its seed. (In debug
+//! builds two thousand of each: the full number takes a minute there.)
 
 mod containers;
 #[path = "../../../examples/schedule/dice.rs"]
@@ -59,14 +59,17 @@ fn draw(
         let (process, [invoked, moment, completed]) = times.next(dice, pause);
         let call = (class.call)(dice, builder, id);
         let (process, outcome) = (builder.process(Datum::Int(process)), Outcome::Unknown);
-        drawn.push((moment, Operation { process, key, call, outcome, invoked, completed, id, line: 0 }));
+        drawn.push((
+            moment,
+            Operation { process, key, call, outcome, invoked, completed, id, line: 0 },
+        ));
     }
     drawn.sort_by_key(|(moment, _)| *moment);
     drawn
 }
 
-/// Times are drawn, a moment inside each operation is drawn, and the model answers in the order of the moments; then, in
-/// half of the histories, one answer is exchanged or one operation moved.
+/// Times are drawn, a moment inside each operation is drawn, and the model answers in the order of
+/// the moments; then, in half of the histories, one answer is exchanged or one operation moved.
 fn generate<M: Model<Call = Call, Reply = Reply>>(
     dice: &mut Dice,
     class: &Class,
@@ -109,7 +112,10 @@ fn generate<M: Model<Call = Call, Reply = Reply>>(
     builder.finish()
 }
 
-fn sweep<M: Model<Call = Call, Reply = Reply>>(class: &Class, model: impl Fn(&History) -> M + Copy) {
+fn sweep<M: Model<Call = Call, Reply = Reply>>(
+    class: &Class,
+    model: impl Fn(&History) -> M + Copy,
+) {
     assert_eq!(judge(|dice| generate(dice, class, model)), ROUNDS, "some were left undecided");
 }
 
@@ -122,11 +128,15 @@ fn judge(generate: impl Fn(&mut Dice) -> History) -> u64 {
     };
     for seed in 1..=ROUNDS {
         let history = generate(&mut Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1));
-        decided += u64::from(agree(seed, &history, &|history| check(history, &Budget::default()).0));
+        decided +=
+            u64::from(agree(seed, &history, &|history| check(history, &Budget::default()).0));
         agree(seed, &history, &by_search);
         right += u64::from(by_search(&history).decided() == Some(true));
     }
-    assert!(right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20, "{right} of {ROUNDS} hold: not a fair mix");
+    assert!(
+        right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20,
+        "{right} of {ROUNDS} hold: not a fair mix"
+    );
     decided
 }
 
@@ -143,7 +153,9 @@ fn registers_with_unique_values() {
             0 => Call::Read,
             _ => Call::Write(int(builder, i as i64)),
         },
-        answers: |builder, call| if *call == Call::Read { values(builder) } else { vec![Reply::Done] },
+        answers: |builder, call| {
+            if *call == Call::Read { values(builder) } else { vec![Reply::Done] }
+        },
     };
     sweep(&class, |history| Register { initial: history.initial });
 }
@@ -193,7 +205,8 @@ fn keys_with_append() {
     let class = Class {
         model: ModelKind::KeyValue,
         call: |dice, builder, i| {
-            let text = |n: u64| Datum::text(["a", "b", "c", "d", "e", "f", "g", "h"][n as usize % 8]);
+            let text =
+                |n: u64| Datum::text(["a", "b", "c", "d", "e", "f", "g", "h"][n as usize % 8]);
             let own = if dice.below(6) == 0 { dice.below(3) } else { i };
             match dice.below(5) {
                 0 | 1 => Call::Read,
@@ -209,7 +222,10 @@ fn keys_with_append() {
                         all.iter().filter(|text| text.len() == length).cloned().collect();
                     for text in longest {
                         all.extend(
-                            "abcdefg".chars().filter(|c| !text.contains(*c)).map(|c| format!("{text}{c}")),
+                            "abcdefg"
+                                .chars()
+                                .filter(|c| !text.contains(*c))
+                                .map(|c| format!("{text}{c}")),
                         );
                     }
                     if all.len() > 300 {
@@ -232,7 +248,8 @@ fn generate_texts(dice: &mut Dice, class: &Class) -> History {
     let mut text = String::new();
     for (_, operation) in &mut drawn {
         let unknown = dice.below(8) == 0;
-        let spelt = |builder: &mut Builder, value: Value| builder.history_mut().value(value).to_string();
+        let spelt =
+            |builder: &mut Builder, value: Value| builder.history_mut().value(value).to_string();
         let mut after = text.clone();
         let reply = match operation.call {
             Call::Write(value) => {
@@ -274,7 +291,12 @@ fn subsets(builder: &mut Builder) -> Vec<Reply> {
     (0..64u32)
         .map(|bits| {
             Reply::Values(
-                values.iter().enumerate().filter(|(i, _)| bits & (1 << i) != 0).map(|(_, v)| *v).collect(),
+                values
+                    .iter()
+                    .enumerate()
+                    .filter(|(i, _)| bits & (1 << i) != 0)
+                    .map(|(_, v)| *v)
+                    .collect(),
             )
         })
         .collect()
@@ -288,7 +310,9 @@ fn growing_sets() {
         call: |dice, builder, i| {
             if dice.below(2) == 0 { Call::Read } else { Call::Add(int(builder, i as i64)) }
         },
-        answers: |builder, call| if *call == Call::Read { subsets(builder) } else { vec![Reply::Done] },
+        answers: |builder, call| {
+            if *call == Call::Read { subsets(builder) } else { vec![Reply::Done] }
+        },
     };
     sweep(&class, |_| Set);
 }
@@ -333,9 +357,15 @@ fn queues() {
     let class = Class {
         model: ModelKind::Queue,
         call: |dice, builder, i| {
-            if dice.below(2) == 0 { Call::Dequeue } else { Call::Enqueue(int(builder, (i / 2) as i64)) }
+            if dice.below(2) == 0 {
+                Call::Dequeue
+            } else {
+                Call::Enqueue(int(builder, (i / 2) as i64))
+            }
         },
-        answers: |builder, call| if *call == Call::Dequeue { values(builder) } else { vec![Reply::Done] },
+        answers: |builder, call| {
+            if *call == Call::Dequeue { values(builder) } else { vec![Reply::Done] }
+        },
     };
     sweep(&class, |_| Queue);
 }
@@ -347,7 +377,9 @@ fn mutexes() {
         model: ModelKind::Mutex,
         call: |dice, _, _| if dice.below(2) == 0 { Call::Acquire } else { Call::Release },
         answers: |_, call| match call {
-            Call::Acquire => (0..4).map(Reply::Number).chain([Reply::Done, Reply::Flag(false)]).collect(),
+            Call::Acquire => {
+                (0..4).map(Reply::Number).chain([Reply::Done, Reply::Flag(false)]).collect()
+            }
             _ => vec![Reply::Done],
         },
     };
@@ -364,7 +396,10 @@ fn transactions_on_registers() {
                 let key = builder.key(Datum::text(["x", "y"][dice.below(2) as usize]));
                 let write = dice.below(2) == 0;
                 let value = int(builder, i as i64);
-                Access { key, kind: if write { AccessKind::Write(value) } else { AccessKind::Read(None) } }
+                Access {
+                    key,
+                    kind: if write { AccessKind::Write(value) } else { AccessKind::Read(None) },
+                }
             };
             Call::Txn(Box::new([access(), access()]))
         },
@@ -401,12 +436,20 @@ fn transactions_on_lists() {
                 let value = int(builder, i as i64);
                 Access {
                     key,
-                    kind: if append { AccessKind::Append(value) } else { AccessKind::ReadList(None) },
+                    kind: if append {
+                        AccessKind::Append(value)
+                    } else {
+                        AccessKind::ReadList(None)
+                    },
                 }
             };
             let (one, other) = (access(), access());
             // One element twice in one list would not be unique.
-            if one == other { Call::Txn(Box::new([one])) } else { Call::Txn(Box::new([one, other])) }
+            if one == other {
+                Call::Txn(Box::new([one]))
+            } else {
+                Call::Txn(Box::new([one, other]))
+            }
         },
         answers: |builder, call| {
             let Call::Txn(accesses) = call else { return vec![Reply::Done] };
@@ -414,12 +457,16 @@ fn transactions_on_lists() {
             let mut lists: Vec<Box<[Value]>> = vec![Box::default()];
             for one in &values {
                 lists.push(Box::new([*one]));
-                lists.extend(values.iter().filter(|two| *two != one).map(|two| Box::from([*one, *two])));
+                lists.extend(
+                    values.iter().filter(|two| *two != one).map(|two| Box::from([*one, *two])),
+                );
             }
-            let first = accesses.iter().position(|access| access.kind == AccessKind::ReadList(None));
+            let first =
+                accesses.iter().position(|access| access.kind == AccessKind::ReadList(None));
             let mut all = Vec::new();
             for one in &lists {
-                // Both reads of a transaction: the other one sees a short list, to keep the choice small.
+                // Both reads of a transaction: the other one sees a short list, to keep the choice
+                // small.
                 for other in lists.iter().filter(|list| list.len() < 2) {
                     let mut filled = accesses.clone();
                     for (at, access) in filled.iter_mut().enumerate() {

@@ -17,7 +17,8 @@ impl Dice {
     }
 }
 
-/// When random operations happen: each process does one after the other, and each takes effect at a moment inside it.
+/// When random operations happen: each process does one after the other, and each takes effect at a
+/// moment inside it.
 pub(crate) struct Times {
     clocks: Vec<i64>,
 }
@@ -28,7 +29,8 @@ impl Times {
         Times { clocks: vec![0; 1 + dice.below(3) as usize] }
     }
 
-    /// The next operation: its process, and when it was invoked, took effect and completed; after it its process pauses.
+    /// The next operation: its process, and when it was invoked, took effect and completed; after
+    /// it its process pauses.
     pub(crate) fn next(&mut self, dice: &mut Dice, pause: fn(&mut Dice) -> i64) -> (i64, [i64; 3]) {
         let process = dice.below(self.clocks.len() as u64);
         let clock = &mut self.clocks[process as usize];
@@ -40,12 +42,14 @@ impl Times {
     }
 }
 
-/// The definition: is there an order of all answered operations and any of the unknown ones that real time and the model allow?
+/// The definition: is there an order of all answered operations and any of the unknown ones that
+/// real time and the model allow?
 pub(crate) fn brute<M: Model<Call = Call, Reply = Reply>>(model: &M, history: &History) -> bool {
     brute_by(model, history, |_, one, _, other| one.precedes(other))
 }
 
-/// The same with any order: `before` says whether an answered operation must come before another (positions and both).
+/// The same with any order: `before` says whether an answered operation must come before another
+/// (positions and both).
 pub(crate) fn brute_by<M: Model<Call = Call, Reply = Reply>>(
     model: &M,
     history: &History,
@@ -150,15 +154,16 @@ pub(crate) fn agree_with(
     );
 }
 
-/// Whether an order respects real time and contains every answered operation (the model is the judge's matter).
+/// Whether an order respects real time and contains every answered operation (the model is the
+/// judge's matter).
 pub(crate) fn explains(history: &History, order: &[u32]) -> bool {
     let all = (0..history.operations.len() as u32)
         .filter(|&i| history.operations[i as usize].is_ok())
         .all(|i| order.contains(&i));
     let in_time = order.iter().enumerate().all(|(at, &i)| {
-        order[..at]
-            .iter()
-            .all(|&before| !history.operations[i as usize].precedes(&history.operations[before as usize]))
+        order[..at].iter().all(|&before| {
+            !history.operations[i as usize].precedes(&history.operations[before as usize])
+        })
     });
     all && in_time
 }

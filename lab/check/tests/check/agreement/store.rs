@@ -1,5 +1,5 @@
-//! etcd's store: random histories with revisions and some unknown outcomes, checked by real time and by
-//! session.
+//! etcd's store: random histories with revisions and some unknown outcomes, checked by real time
+//! and by session.
 
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
@@ -17,7 +17,8 @@ fn etcd_reply(revision: i64, body: etcd::ReplyBody) -> Outcome {
     Outcome::Ok(Reply::Etcd(Box::new(etcd::Reply { revision, body })))
 }
 
-/// A random history of etcd's store over two keys, with revisions in every reply and some outcomes unknown.
+/// A random history of etcd's store over two keys, with revisions in every reply and some outcomes
+/// unknown.
 fn generate_etcd(dice: &mut Dice) -> History {
     let mut builder = Builder::new("random", "none", ModelKind::Etcd);
     let keys = [builder.key(Datum::text("a")), builder.key(Datum::text("b"))];
@@ -54,15 +55,27 @@ fn generate_etcd(dice: &mut Dice) -> History {
                 version,
                 lease: etcd::UNRECORDED,
             });
-            etcd::RangeReply { pairs: pair.into_iter().collect(), count: i64::from(store[at].is_some()) }
+            etcd::RangeReply {
+                pairs: pair.into_iter().collect(),
+                count: i64::from(store[at].is_some()),
+            }
         };
-        let range =
-            etcd::Range { key, end: etcd::RangeEnd::Single, revision: 0, limit: 0, serializable: false };
+        let range = etcd::Range {
+            key,
+            end: etcd::RangeEnd::Single,
+            revision: 0,
+            limit: 0,
+            serializable: false,
+        };
         let (request, body, changed) = match dice.below(4) {
             0 => (etcd::Request::Range(range), etcd::ReplyBody::Range(pairs(&store)), false),
             1 => {
                 put(&mut after, revision + 1);
-                (etcd::Request::Put(etcd::Put { key, value, lease: 0 }), etcd::ReplyBody::Nothing, true)
+                (
+                    etcd::Request::Put(etcd::Put { key, value, lease: 0 }),
+                    etcd::ReplyBody::Nothing,
+                    true,
+                )
             }
             2 => {
                 let there = after[at].take().is_some();
@@ -95,7 +108,16 @@ fn generate_etcd(dice: &mut Dice) -> History {
         }
         let outcome = if unknown { Outcome::Unknown } else { etcd_reply(revision, body) };
         let call = Call::Etcd(Box::new(request));
-        operations.push(Operation { process, key: keys[0], call, outcome, invoked, completed, id, line: 0 });
+        operations.push(Operation {
+            process,
+            key: keys[0],
+            call,
+            outcome,
+            invoked,
+            completed,
+            id,
+            line: 0,
+        });
     }
     if dice.below(2) == 0 {
         let victim = dice.below(operations.len() as u64) as usize;
@@ -122,7 +144,8 @@ fn generate_etcd(dice: &mut Dice) -> History {
     builder.finish()
 }
 
-/// etcd's store by revisions, with gaps that operations of unknown outcome must fill; and by the search.
+/// etcd's store by revisions, with gaps that operations of unknown outcome must fill; and by the
+/// search.
 #[test]
 fn etcd_stores_with_revisions() {
     let mut right = 0;
@@ -133,7 +156,10 @@ fn etcd_stores_with_revisions() {
         let all: Vec<u32> = (0..history.operations.len() as u32).collect();
         right += u64::from(search_part(&history, &all, &Budget::default()).decided() == Some(true));
     }
-    assert!(right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20, "{right} of {ROUNDS} hold: not a fair mix");
+    assert!(
+        right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20,
+        "{right} of {ROUNDS} hold: not a fair mix"
+    );
 }
 
 /// etcd's store by revisions, bound by each process's order alone: sequential consistency.
@@ -146,10 +172,13 @@ fn etcd_stores_with_revisions_by_session() {
     };
     let judge = |history: &History| {
         let all: Vec<u32> = (0..history.operations.len() as u32).collect();
-        let verdict = revisions::check(history, &all, revisions::Binds::Session, &Budget::default());
+        let verdict =
+            revisions::check(history, &all, revisions::Binds::Session, &Budget::default());
         // Orders need not respect real time here, so they are not shown to the check that wants it.
         match verdict.expect("replies carry revisions") {
-            Verdict::Holds(_) => Verdict::Holds(synod_check::verdict::Witness { order: Vec::new() }),
+            Verdict::Holds(_) => {
+                Verdict::Holds(synod_check::verdict::Witness { order: Vec::new() })
+            }
             other => other,
         }
     };
@@ -160,5 +189,8 @@ fn etcd_stores_with_revisions_by_session() {
         agree_with(seed, &history, &judge, &sequential);
         right += u64::from(judge(&history).decided() == Some(true));
     }
-    assert!(right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20, "{right} of {ROUNDS} hold: not a fair mix");
+    assert!(
+        right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20,
+        "{right} of {ROUNDS} hold: not a fair mix"
+    );
 }

@@ -1,4 +1,5 @@
-//! Jepsen text logs of one register with few values and many timeouts: generated ones, and the public ones.
+//! Jepsen text logs of one register with few values and many timeouts: generated ones, and the
+//! public ones.
 
 use synod_check::formats::{Options, read_all};
 use synod_check::generate::Random;
@@ -32,17 +33,20 @@ enum Client {
     Applied(Call, &'static str, String),
 }
 
-/// A log of `operations` calls, in which `stale_percent` of the reads return an earlier value. With 0 it is linearizable,
-/// because each call takes effect at one instant between its invocation and its completion.
+/// A log of `operations` calls, in which `stale_percent` of the reads return an earlier value. With
+/// 0 it is linearizable, because each call takes effect at one instant between its invocation and
+/// its completion.
 pub(crate) fn generated(seed: u64, operations: usize, stale_percent: usize) -> History {
     let mut random = Random::new(seed);
-    let mut clients: Vec<(usize, Client)> = (0..CLIENTS).map(|process| (process, Client::Idle)).collect();
+    let mut clients: Vec<(usize, Client)> =
+        (0..CLIENTS).map(|process| (process, Client::Idle)).collect();
     let mut versions: Vec<Option<usize>> = vec![None];
     let (mut log, mut invoked, mut completed) = (String::new(), 0, 0);
     while completed < operations {
         let (process, client) = &mut clients[random.below(CLIENTS)];
         let mut line = |kind: &str, call: Call, value: &str| {
-            log += &format!("INFO  jepsen.util - {process}\t:{kind}\t:{}\t{value}\n", call.text().0);
+            log +=
+                &format!("INFO  jepsen.util - {process}\t:{kind}\t:{}\t{value}\n", call.text().0);
         };
         *client = match *client {
             Client::Idle if invoked == operations => Client::Idle,
@@ -66,9 +70,15 @@ pub(crate) fn generated(seed: u64, operations: usize, stale_percent: usize) -> H
                 } else {
                     versions.len() - 1
                 };
-                Client::Applied(call, "ok", versions[at].map_or("nil".to_owned(), |value| value.to_string()))
+                Client::Applied(
+                    call,
+                    "ok",
+                    versions[at].map_or("nil".to_owned(), |value| value.to_string()),
+                )
             }
-            Client::Invoked(call @ Call::Cas(expected, _)) if versions.last() != Some(&Some(expected)) => {
+            Client::Invoked(call @ Call::Cas(expected, _))
+                if versions.last() != Some(&Some(expected)) =>
+            {
                 Client::Applied(call, "fail", call.text().1)
             }
             Client::Invoked(call @ (Call::Write(new) | Call::Cas(_, new))) => {
@@ -99,5 +109,7 @@ pub(crate) fn public() -> impl Iterator<Item = History> {
 }
 
 fn parse(log: &[u8], name: &str) -> History {
-    read_all(log, name, &Options::default()).unwrap_or_else(|error| panic!("{name}: {error}")).remove(0)
+    read_all(log, name, &Options::default())
+        .unwrap_or_else(|error| panic!("{name}: {error}"))
+        .remove(0)
 }

@@ -15,12 +15,16 @@ pub(crate) fn testdata() -> PathBuf {
 
 /// The directory of public test files, laid out as `testdata/README.md` describes.
 pub(crate) fn oracles() -> PathBuf {
-    std::env::var_os("SYNOD_ORACLES").expect("SYNOD_ORACLES names the directory of public test files").into()
+    std::env::var_os("SYNOD_ORACLES")
+        .expect("SYNOD_ORACLES names the directory of public test files")
+        .into()
 }
 
 /// The five histories of POPL'17: name, text, and the paper's verdicts.
 pub(crate) fn popl17_cases() -> Vec<(String, String, Json)> {
-    let read = |name: &str| std::fs::read_to_string(testdata().join("causal/popl17").join(name)).expect(name);
+    let read = |name: &str| {
+        std::fs::read_to_string(testdata().join("causal/popl17").join(name)).expect(name)
+    };
     let case = |line: &str| {
         let (name, verdicts) = line.split_once('\t').expect("two columns");
         (name.to_owned(), read(name), serde_json::from_str(verdicts).expect("verdicts"))
@@ -61,8 +65,10 @@ pub(crate) fn history(json: &Json) -> History {
             "write" => (Call::Write(value), Reply::Done),
             _ => (Call::Read, Reply::Value(value)),
         };
-        let (process, key) = (builder.process(datum(&op["process"])), builder.key(datum(&op["key"])));
-        let (invoked, completed) = (op["start"].as_i64().expect("start"), op["end"].as_i64().expect("end"));
+        let (process, key) =
+            (builder.process(datum(&op["process"])), builder.key(datum(&op["key"])));
+        let (invoked, completed) =
+            (op["start"].as_i64().expect("start"), op["end"].as_i64().expect("end"));
         push(&mut builder, (process, key), (call, reply), (invoked, completed));
     }
     builder.finish()
@@ -77,7 +83,8 @@ pub(crate) fn popl17(text: &str) -> History {
     for (i, line) in text.lines().filter(|line| !line.trim().is_empty()).enumerate() {
         let words: Vec<&str> =
             line.split([' ', ',', '[', ']', '{', '}']).filter(|word| !word.is_empty()).collect();
-        let after = |name: &str| words[words.iter().position(|word| *word == name).expect("field") + 1];
+        let after =
+            |name: &str| words[words.iter().position(|word| *word == name).expect("field") + 1];
         let at = words.iter().position(|word| *word == ":value").expect("value");
         let key = builder.key(Datum::text(words[at + 1].to_string()));
         let value = builder.value(Datum::Int(words[at + 2].parse().expect("a number")));

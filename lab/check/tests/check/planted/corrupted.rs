@@ -1,4 +1,5 @@
-//! Explanations are also true of anomalies that nobody designed: random replies are replaced by other ones.
+//! Explanations are also true of anomalies that nobody designed: random replies are replaced by
+//! other ones.
 
 use synod_check::generate::{self, Random};
 use synod_check::history::{AccessKind, History, Key, Outcome, Reply, Value};
@@ -32,7 +33,8 @@ fn corrupt(history: &mut History, random: &mut Random) {
                 *reply = any_of(&replies, operation.key, random);
             }
             Outcome::Ok(Reply::Txn(accesses))
-                if accesses.iter().all(|access| own(&access.kind).is_none()) || random.percent(30) =>
+                if accesses.iter().all(|access| own(&access.kind).is_none())
+                    || random.percent(30) =>
             {
                 for access in accesses.iter_mut().filter(|access| is_read(&access.kind)) {
                     if random.percent(15) {
@@ -57,7 +59,8 @@ fn is_read(kind: &AccessKind) -> bool {
 }
 
 fn any_of<T: Clone>(all: &[(Key, T)], key: Key, random: &mut Random) -> T {
-    let of_key: Vec<&T> = all.iter().filter(|(other, _)| *other == key).map(|(_, one)| one).collect();
+    let of_key: Vec<&T> =
+        all.iter().filter(|(other, _)| *other == key).map(|(_, one)| one).collect();
     of_key[random.below(of_key.len())].clone()
 }
 
@@ -68,11 +71,13 @@ fn assert_verified(generate: impl Fn(u64) -> History) {
         for explanation in explanations(&history) {
             match verify(&history, &explanation) {
                 Ok(found) => {
-                    (verified, unnamed) = (verified + 1, unnamed + u64::from(found.anomaly == UNNAMED))
+                    (verified, unnamed) =
+                        (verified + 1, unnamed + u64::from(found.anomaly == UNNAMED))
                 }
                 Err(Rejected::Unsupported) => too_large += 1,
                 Err(why) => {
-                    problems.push(format!("seed {seed}: {why:?}\n  {}", shown(&history, &explanation)));
+                    problems
+                        .push(format!("seed {seed}: {why:?}\n  {}", shown(&history, &explanation)));
                     break;
                 }
             }

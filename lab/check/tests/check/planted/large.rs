@@ -1,5 +1,5 @@
-//! Violations planted into histories of a hundred thousand operations are found, and explained with at most ten
-//! operations.
+//! Violations planted into histories of a hundred thousand operations are found, and explained with
+//! at most ten operations.
 
 use synod_check::budget::Budget;
 use synod_check::explain::shrink::READABLE_MAX;
@@ -14,7 +14,8 @@ fn violated(history: &History) -> Vec<(Level, Evidence)> {
     let budget = Budget::default();
     let (sequential, _) = sequential::check(history, &budget);
     let mut out = Vec::new();
-    let causal = causal::check(history, &budget).into_iter().map(|(level, verdict, _)| (level, verdict));
+    let causal =
+        causal::check(history, &budget).into_iter().map(|(level, verdict, _)| (level, verdict));
     for (level, verdict) in std::iter::once((Level::Sequential, sequential)).chain(causal) {
         match verdict {
             Verdict::Violated(evidence) => out.push((level, evidence)),
@@ -42,14 +43,21 @@ fn assert_found(plant: Plant, levels: &[Level]) {
             assert!(size <= READABLE_MAX, "{plant:?}, seed {seed}: {} needs {size}", level.name());
             // The piece is a violation by itself.
             let piece = history.restricted(&evidence.operations);
-            assert!(violated(&piece).iter().any(|(again, _)| again == level), "{plant:?}: {}", level.name());
+            assert!(
+                violated(&piece).iter().any(|(again, _)| again == level),
+                "{plant:?}: {}",
+                level.name()
+            );
         }
     }
 }
 
 #[test]
 fn a_stale_read_is_found() {
-    assert_found(Plant::StaleRead, &[Level::Sequential, Level::Causal, Level::Pram, Level::MonotonicReads]);
+    assert_found(
+        Plant::StaleRead,
+        &[Level::Sequential, Level::Causal, Level::Pram, Level::MonotonicReads],
+    );
 }
 
 #[test]
@@ -74,19 +82,39 @@ fn a_reordered_session_is_found() {
 #[test]
 fn stores_have_their_levels() {
     for (store, holds, fails) in [
-        (Store::Linearizable, vec![Level::Sequential, Level::CausalConvergence, Level::CausalMemory], vec![]),
-        (Store::Sequential, vec![Level::Sequential, Level::CausalConvergence, Level::CausalMemory], vec![]),
+        (
+            Store::Linearizable,
+            vec![Level::Sequential, Level::CausalConvergence, Level::CausalMemory],
+            vec![],
+        ),
+        (
+            Store::Sequential,
+            vec![Level::Sequential, Level::CausalConvergence, Level::CausalMemory],
+            vec![],
+        ),
         (Store::Convergent, vec![Level::CausalConvergence], vec![Level::Sequential]),
-        (Store::CausalMemory, vec![Level::CausalMemory], vec![Level::Sequential, Level::CausalConvergence]),
+        (
+            Store::CausalMemory,
+            vec![Level::CausalMemory],
+            vec![Level::Sequential, Level::CausalConvergence],
+        ),
     ] {
         let mut history = Workload::new(store, OPERATIONS, 9).history();
         history.clock = Clock::PerProcess;
         let found = violated(&history);
         for level in holds {
-            assert!(found.iter().all(|(found, _)| *found != level), "{store:?} is {}", level.name());
+            assert!(
+                found.iter().all(|(found, _)| *found != level),
+                "{store:?} is {}",
+                level.name()
+            );
         }
         for level in fails {
-            assert!(found.iter().any(|(found, _)| *found == level), "{store:?} is not {}", level.name());
+            assert!(
+                found.iter().any(|(found, _)| *found == level),
+                "{store:?} is not {}",
+                level.name()
+            );
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Explanations are true: for histories with one planted anomaly, the sentence names that anomaly and blames its
-//! culprit, and an independent verifier accepts the explanation of every violated level.
+//! Explanations are true: for histories with one planted anomaly, the sentence names that anomaly
+//! and blames its culprit, and an independent verifier accepts the explanation of every violated
+//! level.
 //!
 //! `just prove checker-cases` runs 10,000 histories; `SYNOD_PLANTED` sets their number.
 
@@ -24,7 +25,8 @@ use verifier::{Explanation, verify};
 /// How many histories a test generates; 320 have every anomaly in every setting.
 fn histories() -> u64 {
     let default = if cfg!(debug_assertions) { 320 } else { 2_000 };
-    std::env::var("SYNOD_PLANTED").map_or(default, |count| count.parse().expect("SYNOD_PLANTED is a number"))
+    std::env::var("SYNOD_PLANTED")
+        .map_or(default, |count| count.parse().expect("SYNOD_PLANTED is a number"))
 }
 
 /// The explanation of each violated level, strong to weak.
@@ -65,14 +67,20 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
         );
         for explanation in &explanations {
             // The weaker levels of registers have patterns of their own.
-            let is_named = explanation.level == Level::Linearizable || is_transactional(history.model);
+            let is_named =
+                explanation.level == Level::Linearizable || is_transactional(history.model);
             match verify(&history, explanation) {
-                Ok(found) if !is_named || (found.anomaly == anomaly && found.accused.contains(&culprit)) => {
+                Ok(found)
+                    if !is_named
+                        || (found.anomaly == anomaly && found.accused.contains(&culprit)) =>
+                {
                     verified += 1
                 }
                 found => {
                     let shown = shown(&history, explanation);
-                    problems.push(format!("seed {seed}: {anomaly} by {culprit}, but {found:?}\n  {shown}"));
+                    problems.push(format!(
+                        "seed {seed}: {anomaly} by {culprit}, but {found:?}\n  {shown}"
+                    ));
                     break;
                 }
             }
@@ -83,9 +91,17 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
         println!("{model:<13} {anomaly:<40} {:>5}", settings.len());
         settings.sort_unstable();
         settings.dedup();
-        assert_eq!(settings.len(), 4, "{model}, {anomaly}: with and without preloaded rows and timeouts");
+        assert_eq!(
+            settings.len(),
+            4,
+            "{model}, {anomaly}: with and without preloaded rows and timeouts"
+        );
     }
-    println!("{} histories, {} kinds, {verified} explanations verified", histories(), planted.len());
+    println!(
+        "{} histories, {} kinds, {verified} explanations verified",
+        histories(),
+        planted.len()
+    );
 }
 
 /// The planted anomaly is the only one: without it the same workloads are linearizable.

@@ -61,15 +61,18 @@ impl NondeterministicModel for Lossy {
 }
 
 fn in_turn(calls: impl IntoIterator<Item = (Request, i64)>) -> Vec<Operation<Request, i64>> {
-    let operation =
-        |(i, (call, reply))| Operation::answered(i as u64 % 3, call, reply, 2 * i as i64, 2 * i as i64 + 1);
+    let operation = |(i, (call, reply))| {
+        Operation::answered(i as u64 % 3, call, reply, 2 * i as i64, 2 * i as i64 + 1)
+    };
     calls.into_iter().enumerate().map(operation).collect()
 }
 
 /// A thousand writes of one cell, each read back; read 700 returns the value before.
 fn stale_read() -> Vec<Operation<Request, i64>> {
     in_turn(
-        (1..=1000).flat_map(|i| [(Request::Set(0, i), 0), (Request::Get(0), if i == 700 { 699 } else { i })]),
+        (1..=1000).flat_map(|i| {
+            [(Request::Set(0, i), 0), (Request::Get(0), if i == 700 { 699 } else { i })]
+        }),
     )
 }
 
@@ -95,7 +98,8 @@ fn a_stale_read_shrinks_to_two_writes_and_the_read() {
 
 #[test]
 fn a_long_beginning_is_replaced_by_its_state() {
-    let operations = in_turn((0..1000).map(|_| (Request::Add(0, 1), 0)).chain([(Request::Get(0), 998)]));
+    let operations =
+        in_turn((0..1000).map(|_| (Request::Add(0, 1), 0)).chain([(Request::Get(0), 998)]));
     let checker = Checker::new(&Cell);
     let report = checker.check(&operations, &Budget::default()).expect("valid times");
     let example = report.counter_example().expect("a violation");
@@ -105,11 +109,18 @@ fn a_long_beginning_is_replaced_by_its_state() {
 
 #[test]
 fn partitions_are_checked_alone() {
-    let calls =
-        [(Request::Set(1, 5), 0), (Request::Set(2, 6), 0), (Request::Get(1), 5), (Request::Get(2), 7)];
+    let calls = [
+        (Request::Set(1, 5), 0),
+        (Request::Set(2, 6), 0),
+        (Request::Get(1), 5),
+        (Request::Get(2), 7),
+    ];
     let (operations, budget) = (in_turn(calls), Budget::default());
     let (whole, by_cell) = (Checker::new(&Cell), Checker::new(&Cell).partition_by(Request::cell));
-    assert_eq!(whole.check(&operations[..3], &budget).expect("valid times").linearizable(), Some(false));
+    assert_eq!(
+        whole.check(&operations[..3], &budget).expect("valid times").linearizable(),
+        Some(false)
+    );
     let report = by_cell.check(&operations[..3], &budget).expect("valid times");
     assert_eq!((report.linearizable(), report.order()), (Some(true), vec![0, 1, 2]));
     let report = by_cell.check(&operations, &budget).expect("valid times");
@@ -123,8 +134,11 @@ fn a_nondeterministic_model_allows_each_outcome_until_one_is_read() {
     for (reads, possible) in
         [([0, 0], true), ([1, 1], true), ([101, 101], true), ([2, 2], false), ([0, 1], false)]
     {
-        let operations =
-            in_turn([(Request::Add(0, 1), 0), (Request::Get(0), reads[0]), (Request::Get(0), reads[1])]);
+        let operations = in_turn([
+            (Request::Add(0, 1), 0),
+            (Request::Get(0), reads[0]),
+            (Request::Get(0), reads[1]),
+        ]);
         let report = checker.check(&operations, &Budget::default()).expect("valid times");
         assert_eq!(report.linearizable(), Some(possible), "{reads:?}");
         if reads == [2, 2] {
@@ -137,8 +151,8 @@ fn a_nondeterministic_model_allows_each_outcome_until_one_is_read() {
     }
 }
 
-/// With look-ahead, timeouts and any order of input, the verdict is that of brute force, and the counter-example fails
-/// by itself.
+/// With look-ahead, timeouts and any order of input, the verdict is that of brute force, and the
+/// counter-example fails by itself.
 #[test]
 fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
     let mut violated = 0;
@@ -147,7 +161,8 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
         let mut history = generate::tiny(&mut random);
         history.operations.retain(|operation| operation.key.0 == 0);
         for operation in history.operations.iter_mut().filter(|_| random.percent(10)) {
-            (operation.outcome, operation.completed) = (synod_check::history::Outcome::Unknown, i64::MAX);
+            (operation.outcome, operation.completed) =
+                (synod_check::history::Outcome::Unknown, i64::MAX);
         }
         let operations = history.operations.iter().rev().map(|one| match one.reply() {
             Some(reply) => {
@@ -159,10 +174,17 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
         let model = Register { initial: history.initial };
         let checker = Checker::new(&model);
         let report = checker.check(&operations, &Budget::default()).expect("valid times");
-        assert_eq!(report.linearizable(), brute::holds(&history, Level::Linearizable), "seed {seed}");
+        assert_eq!(
+            report.linearizable(),
+            brute::holds(&history, Level::Linearizable),
+            "seed {seed}"
+        );
         let Some(example) = report.counter_example() else { continue };
         violated += 1;
-        assert!(example.operations.contains(&example.accused) && !example.states.is_empty(), "seed {seed}");
+        assert!(
+            example.operations.contains(&example.accused) && !example.states.is_empty(),
+            "seed {seed}"
+        );
         let mut kept: Vec<u32> =
             example.operations.iter().map(|i| (operations.len() - 1 - i) as u32).collect();
         kept.sort_unstable();
@@ -176,16 +198,24 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
 #[test]
 fn an_exhausted_budget_is_unknown_and_reversed_times_are_refused() {
     let writes = (0..24).map(|i| Operation::answered(i, Request::Add(0, 1 << i), 0, 0, 10));
-    let operations: Vec<_> = writes.chain([Operation::answered(0, Request::Get(0), -1, 20, 30)]).collect();
+    let operations: Vec<_> =
+        writes.chain([Operation::answered(0, Request::Get(0), -1, 20, 30)]).collect();
     let checker = Checker::new(&Cell);
-    let report =
-        checker.check(&operations, &Budget { steps_max: 1_000, ..Budget::default() }).expect("valid times");
+    let report = checker
+        .check(&operations, &Budget { steps_max: 1_000, ..Budget::default() })
+        .expect("valid times");
     assert_eq!(report.linearizable(), None);
     assert!(report.sentence().ends_with("(limit: steps)"), "{}", report.sentence());
     let reversed = [Operation::answered(0, Request::Get(0), 0, 5, 4)];
     let error = checker.check(&reversed, &Budget::default()).err().expect("an error");
-    assert!(error.to_string().starts_with("operation 0 is invoked at 5 and completes at 4"), "{error}");
-    assert_eq!(checker.check(&[], &Budget::default()).expect("valid times").linearizable(), Some(true));
+    assert!(
+        error.to_string().starts_with("operation 0 is invoked at 5 and completes at 4"),
+        "{error}"
+    );
+    assert_eq!(
+        checker.check(&[], &Budget::default()).expect("valid times").linearizable(),
+        Some(true)
+    );
 }
 
 #[test]
@@ -200,7 +230,9 @@ fn threads_record_a_linearizable_history_of_a_mutex() {
                     *cell.lock().expect("no panic") += 1;
                     add.complete(0);
                     recorder.invoke(process, Request::Set(0, -1)).fail();
-                    recorder.invoke(process, Request::Get(0)).complete(*cell.lock().expect("no panic"));
+                    recorder
+                        .invoke(process, Request::Get(0))
+                        .complete(*cell.lock().expect("no panic"));
                 }
             });
         }
@@ -218,13 +250,21 @@ fn the_page_has_the_counter_example_the_longest_order_and_its_states() {
     let checker = Checker::new(&Cell).describe_state(|state| format!("</script>{state}"));
     let operations = stale_read();
     let page = checker.check(&operations, &Budget::default()).expect("valid times").page("cell");
-    assert!(page.contains("<title>cell: not linearizable</title>") && page.matches("</script>").count() == 2);
-    let data = page.split("application/json\">").nth(1).and_then(|rest| rest.split("</script>").next());
+    assert!(
+        page.contains("<title>cell: not linearizable</title>")
+            && page.matches("</script>").count() == 2
+    );
+    let data =
+        page.split("application/json\">").nth(1).and_then(|rest| rest.split("</script>").next());
     let data: Json = serde_json::from_str(data.expect("data")).expect("JSON");
     let finding = &data["findings"][0];
     assert_eq!(finding["operations"], serde_json::json!([1396, 1398, 1399]));
     assert_eq!(finding["order"].as_array().map(Vec::len), Some(1399));
-    let text = |column: &str, i: usize| data[column][i].as_u64().map(|text| &data["texts"][text as usize]);
+    let text =
+        |column: &str, i: usize| data[column][i].as_u64().map(|text| &data["texts"][text as usize]);
     assert_eq!(text("text", 1399), Some(&Json::from("called Get(0) and got 699")));
-    assert_eq!((text("state", 1398), text("state", 1399)), (Some(&Json::from("</script>700")), None));
+    assert_eq!(
+        (text("state", 1398), text("state", 1399)),
+        (Some(&Json::from("</script>700")), None)
+    );
 }

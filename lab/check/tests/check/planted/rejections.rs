@@ -1,4 +1,5 @@
-//! The verifier rejects false explanations: of each kind by an example, and systematic changes to true ones.
+//! The verifier rejects false explanations: of each kind by an example, and systematic changes to
+//! true ones.
 
 use synod_check::explain::words;
 use synod_check::history::{History, is_transactional};
@@ -13,7 +14,8 @@ use super::{assert_none, explanations, histories, plant, shown};
 fn changed(operations: &[&str], level: Level, cited: &[u32], sentence: &str) -> Option<Rejected> {
     let history = history(operations);
     let mut explanation = explained(&history, level);
-    (explanation.evidence.operations, explanation.sentence) = (cited.to_vec(), sentence.to_string());
+    (explanation.evidence.operations, explanation.sentence) =
+        (cited.to_vec(), sentence.to_string());
     verify(&history, &explanation).err()
 }
 
@@ -36,7 +38,10 @@ fn operations_that_fail_only_because_others_were_left_out_are_rejected() {
     let sentence = "process 1 read 7, which no order of the operations allows";
     assert_eq!(changed(&STALE, Level::Linearizable, &[2], sentence), Some(Rejected::NoViolation));
     let sentence = explained(&history(&WRITE_SKEW), Level::Serializable).sentence;
-    assert_eq!(changed(&WRITE_SKEW, Level::Serializable, &[1, 2], &sentence), Some(Rejected::NoViolation));
+    assert_eq!(
+        changed(&WRITE_SKEW, Level::Serializable, &[1, 2], &sentence),
+        Some(Rejected::NoViolation)
+    );
 }
 
 #[test]
@@ -59,14 +64,22 @@ fn a_level_that_holds_and_a_false_step_are_rejected() {
     assert_eq!(verify(&history, &explanation), Err(Rejected::FalseStep));
 }
 
-/// A true explanation with another process, another value, no culprit, each other name, or no order in time.
-fn falsified(history: &History, true_one: &Explanation, culprit: u32) -> Vec<(History, Explanation)> {
+/// A true explanation with another process, another value, no culprit, each other name, or no order
+/// in time.
+fn falsified(
+    history: &History,
+    true_one: &Explanation,
+    culprit: u32,
+) -> Vec<(History, Explanation)> {
     let sentence = &true_one.sentence;
     let mut sentences = vec![sentence.replacen("process ", "process 99", 1)];
     let who = words::who(history, &history.operations[culprit as usize]);
-    let digit = sentence.char_indices().skip(who.len() + 1).find(|(_, letter)| letter.is_ascii_digit());
+    let digit =
+        sentence.char_indices().skip(who.len() + 1).find(|(_, letter)| letter.is_ascii_digit());
     sentences.extend(digit.map(|(at, _)| format!("{}99{}", &sentence[..at], &sentence[at..])));
-    if let Some((story, name)) = sentence.rsplit_once(": ").filter(|_| is_transactional(history.model)) {
+    if let Some((story, name)) =
+        sentence.rsplit_once(": ").filter(|_| is_transactional(history.model))
+    {
         let others = Anomaly::ALL.into_iter().filter(|other| other.name() != name);
         sentences.extend(others.map(|other| format!("{story}: {}", other.name())));
     }
@@ -77,7 +90,8 @@ fn falsified(history: &History, true_one: &Explanation, culprit: u32) -> Vec<(Hi
     let mut without = true_one.clone();
     without.evidence.operations.retain(|&i| i != culprit);
     all.push((history.clone(), without));
-    if [" before ", " after "].iter().any(|word| sentence.contains(word)) && !sentence.contains("came before")
+    if [" before ", " after "].iter().any(|word| sentence.contains(word))
+        && !sentence.contains("came before")
     {
         let (mut concurrent, mut without_steps) = (history.clone(), true_one.clone());
         concurrent.operations.iter_mut().for_each(|operation| operation.invoked = 0);

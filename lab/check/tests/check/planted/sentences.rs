@@ -8,15 +8,20 @@ use super::explanations;
 use super::verifier::{Explanation, verify};
 use crate::common::jepsen;
 
-/// A history with a line "process function value start end" for each operation; an end of `?` is a timeout.
+/// A history with a line "process function value start end" for each operation; an end of `?` is a
+/// timeout.
 pub(crate) fn history(operations: &[&str]) -> History {
     let line = |operation: &&str| {
-        let [process, function, value, start, end] = operation.split(' ').collect::<Vec<&str>>()[..] else {
+        let [process, function, value, start, end] =
+            operation.split(' ').collect::<Vec<&str>>()[..]
+        else {
             panic!("five fields: {operation}")
         };
-        let end = if end == "?" { r#""type":"info""#.to_string() } else { format!(r#""end":{end}"#) };
+        let end =
+            if end == "?" { r#""type":"info""#.to_string() } else { format!(r#""end":{end}"#) };
         let value = value.replace('\'', "\"");
-        format!(r#"{{"process":{process},"f":"{function}","value":{value},"start":{start},{end}}}"#) + "\n"
+        format!(r#"{{"process":{process},"f":"{function}","value":{value},"start":{start},{end}}}"#)
+            + "\n"
     };
     let text: String = operations.iter().map(line).collect();
     read_all(text.as_bytes(), "case", &Options::default()).expect("a history").remove(0)
@@ -34,7 +39,8 @@ fn says(operations: &[&str], level: Level, sentence: &str) {
     assert_eq!(explained(&history(operations), level).sentence, sentence);
 }
 
-pub(crate) const STALE: [&str; 4] = ["0 write 7 0 1", "0 write 8 2 3", "1 read 7 4 5", "2 read 8 6 7"];
+pub(crate) const STALE: [&str; 4] =
+    ["0 write 7 0 1", "0 write 8 2 3", "1 read 7 4 5", "2 read 8 6 7"];
 
 const LOAD: &str = "0 txn [['w','p',10],['w','q',20]] 0 1";
 
@@ -51,13 +57,15 @@ fn the_stale_read_is_accused_and_not_the_fresh_one_after_it() {
 
 #[test]
 fn a_write_that_timed_out_is_dated_by_its_first_read() {
-    let operations = ["0 write 7 0 ?", "1 read 7 1 2", "2 write 8 3 4", "3 read 7 5 6", "1 read 8 7 8"];
+    let operations =
+        ["0 write 7 0 ?", "1 read 7 1 2", "2 write 8 3 4", "3 read 7 5 6", "1 read 8 7 8"];
     says(&operations, Level::Linearizable, "process 3 read 7 after 8 had replaced it");
 }
 
 #[test]
 fn after_concurrent_writes_the_minority_of_reads_is_accused() {
-    let operations = ["0 write 7 0 2", "1 write 8 1 3", "2 read 7 4 5", "3 read 8 6 7", "4 read 8 8 9"];
+    let operations =
+        ["0 write 7 0 2", "1 write 8 1 3", "2 read 7 4 5", "3 read 8 6 7", "4 read 8 8 9"];
     let sentence = "process 2 read 7 after 8 had replaced it, as process 3's read of 8 shows";
     says(&operations, Level::Linearizable, sentence);
 }
@@ -81,8 +89,7 @@ fn a_string_is_quoted() {
 #[test]
 fn a_stack_names_its_pushes_and_pops() {
     let operations = ["0 push 1 0 1", "0 push 2 2 3", "1 pop 1 4 5", "2 pop 2 6 7"];
-    let sentence =
-        "process 1 popped 1 before process 2 popped 2, although process 0 pushed 1 before process 0 pushed 2";
+    let sentence = "process 1 popped 1 before process 2 popped 2, although process 0 pushed 1 before process 0 pushed 2";
     says(&operations, Level::Linearizable, sentence);
 }
 
@@ -91,10 +98,12 @@ fn anomalies_keep_their_names_after_a_load() {
     let sentence = "process 1 read q=20 and wrote p=11, process 2 read p=10 and wrote q=21; \
         both saw the old value and both wrote: write skew (G2-item)";
     says(&WRITE_SKEW, Level::Serializable, sentence);
-    let lost = [LOAD, "1 txn [['r','p',10],['w','p',11]] 2 5", "2 txn [['r','p',10],['w','p',12]] 3 6"];
+    let lost =
+        [LOAD, "1 txn [['r','p',10],['w','p',11]] 2 5", "2 txn [['r','p',10],['w','p',12]] 3 6"];
     let sentence = "process 1 and process 2 both read p=10, and both replaced it: lost update";
     says(&lost, Level::SnapshotIsolation, sentence);
-    let skew = [LOAD, "1 txn [['w','p',11],['w','q',21]] 2 5", "2 txn [['r','p',10],['r','q',21]] 3 6"];
+    let skew =
+        [LOAD, "1 txn [['w','p',11],['w','q',21]] 2 5", "2 txn [['r','p',10],['r','q',21]] 3 6"];
     let sentence = "process 2 saw process 1's write of q=21 but not its write of p=11 (it read p=10): \
         read skew (G-single)";
     says(&skew, Level::ReadAtomic, sentence);
@@ -114,7 +123,8 @@ fn a_read_of_an_own_write_makes_no_lost_update() {
 
 #[test]
 fn a_read_of_a_later_transaction_is_no_stale_read() {
-    let operations = ["0 txn [['r','p',5],['r','q',null]] 0 1", "1 txn [['w','p',5],['r','q',null]] 2 3"];
+    let operations =
+        ["0 txn [['r','p',5],['r','q',null]] 0 1", "1 txn [['w','p',5],['r','q',null]] 2 3"];
     let sentence = "process 0 had completed before process 1 was called, but process 0 read p=5 from process 1: future read";
     says(&operations, Level::Linearizable, sentence);
 }
@@ -135,7 +145,12 @@ fn assert_verified(logs: impl Iterator<Item = History>) {
     let mut verified = 0;
     for history in logs {
         for explanation in explanations(&history) {
-            assert_eq!(verify(&history, &explanation).err(), None, "{}: {explanation:?}", history.name);
+            assert_eq!(
+                verify(&history, &explanation).err(),
+                None,
+                "{}: {explanation:?}",
+                history.name
+            );
             verified += 1;
         }
     }

@@ -41,7 +41,9 @@ fn requirement_variants(value: Requirement) {
     let _: fn(Guarantee) -> Requirement = Requirement::Guarantee;
 }
 
-fn requirement_traits(value: Requirement) -> impl Clone + Copy + Debug + PartialEq + Eq + AutoTraits {
+fn requirement_traits(
+    value: Requirement,
+) -> impl Clone + Copy + Debug + PartialEq + Eq + AutoTraits {
     value
 }
 
@@ -64,7 +66,8 @@ fn assessment_traits(value: Assessment<'_>) -> impl Clone + Debug + AutoTraits {
 
 fn assessment_methods<'a>() {
     let _: fn(&'a Recording, &Budget<'_>) -> Assessment<'a> = Assessment::of;
-    let _: for<'this> fn(&'this Assessment<'a>, Level) -> Option<&'this Finding> = Assessment::finding;
+    let _: for<'this> fn(&'this Assessment<'a>, Level) -> Option<&'this Finding> =
+        Assessment::finding;
     let _: for<'this> fn(&'this Assessment<'a>, Guarantee) -> Option<&'this GuaranteeFinding> =
         Assessment::guarantee;
     let _: fn(&Assessment<'a>, Requirement) -> Option<bool> = Assessment::decided;
@@ -101,7 +104,9 @@ fn guarantee_variants() {
     let _: Guarantee = Guarantee::Bank;
 }
 
-fn guarantee_traits(value: Guarantee) -> impl Clone + Copy + Debug + PartialEq + Eq + Hash + AutoTraits {
+fn guarantee_traits(
+    value: Guarantee,
+) -> impl Clone + Copy + Debug + PartialEq + Eq + Hash + AutoTraits {
     value
 }
 

@@ -39,8 +39,10 @@ fn clocks_methods() {
 }
 
 fn order_functions() {
-    let _: fn(&ReadsFrom, &Readers, &Extra, View<'_>, &mut Vec<Op>) -> Option<()> = order::topological;
-    let _: fn(&ReadsFrom, &Readers, &Budget<'_>) -> Result<CausalOrder, Exhausted> = order::causal_clocks;
+    let _: fn(&ReadsFrom, &Readers, &Extra, View<'_>, &mut Vec<Op>) -> Option<()> =
+        order::topological;
+    let _: fn(&ReadsFrom, &Readers, &Budget<'_>) -> Result<CausalOrder, Exhausted> =
+        order::causal_clocks;
     let _: fn(&ReadsFrom, &Extra, View<'_>, &mut Clocks, Op) -> bool = order::advance;
     let _: fn(&ReadsFrom, &Extra, View<'_>, &[Op]) -> Vec<Op> = order::cycle;
 }
@@ -155,8 +157,12 @@ fn saturation_traits(value: Saturation<'_>) -> impl AutoTraits {
 }
 
 fn saturation_methods<'a>() {
-    let _: fn(&'a ReadsFrom, &'a Readers, &'a KeyWrites, &Budget<'_>) -> Result<Saturation<'a>, Exhausted> =
-        Saturation::new;
+    let _: fn(
+        &'a ReadsFrom,
+        &'a Readers,
+        &'a KeyWrites,
+        &Budget<'_>,
+    ) -> Result<Saturation<'a>, Exhausted> = Saturation::new;
     let _: fn(&mut Saturation<'a>, View<'_>, Rules, &Budget<'_>) -> Result<Ending, Exhausted> =
         Saturation::run;
 }

@@ -36,7 +36,8 @@ fn linearizable_functions() {
     let _: fn(&History, &[u32], &Budget<'_>) -> Verdict = linearizable::search_part;
     let _: fn(&History, &[u32], &Budget<'_>) -> (Verdict, Algorithm) = linearizable::check_part;
     let _: fn(&History, &Budget<'_>) -> (Verdict, String) = linearizable::check;
-    let _: fn(&History, &Budget<'_>) -> (Verdict, String, Vec<PartVerdict>) = linearizable::check_parts;
+    let _: fn(&History, &Budget<'_>) -> (Verdict, String, Vec<PartVerdict>) =
+        linearizable::check_parts;
 }
 
 fn algorithm_fields(name: &'static str, because: Option<&'static str>) -> Algorithm {
@@ -179,7 +180,9 @@ fn anomaly_variants(value: Anomaly) {
     }
 }
 
-fn anomaly_traits(value: Anomaly) -> impl Clone + Copy + Debug + PartialEq + Eq + Hash + AutoTraits {
+fn anomaly_traits(
+    value: Anomaly,
+) -> impl Clone + Copy + Debug + PartialEq + Eq + Hash + AutoTraits {
     value
 }
 

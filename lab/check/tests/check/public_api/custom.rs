@@ -6,8 +6,8 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 
 use synod_check::budget::Budget;
 use synod_check::custom::{
-    Checker, CounterExample, InvalidOperation, NondeterministicModel, Operation, Pending, PowerSet, Recorder,
-    Report, StateSet,
+    Checker, CounterExample, InvalidOperation, NondeterministicModel, Operation, Pending, PowerSet,
+    Recorder, Report, StateSet,
 };
 use synod_check::history::Time;
 use synod_check::model::Model;
@@ -116,7 +116,9 @@ fn operation_is_unpin<C: Unpin, R: Unpin>(value: Operation<C, R>) -> impl Unpin 
     value
 }
 
-fn operation_is_unwind_safe<C: UnwindSafe, R: UnwindSafe>(value: Operation<C, R>) -> impl UnwindSafe {
+fn operation_is_unwind_safe<C: UnwindSafe, R: UnwindSafe>(
+    value: Operation<C, R>,
+) -> impl UnwindSafe {
     value
 }
 
@@ -225,7 +227,9 @@ fn counter_example_is_unwind_safe<S: UnwindSafe>(value: CounterExample<S>) -> im
     value
 }
 
-fn counter_example_is_ref_unwind_safe<S: RefUnwindSafe>(value: CounterExample<S>) -> impl RefUnwindSafe {
+fn counter_example_is_ref_unwind_safe<S: RefUnwindSafe>(
+    value: CounterExample<S>,
+) -> impl RefUnwindSafe {
     value
 }
 

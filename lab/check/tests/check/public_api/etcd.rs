@@ -5,9 +5,9 @@ use std::hash::Hash;
 
 use synod_check::etcd;
 use synod_check::etcd::{
-    Change, Compare, CompareResult, CompareTarget, DeleteRange, KeyValue, Previous, Progress, Put, Range,
-    RangeEnd, RangeReply, Reply, ReplyBody, Request, ResponseKind, Txn, TxnOp, TxnReply, WatchEvent,
-    WatchResponse, WatchStream,
+    Change, Compare, CompareResult, CompareTarget, DeleteRange, KeyValue, Previous, Progress, Put,
+    Range, RangeEnd, RangeReply, Reply, ReplyBody, Request, ResponseKind, Txn, TxnOp, TxnReply,
+    WatchEvent, WatchResponse, WatchStream,
 };
 use synod_check::history::{Key, Time, Value};
 
@@ -48,7 +48,9 @@ fn range_end_variants(value: RangeEnd) {
     let _: fn(Key) -> RangeEnd = RangeEnd::Until;
 }
 
-fn range_end_traits(value: RangeEnd) -> impl Clone + Copy + Debug + PartialEq + Eq + Hash + AutoTraits {
+fn range_end_traits(
+    value: RangeEnd,
+) -> impl Clone + Copy + Debug + PartialEq + Eq + Hash + AutoTraits {
     value
 }
 
@@ -72,7 +74,9 @@ fn delete_range_fields(key: Key, end: RangeEnd) -> DeleteRange {
     DeleteRange { key, end }
 }
 
-fn delete_range_traits(value: DeleteRange) -> impl Clone + Debug + PartialEq + Eq + Hash + AutoTraits {
+fn delete_range_traits(
+    value: DeleteRange,
+) -> impl Clone + Debug + PartialEq + Eq + Hash + AutoTraits {
     value
 }
 
@@ -115,7 +119,10 @@ fn compare_target_traits(
 
 fn compare_result_variants(value: CompareResult) {
     match value {
-        CompareResult::Equal | CompareResult::NotEqual | CompareResult::Greater | CompareResult::Less => {}
+        CompareResult::Equal
+        | CompareResult::NotEqual
+        | CompareResult::Greater
+        | CompareResult::Less => {}
     }
 }
 
@@ -173,7 +180,8 @@ fn reply_body_variants(value: ReplyBody) {
     }
     let _: fn(RangeReply) -> ReplyBody = ReplyBody::Range;
     let _: fn(i64) -> ReplyBody = ReplyBody::Deleted;
-    let _ = |succeeded: Option<bool>, replies: Box<[TxnReply]>| ReplyBody::Txn { succeeded, replies };
+    let _ =
+        |succeeded: Option<bool>, replies: Box<[TxnReply]>| ReplyBody::Txn { succeeded, replies };
 }
 
 fn reply_body_traits(value: ReplyBody) -> impl Clone + Debug + PartialEq + Eq + Hash + AutoTraits {
@@ -184,7 +192,9 @@ fn range_reply_fields(pairs: Box<[KeyValue]>, count: i64) -> RangeReply {
     RangeReply { pairs, count }
 }
 
-fn range_reply_traits(value: RangeReply) -> impl Clone + Debug + PartialEq + Eq + Hash + AutoTraits {
+fn range_reply_traits(
+    value: RangeReply,
+) -> impl Clone + Debug + PartialEq + Eq + Hash + AutoTraits {
     value
 }
 
@@ -257,7 +267,9 @@ fn response_kind_variants(value: ResponseKind) {
     }
 }
 
-fn response_kind_traits(value: ResponseKind) -> impl Clone + Copy + Debug + PartialEq + Eq + AutoTraits {
+fn response_kind_traits(
+    value: ResponseKind,
+) -> impl Clone + Copy + Debug + PartialEq + Eq + AutoTraits {
     value
 }
 

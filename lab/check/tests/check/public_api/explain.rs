@@ -18,7 +18,8 @@ const _: usize = piece::OPERATIONS_MAX;
 
 fn piece_functions() {
     let _: fn(&History, Level, &Evidence) -> Option<Evidence> = piece::narrowed;
-    let _: fn(&History, Time, &mut dyn FnMut(&History) -> bool) -> Option<Vec<u32>> = piece::smallest;
+    let _: fn(&History, Time, &mut dyn FnMut(&History) -> bool) -> Option<Vec<u32>> =
+        piece::smallest;
 }
 
 const _: usize = shrink::READABLE_MAX;

@@ -10,7 +10,8 @@ use synod_check::formats;
 use synod_check::formats::form::{Form, Kind, Malformed, Notation};
 use synod_check::formats::split::{Piece, Splitter};
 use synod_check::formats::{
-    Format, ImportError, Keys, Mapping, MappingError, Options, Place, Reader, Robustness, form, split,
+    Format, ImportError, Keys, Mapping, MappingError, Options, Place, Reader, Robustness, form,
+    split,
 };
 use synod_check::history::{Datum, History, ModelKind};
 
@@ -41,7 +42,11 @@ fn formats_read_with(
     formats::read_with(input, name, options, keys, sink)
 }
 
-fn formats_read_all(input: impl BufRead, name: &str, options: &Options) -> Result<Vec<History>, ImportError> {
+fn formats_read_all(
+    input: impl BufRead,
+    name: &str,
+    options: &Options,
+) -> Result<Vec<History>, ImportError> {
     formats::read_all(input, name, options)
 }
 
@@ -114,7 +119,11 @@ fn keys_traits(value: Keys) -> impl Clone + Copy + Debug + PartialEq + Eq + Auto
     value
 }
 
-fn options_fields(format: Option<Format>, model: Option<ModelKind>, initial: Option<Datum>) -> Options {
+fn options_fields(
+    format: Option<Format>,
+    model: Option<ModelKind>,
+    initial: Option<Datum>,
+) -> Options {
     Options { format, model, initial }
 }
 
@@ -146,7 +155,11 @@ fn reader_traits(value: Reader) -> impl Clone + Debug + Default + AutoTraits {
     value
 }
 
-fn reader_read_all(this: &Reader, input: impl BufRead, name: &str) -> Result<Vec<Recording>, ImportError> {
+fn reader_read_all(
+    this: &Reader,
+    input: impl BufRead,
+    name: &str,
+) -> Result<Vec<Recording>, ImportError> {
     Reader::read_all(this, input, name)
 }
 
@@ -258,7 +271,8 @@ fn splitter_is_ref_unwind_safe<R: RefUnwindSafe>(value: Splitter<R>) -> impl Ref
 
 fn splitter_methods<R: BufRead>() {
     let _: fn(R, Notation, &'static str) -> Splitter<R> = Splitter::<R>::new;
-    let _: fn(&mut Splitter<R>) -> Result<Option<Piece<'_>>, ImportError> = Splitter::<R>::next_piece;
+    let _: fn(&mut Splitter<R>) -> Result<Option<Piece<'_>>, ImportError> =
+        Splitter::<R>::next_piece;
 }
 
 fn piece_fields<'a>(text: &'a str, place: Place) -> Piece<'a> {

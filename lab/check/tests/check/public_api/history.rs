@@ -7,8 +7,8 @@ use synod_check::builder::{Builder, Invocation};
 use synod_check::etcd::{Request, WatchStream};
 use synod_check::generate::{Random, Script};
 use synod_check::history::{
-    Access, AccessKind, Call, Clock, Datum, History, Key, ModelKind, Operation, Outcome, Process, Reply,
-    Table, Time, Transfer, Value, Warning, WarningKind,
+    Access, AccessKind, Call, Clock, Datum, History, Key, ModelKind, Operation, Outcome, Process,
+    Reply, Table, Time, Transfer, Value, Warning, WarningKind,
 };
 use synod_check::{generate, history};
 
@@ -142,7 +142,10 @@ fn access_traits(value: Access) -> impl Clone + Debug + PartialEq + Eq + Hash + 
 
 fn access_kind_variants(value: AccessKind) {
     match value {
-        AccessKind::Read(..) | AccessKind::Write(..) | AccessKind::Append(..) | AccessKind::ReadList(..) => {}
+        AccessKind::Read(..)
+        | AccessKind::Write(..)
+        | AccessKind::Append(..)
+        | AccessKind::ReadList(..) => {}
     }
     let _: fn(Option<Value>) -> AccessKind = AccessKind::Read;
     let _: fn(Value) -> AccessKind = AccessKind::Write;
@@ -150,7 +153,9 @@ fn access_kind_variants(value: AccessKind) {
     let _: fn(Option<Box<[Value]>>) -> AccessKind = AccessKind::ReadList;
 }
 
-fn access_kind_traits(value: AccessKind) -> impl Clone + Debug + PartialEq + Eq + Hash + AutoTraits {
+fn access_kind_traits(
+    value: AccessKind,
+) -> impl Clone + Debug + PartialEq + Eq + Hash + AutoTraits {
     value
 }
 
@@ -298,7 +303,19 @@ fn history_fields(
     warnings: Vec<Warning>,
     watches: Vec<WatchStream>,
 ) -> History {
-    History { name, format, operations, clock, model, initial, keys, values, processes, warnings, watches }
+    History {
+        name,
+        format,
+        operations,
+        clock,
+        model,
+        initial,
+        keys,
+        values,
+        processes,
+        warnings,
+        watches,
+    }
 }
 
 fn history_traits(value: History) -> impl Clone + Debug + AutoTraits {
@@ -340,7 +357,12 @@ fn builder_new(name: impl Into<String>, format: &'static str, model: ModelKind) 
     Builder::new(name, format, model)
 }
 
-fn builder_warn(this: &mut Builder, kind: WarningKind, line: u32, message: impl FnOnce() -> String) {
+fn builder_warn(
+    this: &mut Builder,
+    kind: WarningKind,
+    line: u32,
+    message: impl FnOnce() -> String,
+) {
     Builder::warn(this, kind, line, message)
 }
 

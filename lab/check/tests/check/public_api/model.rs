@@ -8,8 +8,8 @@ use synod_check::history::{Call, History, Key, Reply, Value};
 use synod_check::model;
 use synod_check::model::store::{Changes, Entry, Mismatch, Names, Origin, Slot, Store, StoreModel};
 use synod_check::model::{
-    Bag, Bank, Counter, KeyValue, Model, Mutex, Overdraft, PriorityQueue, Queue, Register, Set, Stack,
-    Transactions, Versioned, store,
+    Bag, Bank, Counter, KeyValue, Model, Mutex, Overdraft, PriorityQueue, Queue, Register, Set,
+    Stack, Transactions, Versioned, store,
 };
 use synod_check::verdict::Evidence;
 
@@ -51,7 +51,9 @@ fn counter_fields(initial: i64) -> Counter {
     Counter { initial }
 }
 
-fn counter_traits(value: Counter) -> impl Model<Call = Call, Reply = Reply, State = i64> + AutoTraits {
+fn counter_traits(
+    value: Counter,
+) -> impl Model<Call = Call, Reply = Reply, State = i64> + AutoTraits {
     value
 }
 
@@ -99,7 +101,9 @@ fn queue_fields() -> Queue {
     Queue
 }
 
-fn queue_traits(value: Queue) -> impl Model<Call = Call, Reply = Reply, State = Box<[Value]>> + AutoTraits {
+fn queue_traits(
+    value: Queue,
+) -> impl Model<Call = Call, Reply = Reply, State = Box<[Value]>> + AutoTraits {
     value
 }
 
@@ -107,7 +111,9 @@ fn register_fields(initial: Value) -> Register {
     Register { initial }
 }
 
-fn register_traits(value: Register) -> impl Model<Call = Call, Reply = Reply, State = Value> + AutoTraits {
+fn register_traits(
+    value: Register,
+) -> impl Model<Call = Call, Reply = Reply, State = Value> + AutoTraits {
     value
 }
 
@@ -115,7 +121,9 @@ fn set_fields() -> Set {
     Set
 }
 
-fn set_traits(value: Set) -> impl Model<Call = Call, Reply = Reply, State = Box<[Value]>> + AutoTraits {
+fn set_traits(
+    value: Set,
+) -> impl Model<Call = Call, Reply = Reply, State = Box<[Value]>> + AutoTraits {
     value
 }
 
@@ -123,7 +131,9 @@ fn stack_fields() -> Stack {
     Stack
 }
 
-fn stack_traits(value: Stack) -> impl Model<Call = Call, Reply = Reply, State = Box<[Value]>> + AutoTraits {
+fn stack_traits(
+    value: Stack,
+) -> impl Model<Call = Call, Reply = Reply, State = Box<[Value]>> + AutoTraits {
     value
 }
 
@@ -196,8 +206,12 @@ fn store_traits(value: Store) -> impl Clone + Debug + PartialEq + Eq + Hash + Au
 fn store_methods() {
     let _: fn(&Names, Origin) -> Store = Store::new;
     let _: fn(&Store) -> Vec<i64> = Store::expirable;
-    let _: fn(&mut Store, &Names, &Request, Option<&synod_check::etcd::Reply>) -> Result<(), Mismatch> =
-        Store::apply;
+    let _: fn(
+        &mut Store,
+        &Names,
+        &Request,
+        Option<&synod_check::etcd::Reply>,
+    ) -> Result<(), Mismatch> = Store::apply;
     let _: fn(&mut Store, i64) = Store::revoke;
     let _: fn(&mut Store, &Names, &Range, &RangeReply) -> Result<(), Mismatch> = Store::range;
     let _: fn(&Store, &Names, Key) -> Slot = Store::slot;

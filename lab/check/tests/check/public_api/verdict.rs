@@ -7,8 +7,8 @@ use std::time::Duration;
 use synod_check::budget::{Budget, Limit, Nobody, Watcher};
 use synod_check::history::{Key, ModelKind, Warning};
 use synod_check::verdict::{
-    Edge, Evidence, Exhausted, Finding, KeyReport, Level, Report, Staleness, Verdict, WatchFinding, Why,
-    Witness,
+    Edge, Evidence, Exhausted, Finding, KeyReport, Level, Report, Staleness, Verdict, WatchFinding,
+    Why, Witness,
 };
 use synod_check::{budget, verdict};
 
@@ -183,7 +183,9 @@ fn staleness_fields(fresh: u64, stale: u64, histogram: Vec<(i64, u64)>, oldest: 
     Staleness { fresh, stale, histogram, oldest }
 }
 
-fn staleness_traits(value: Staleness) -> impl Clone + Debug + Default + PartialEq + Eq + AutoTraits {
+fn staleness_traits(
+    value: Staleness,
+) -> impl Clone + Debug + Default + PartialEq + Eq + AutoTraits {
     value
 }
 

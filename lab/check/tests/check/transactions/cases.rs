@@ -1,4 +1,5 @@
-//! Each anomaly: its name, the remaining levels, the sentence, and the smallest set of transactions.
+//! Each anomaly: its name, the remaining levels, the sentence, and the smallest set of
+//! transactions.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -7,7 +8,8 @@ use synod_check::transactions::{Anomaly, brief, next};
 use synod_check::verdict::{Level, Report, Verdict};
 use synod_check::{json, ladder};
 
-/// Transactions as Jepsen writes them, all called before the first is answered; `!` marks one that failed, `?` one of unknown outcome.
+/// Transactions as Jepsen writes them, all called before the first is answered; `!` marks one that
+/// failed, `?` one of unknown outcome.
 fn together(transactions: &[&str]) -> History {
     let event = |(process, accesses): (usize, &&str), invoked: bool| {
         let (kind, accesses) = match accesses.split_at(1) {
@@ -41,7 +43,8 @@ fn read(text: &str) -> History {
     read_all(text.as_bytes(), "case", &Options::default()).expect("a history").remove(0)
 }
 
-/// Checks the strongest levels, the anomaly that stops the next one, and the number of transactions that show it.
+/// Checks the strongest levels, the anomaly that stops the next one, and the number of transactions
+/// that show it.
 fn is(history: &History, strongest: &[Level], anomaly: Anomaly, shown: usize) -> Report {
     let report = ladder::check(history, &Budget::default());
     let told = brief(history, &report);
@@ -67,7 +70,8 @@ fn write_skew_is_snapshot_isolation() {
         "not linearizable; snapshot isolation and causal, not serializable: process 0 read y=nil and wrote x=1, \
          process 1 read x=nil and wrote y=1; both saw the old value and both wrote: write skew (G2-item)"
     );
-    let line: serde_json::Value = serde_json::from_str(&json::line(&history, &report)).expect("JSON");
+    let line: serde_json::Value =
+        serde_json::from_str(&json::line(&history, &report)).expect("JSON");
     assert_eq!(line["snapshot_isolation"], true);
     assert_eq!(line["serializable"], false);
     assert_eq!(line["strongest_all"], serde_json::json!(["snapshot_isolation", "cc"]));
@@ -103,7 +107,8 @@ fn half_of_a_transaction_is_a_read_skew() {
     let history = together(&["[[:w :x 1] [:w :y 1]]", "[[:r :x 1] [:r :y nil]]"]);
     is(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
     // One of unknown outcome happened if any of it was seen.
-    let history = together(&["?[[:w :x 1] [:w :y 1]]", "[[:r :x 1] [:r :y nil]]", "[[:r :x 1] [:r :y 1]]"]);
+    let history =
+        together(&["?[[:w :x 1] [:w :y 1]]", "[[:r :x 1] [:r :y nil]]", "[[:r :x 1] [:r :y 1]]"]);
     is(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
 }
 
@@ -133,7 +138,11 @@ const IMPOSSIBLE: [(&[&str], Anomaly, usize); 8] = [
     // Lists that cannot be.
     (&["[[:append :x 1]]", "[[:r :x [1 1]]]"], Anomaly::Duplicate, 2),
     (&["[[:append :x 1] [:r :x []]]"], Anomaly::Internal, 1),
-    (&["[[:append :x 1]]", "[[:append :x 2]]", "[[:r :x [1 2]]]", "[[:r :x [2 1]]]"], Anomaly::TwoOrders, 2),
+    (
+        &["[[:append :x 1]]", "[[:append :x 2]]", "[[:r :x [1 2]]]", "[[:r :x [2 1]]]"],
+        Anomaly::TwoOrders,
+        2,
+    ),
 ];
 
 #[test]
@@ -143,7 +152,8 @@ fn what_cannot_be_breaks_every_level() {
     }
 }
 
-/// An element that is missing later breaks real time alone, and a session that misses its own write is still serializable.
+/// An element that is missing later breaks real time alone, and a session that misses its own write
+/// is still serializable.
 #[test]
 fn what_is_late_is_still_in_some_order() {
     for (transactions, strongest, anomaly) in [
@@ -162,7 +172,8 @@ fn what_is_late_is_still_in_some_order() {
     }
 }
 
-/// A value that was written twice, and the initial one written again, leave open what a read saw; each explanation is tried.
+/// A value that was written twice, and the initial one written again, leave open what a read saw;
+/// each explanation is tried.
 #[test]
 fn repeated_values_are_explained_in_every_way() {
     let history = in_turn(&[
@@ -182,7 +193,8 @@ fn repeated_values_are_explained_in_every_way() {
     assert_eq!(report.decided(Level::Serializable), Some(false));
 }
 
-/// Jepsen's bank: a read of half a transfer breaks every snapshot; what transfers do not tell is unknown, not denied.
+/// Jepsen's bank: a read of half a transfer breaks every snapshot; what transfers do not tell is
+/// unknown, not denied.
 #[test]
 fn a_bank_whose_total_changes_has_no_snapshots() {
     let bank = |second: &str| {

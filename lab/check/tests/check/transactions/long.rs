@@ -1,5 +1,5 @@
-//! Histories too long for brute force, from simulated stores of a known level: that level is found, with an
-//! order that can be replayed.
+//! Histories too long for brute force, from simulated stores of a known level: that level is found,
+//! with an order that can be replayed.
 
 use hashbrown::HashMap;
 use synod_check::budget::Budget;
@@ -13,17 +13,22 @@ const ROUNDS: u64 = if cfg!(debug_assertions) { 20 } else { 300 };
 const TRANSACTIONS: usize = 200;
 const PROCESSES: usize = 8;
 
-/// Registers under a store of this level, with few keys, so that much is concurrent: either every transaction happens at one
-/// moment, or it has a snapshot as of its call, and does not write over a newer one.
+/// Registers under a store of this level, with few keys, so that much is concurrent: either every
+/// transaction happens at one moment, or it has a snapshot as of its call, and does not write over
+/// a newer one.
 fn history(random: &mut Random, level: Level) -> History {
     let mut builder = Builder::new("long", "none", ModelKind::TxnRegister);
-    let keys: Vec<Key> = (0..2 + random.below(6)).map(|key| builder.key(Datum::Int(key as i64))).collect();
+    let keys: Vec<Key> =
+        (0..2 + random.below(6)).map(|key| builder.key(Datum::Int(key as i64))).collect();
     let mut versions: Vec<Vec<(i64, Value)>> = vec![Vec::new(); keys.len()];
     let mut free = [0i64; PROCESSES];
     for i in 0..TRANSACTIONS as i64 {
         let commit = 100 + 2 * i;
-        let process =
-            (0..PROCESSES).cycle().skip(random.below(PROCESSES)).take(PROCESSES).find(|p| free[*p] < commit);
+        let process = (0..PROCESSES)
+            .cycle()
+            .skip(random.below(PROCESSES))
+            .take(PROCESSES)
+            .find(|p| free[*p] < commit);
         let Some(process) = process else { continue };
         let invoked = (free[process] + 1).max(commit - random.below(20) as i64);
         let completed = commit + random.below(20) as i64;
@@ -44,7 +49,8 @@ fn history(random: &mut Random, level: Level) -> History {
             accesses.push(Access { key: keys[key], kind });
         }
         let accesses: Box<[Access]> = accesses.into();
-        let outcome = if conflict { Outcome::Failed } else { Outcome::Ok(Reply::Txn(accesses.clone())) };
+        let outcome =
+            if conflict { Outcome::Failed } else { Outcome::Ok(Reply::Txn(accesses.clone())) };
         if !conflict {
             versions
                 .iter_mut()
@@ -64,7 +70,9 @@ fn replays(history: &History, order: &[u32]) -> bool {
     let answered = history.operations.iter().filter(|operation| operation.is_ok()).count();
     order.len() == answered
         && order.iter().all(|&i| {
-            let Some(Reply::Txn(accesses)) = history.operations[i as usize].reply() else { return false };
+            let Some(Reply::Txn(accesses)) = history.operations[i as usize].reply() else {
+                return false;
+            };
             accesses.iter().all(|access| match access.kind {
                 AccessKind::Write(value) => {
                     state.insert(access.key, value);
@@ -107,7 +115,8 @@ fn a_store_of_snapshots_has_snapshot_isolation() {
     assert!(skewed > ROUNDS / 2, "only {skewed} of {ROUNDS} have write skew");
 }
 
-/// Without a shared clock nothing hints at the order: it is found, or unknown within the budget, and never denied.
+/// Without a shared clock nothing hints at the order: it is found, or unknown within the budget,
+/// and never denied.
 #[test]
 fn without_a_clock_nothing_is_denied() {
     let mut found = 0;

@@ -1,8 +1,8 @@
-//! Every verdict on transactions agrees with brute force, at every level, on a hundred thousand random small
-//! histories.
+//! Every verdict on transactions agrees with brute force, at every level, on a hundred thousand
+//! random small histories.
 //!
-//! Each violation is checked as well: the reported operations violate the level by themselves. (In debug builds
-//! two thousand; the full number takes a minute there.)
+//! Each violation is checked as well: the reported operations violate the level by themselves. (In
+//! debug builds two thousand; the full number takes a minute there.)
 
 mod cases;
 mod long;
@@ -28,7 +28,8 @@ enum Kind {
     Lists,
 }
 
-/// Transactions in some order of effect, which read what they should or, now and then, something else.
+/// Transactions in some order of effect, which read what they should or, now and then, something
+/// else.
 fn history(random: &mut Random, kind: Kind) -> History {
     let model = if kind == Kind::Lists { ModelKind::ListAppend } else { ModelKind::TxnRegister };
     let mut builder = Builder::new("random", "none", model);
@@ -63,12 +64,22 @@ fn history(random: &mut Random, kind: Kind) -> History {
                     AccessKind::Write(list[list.len() - 1])
                 }
                 (false, Kind::Lists) => {
-                    let seen = if random.percent(wrong) { random.below(list.len() + 1) } else { list.len() };
+                    let seen = if random.percent(wrong) {
+                        random.below(list.len() + 1)
+                    } else {
+                        list.len()
+                    };
                     AccessKind::ReadList(Some(list[..seen].into()))
                 }
                 (false, _) => {
-                    let seen = if random.percent(wrong) { random.below(list.len() + 1) } else { list.len() };
-                    AccessKind::Read(Some(seen.checked_sub(1).map_or(Value::NIL, |last| list[last])))
+                    let seen = if random.percent(wrong) {
+                        random.below(list.len() + 1)
+                    } else {
+                        list.len()
+                    };
+                    AccessKind::Read(Some(
+                        seen.checked_sub(1).map_or(Value::NIL, |last| list[last]),
+                    ))
                 }
             };
             accesses.push(Access { key: names[key], kind: access });
@@ -94,7 +105,16 @@ fn history(random: &mut Random, kind: Kind) -> History {
         }
         let process = builder.process(Datum::Int(process as i64));
         let key = names[0];
-        builder.push(Operation { process, key, call, outcome, invoked, completed, id: id as u64, line: 0 });
+        builder.push(Operation {
+            process,
+            key,
+            call,
+            outcome,
+            invoked,
+            completed,
+            id: id as u64,
+            line: 0,
+        });
     }
     builder.finish()
 }

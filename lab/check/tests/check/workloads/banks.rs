@@ -18,7 +18,10 @@ fn accounts_are_matched() {
     for (before, after) in [("{1 6}", "{2 6}"), ("{\"1\" 6, \"2\" 0}", "{\"1\" 0, \"2\" 6}")] {
         let (before, after) = (format!("0 read nil -> {before}"), format!("0 read nil -> {after}"));
         assert_eq!(verdict(&[&before, TRANSFER, &after], "linearizable"), "yes", "{before}");
-        assert_eq!(holds(&read(&events(&[&before, TRANSFER, &before])), "linearizable"), Some(false));
+        assert_eq!(
+            holds(&read(&events(&[&before, TRANSFER, &before])), "linearizable"),
+            Some(false)
+        );
     }
 }
 
@@ -26,7 +29,10 @@ fn accounts_are_matched() {
 #[test]
 fn overdrafts_are_reported() {
     let operations = ["0 read nil -> {1 4, 2 0}", TRANSFER, "3 read nil -> {1 -2, 2 6}"];
-    assert_eq!(verdict(&operations, "bank"), "process 3 read a negative balance of -2 in account 1");
+    assert_eq!(
+        verdict(&operations, "bank"),
+        "process 3 read a negative balance of -2 in account 1"
+    );
     assert_eq!(
         [verdict(&operations, "constant-total"), verdict(&operations, "linearizable")],
         ["yes", "yes"]
@@ -36,17 +42,28 @@ fn overdrafts_are_reported() {
 /// The read with the unusual total is accused, even if it is the first.
 #[test]
 fn the_odd_total_is_accused() {
-    let operations = ["4 read nil -> {1 9}", "5 read nil -> {1 6}", TRANSFER, "5 read nil -> {2 6}"];
+    let operations =
+        ["4 read nil -> {1 9}", "5 read nil -> {1 6}", TRANSFER, "5 read nil -> {2 6}"];
     let sentence = "process 4 read balances with a total of 9, but process 5 read a total of 6";
-    assert_eq!([verdict(&operations, "bank"), verdict(&operations, "snapshot-isolation")], [sentence; 2]);
+    assert_eq!(
+        [verdict(&operations, "bank"), verdict(&operations, "snapshot-isolation")],
+        [sentence; 2]
+    );
 }
 
-/// A read before all transfers has the right total, however many disagree, unless another is declared.
+/// A read before all transfers has the right total, however many disagree, unless another is
+/// declared.
 #[test]
 fn the_initial_or_declared_total_is_right() {
-    let mut recording =
-        read(&events(&["4 read nil -> {1 9}", TRANSFER, "5 read nil -> {1 3}", "6 read nil -> {1 3}"]));
-    assert!(verdict_on(&recording, "bank").starts_with("process 5 read balances with a total of 3"));
+    let mut recording = read(&events(&[
+        "4 read nil -> {1 9}",
+        TRANSFER,
+        "5 read nil -> {1 3}",
+        "6 read nil -> {1 3}",
+    ]));
+    assert!(
+        verdict_on(&recording, "bank").starts_with("process 5 read balances with a total of 3")
+    );
     recording.set_total(3);
     for name in ["bank", "serializable"] {
         assert_eq!(
@@ -63,8 +80,9 @@ fn the_initial_or_declared_total_is_right() {
 fn timeouts_do_not_prevent_a_verdict() {
     for seed in 1..=6 {
         for (operations, clients, timeout_percent) in [(2_000, 8, 3), (500, 5, 15), (100, 1, 45)] {
-            let recording =
-                read(&teller::Run { operations, clients, accounts: 6, timeout_percent, seed }.edn());
+            let recording = read(
+                &teller::Run { operations, clients, accounts: 6, timeout_percent, seed }.edn(),
+            );
             let verdicts = (holds(&recording, "bank"), holds(&recording, "linearizable"));
             assert_eq!(verdicts, (Some(true), Some(true)), "seed {seed}, {operations} operations");
         }
@@ -75,11 +93,19 @@ fn timeouts_do_not_prevent_a_verdict() {
 #[test]
 fn timeouts_do_not_excuse_everything() {
     let mut text =
-        teller::Run { operations: 300, clients: 3, accounts: 4, timeout_percent: 10, seed: 1 }.edn();
+        teller::Run { operations: 300, clients: 3, accounts: 4, timeout_percent: 10, seed: 1 }
+            .edn();
     text += &events(&["999 read nil -> {0 400}"]);
     let recording = read(&text);
-    let assessment = Assessment::of(&recording, &Budget { steps_max: 1_000_000, ..Budget::default() });
-    let Verdict::Violated(evidence) = &assessment.report.findings[0].verdict else { panic!("not refuted") };
-    assert!(evidence.reason.starts_with("process 999 read 0 in account 2, and"), "{}", evidence.reason);
+    let assessment =
+        Assessment::of(&recording, &Budget { steps_max: 1_000_000, ..Budget::default() });
+    let Verdict::Violated(evidence) = &assessment.report.findings[0].verdict else {
+        panic!("not refuted")
+    };
+    assert!(
+        evidence.reason.starts_with("process 999 read 0 in account 2, and"),
+        "{}",
+        evidence.reason
+    );
     assert_eq!(assessment.decided(Requirement::Guarantee(Guarantee::Bank)), Some(true));
 }

@@ -26,11 +26,15 @@ fn final_reads_of_a_set_have_every_element() {
     );
 }
 
-/// Marks say which reads are final. Without them, a process whose last read failed has no final read.
+/// Marks say which reads are final. Without them, a process whose last read failed has no final
+/// read.
 #[test]
 fn only_final_reads_count() {
     assert_eq!(after_stale_read(&["0 read! nil -> [\"x\" 2]"], "eventual"), "yes");
-    assert_eq!(after_stale_read(&["0 read nil -> [\"x\" 2]", "1 read nil -> fail"], "eventual"), "yes");
+    assert_eq!(
+        after_stale_read(&["0 read nil -> [\"x\" 2]", "1 read nil -> fail"], "eventual"),
+        "yes"
+    );
     assert_eq!(after_stale_read(&["0 broadcast 3"], "eventual"), "unknown");
 }
 
@@ -73,7 +77,13 @@ fn final_reads_agree_on_removed_elements() {
 fn counters_end_at_a_possible_sum() {
     let ends_at = |value: i64| {
         let last = format!("3 read nil -> {value}");
-        let adds = ["0 add 10", "3 read nil -> 0", "1 add 4 -> info", "2 add -1 -> info", "0 add 50 -> fail"];
+        let adds = [
+            "0 add 10",
+            "3 read nil -> 0",
+            "1 add 4 -> info",
+            "2 add -1 -> info",
+            "0 add 50 -> fail",
+        ];
         verdict(&[&adds[..], &[&last]].concat(), "eventual")
     };
     let accepted: Vec<i64> = (0..70).filter(|value| ends_at(*value) == "yes").collect();

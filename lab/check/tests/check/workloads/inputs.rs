@@ -22,8 +22,10 @@ fn the_initial_value_follows_from_the_operations() {
     }
     let mut reader = Reader::default();
     reader.options.initial = Some(Datum::Nil);
-    let declared =
-        reader.read_all(events(&["0 read nil -> 0"]).as_bytes(), "test").expect("a history").remove(0);
+    let declared = reader
+        .read_all(events(&["0 read nil -> 0"]).as_bytes(), "test")
+        .expect("a history")
+        .remove(0);
     assert_eq!((declared.assumed_initial(), holds(&declared, "linearizable")), (None, Some(false)));
 }
 
@@ -31,10 +33,16 @@ fn the_initial_value_follows_from_the_operations() {
 #[test]
 fn fractional_times_keep_their_order() {
     let times = |times: [&str; 4]| {
-        let line =
-            |pair: &[&str]| format!(r#"{{"process":0,"f":"read","start":{},"end":{}}}"#, pair[0], pair[1]);
+        let line = |pair: &[&str]| {
+            format!(r#"{{"process":0,"f":"read","start":{},"end":{}}}"#, pair[0], pair[1])
+        };
         let recording = read(&times.chunks(2).map(line).collect::<Vec<_>>().join("\n"));
-        recording.history.operations.iter().flat_map(|one| [one.invoked, one.completed]).collect::<Vec<_>>()
+        recording
+            .history
+            .operations
+            .iter()
+            .flat_map(|one| [one.invoked, one.completed])
+            .collect::<Vec<_>>()
     };
     assert_eq!(times(["0", "1.0", "1.5", "2"]), [0, 1_000_000_000, 1_500_000_000, 2_000_000_000]);
     assert_eq!(
@@ -43,7 +51,8 @@ fn fractional_times_keep_their_order() {
     );
     let unix = times(["1790000000.000000001", "1790000000.000000002", "1790000001", "1790000002"]);
     assert_eq!(unix[1] - unix[0], 1);
-    let milliseconds = times(["1790000000000.5", "1790000000001", "1790000000002", "1790000000003"]);
+    let milliseconds =
+        times(["1790000000000.5", "1790000000001", "1790000000002", "1790000000003"]);
     assert_eq!(milliseconds[1] - milliseconds[0], 500_000);
 }
 
@@ -51,8 +60,12 @@ fn fractional_times_keep_their_order() {
 #[test]
 fn gzip_is_read_or_refused() {
     let bytes = [gzip(&events(&["0 write 1"])), gzip(&events(&["1 read nil -> 1"]))].concat();
-    assert_eq!(read_all(&bytes[..], "test", &Options::default()).expect("a history")[0].operations.len(), 2);
-    let error = read_all(&bytes[..bytes.len() - 12], "test", &Options::default()).expect_err("truncated");
+    assert_eq!(
+        read_all(&bytes[..], "test", &Options::default()).expect("a history")[0].operations.len(),
+        2
+    );
+    let error =
+        read_all(&bytes[..bytes.len() - 12], "test", &Options::default()).expect_err("truncated");
     assert!(error.expected.contains("gzip data is truncated or corrupt"), "{error}");
 }
 
@@ -61,10 +74,16 @@ fn gzip_is_read_or_refused() {
 fn polysi_text_is_read() {
     let skew = read("\u{feff}r(4,0,7,1)\r\nr(5,0,8,2)\r\n\r\nw(5, 1, 7, 1)\r\nw(4,1,8,2)\r\n");
     assert_eq!((skew.history.format, skew.history.operations.len()), ("plume", 2));
-    assert_eq!((holds(&skew, "snapshot-isolation"), holds(&skew, "serializable")), (Some(true), Some(false)));
-    assert_eq!(holds(&read("w(4,1,0,-1)\nr(4,1,1,0)\nr(5,0,1,0)\n"), "read-committed"), Some(false));
-    let error =
-        read_all(&b"w(4,1,0,0)\nr(4,1,0)\n"[..], "test", &Options::default()).expect_err("three fields");
+    assert_eq!(
+        (holds(&skew, "snapshot-isolation"), holds(&skew, "serializable")),
+        (Some(true), Some(false))
+    );
+    assert_eq!(
+        holds(&read("w(4,1,0,-1)\nr(4,1,1,0)\nr(5,0,1,0)\n"), "read-committed"),
+        Some(false)
+    );
+    let error = read_all(&b"w(4,1,0,0)\nr(4,1,0)\n"[..], "test", &Options::default())
+        .expect_err("three fields");
     assert!(error.place.line == 2 && error.expected.contains("four integers"), "{error}");
 }
 
@@ -80,6 +99,10 @@ fn own_names_are_mapped() {
     }
     let set = reader.read_all(text.as_bytes(), "test").expect("a history").remove(0);
     assert_eq!((set.read_as(), set.history.operations.len()), ("a set".into(), 2));
-    assert!(reader.read_all(events(&["0 txn [[:fetch 1 nil] [:w 1 1]]"]).as_bytes(), "test").is_ok());
-    assert!(reader.mapping.insert("fetch", "fly").expect_err("unknown").to_string().contains("\"fly\""));
+    assert!(
+        reader.read_all(events(&["0 txn [[:fetch 1 nil] [:w 1 1]]"]).as_bytes(), "test").is_ok()
+    );
+    assert!(
+        reader.mapping.insert("fetch", "fly").expect_err("unknown").to_string().contains("\"fly\"")
+    );
 }

@@ -14,7 +14,11 @@ fn dirty_reads_are_read_uncommitted() {
         &["0 txn [[:r 1 0] [:w 1 2]]"],
         &["0 txn [[:w 1 1] [:w 1 2]]", "1 txn [[:r 1 1] [:w 1 3]]"],
         &["0 txn [[:w 1 1] [:r 2 1]]", "1 txn [[:w 2 1] [:r 1 1]]"],
-        &["0 txn [[:append 1 1]] -> fail", "1 txn [[:append 1 2] [:r 1 [1 2]]]", "2 txn [[:r 1 [2]]]"],
+        &[
+            "0 txn [[:append 1 1]] -> fail",
+            "1 txn [[:append 1 2] [:r 1 [1 2]]]",
+            "2 txn [[:r 1 [2]]]",
+        ],
     ] {
         let recording = read(&events(operations));
         let verdicts = (holds(&recording, "read-committed"), holds(&recording, "read-uncommitted"));
@@ -37,7 +41,10 @@ fn dirty_writes_are_not() {
     );
     let registers = ["0 txn [[:w 7 1] [:r 8 2] [:w 8 1]]", "1 txn [[:w 8 2] [:r 7 1] [:w 7 2]]"];
     assert!(violation(&registers).ends_with("dirty write (G0)"));
-    assert!(violation(&["0 txn [[:append 7 1]]", "1 txn [[:r 7 [1 1]]]"]).ends_with("duplicate element"));
+    assert!(
+        violation(&["0 txn [[:append 7 1]]", "1 txn [[:r 7 [1 1]]]"])
+            .ends_with("duplicate element")
+    );
     assert_eq!(
         violation(&["0 txn [[:w 7 1] [:w 8 1]]", "1 txn [[:r 7 \"1\"]]"]),
         "process 1 read \"1\" in key 7, but no transaction wrote that value to that key"
@@ -48,14 +55,18 @@ fn dirty_writes_are_not() {
 #[test]
 fn transactions_of_one_access_get_isolation_levels() {
     let stale = read(&events(&["0 txn [[:w 1 5]]", "0 txn [[:r 1 nil]]"]));
-    assert_eq!((holds(&stale, "sequential"), holds(&stale, "serializable")), (Some(false), Some(true)));
+    assert_eq!(
+        (holds(&stale, "sequential"), holds(&stale, "serializable")),
+        (Some(false), Some(true))
+    );
     let aborted = read(&events(&["0 txn [[:w 1 5]] -> fail", "1 txn [[:r 1 5]]"]));
-    let verdicts =
-        ["snapshot-isolation", "read-committed", "read-uncommitted"].map(|name| holds(&aborted, name));
+    let verdicts = ["snapshot-isolation", "read-committed", "read-uncommitted"]
+        .map(|name| holds(&aborted, name));
     assert_eq!(verdicts, [Some(false), Some(false), Some(true)]);
 }
 
-/// The JSON of an assessment extends that of a report: no field changes, and no entry of `levels` moves.
+/// The JSON of an assessment extends that of a report: no field changes, and no entry of `levels`
+/// moves.
 #[test]
 fn json_is_only_extended() {
     for (operations, added) in [
@@ -64,12 +75,17 @@ fn json_is_only_extended() {
     ] {
         let recording = read(&events(&operations));
         let parse = |line: String| serde_json::from_str::<serde_json::Value>(&line).expect("JSON");
-        let old =
-            parse(json::line(&recording.history, &ladder::check(&recording.history, &Budget::default())));
+        let old = parse(json::line(
+            &recording.history,
+            &ladder::check(&recording.history, &Budget::default()),
+        ));
         let mut new = parse(json::assessment_line(&Assessment::of(&recording, &Budget::default())));
         let count = old["levels"].as_array().expect("levels").len();
         assert_eq!((&new[added], &new["levels"][count]["level"]), (&true.into(), &added.into()));
         new["levels"].as_array_mut().expect("levels").truncate(count);
-        old.as_object().expect("an object").iter().for_each(|(field, value)| assert_eq!(&new[field], value));
+        old.as_object()
+            .expect("an object")
+            .iter()
+            .for_each(|(field, value)| assert_eq!(&new[field], value));
     }
 }

@@ -11,7 +11,8 @@ const SENDS: [&str; 3] = [
 
 const ASSIGN: &str = r#"1 assign ["k"]"#;
 
-/// The verdict after the sends. An entry that starts with `[` or is empty lists the records of a poll by process 1.
+/// The verdict after the sends. An entry that starts with `[` or is empty lists the records of a
+/// poll by process 1.
 fn after_sends(rest: &[&str], name: &str) -> String {
     let expand = |entry: &&str| match entry.starts_with('[') || entry.is_empty() {
         true => format!(r#"1 poll [[:poll]] -> [[:poll {{"k" [{entry}]}}]]"#),
@@ -30,7 +31,11 @@ fn correct_logs_hold() {
         &[ASSIGN, r#"[2 "a"]"#, "1 poll [[:poll]]"],
         &[r#"[2 "a"] [5 "b"]"#, ASSIGN, r#"[2 "a"]"#],
         &[r#"1 subscribe ["k"]"#, r#"[2 "a"] [5 "b"]"#, r#"[2 "a"]"#],
-        &["2 crash nil -> info", r#"3 send [[:send "k" 9]] -> info"#, r#"[2 "a"] [5 "b"] [6 "c"] [7 9]"#],
+        &[
+            "2 crash nil -> info",
+            r#"3 send [[:send "k" 9]] -> info"#,
+            r#"[2 "a"] [5 "b"] [6 "c"] [7 9]"#,
+        ],
     ] {
         assert_eq!(
             [after_sends(rest, "kafka"), after_sends(rest, "linearizable")],
@@ -54,7 +59,10 @@ const ANOMALIES: [(&[&str], &str); 9] = [
     ),
     (&[r#"[2 "b"]"#], "two messages have the same offset"),
     (&[r#"[7 "c"]"#], "duplicate message"),
-    (&[r#"[7 "z"]"#], r#"process 1 polled "z" at offset 7 of key "k", but no process sent it to that key"#),
+    (
+        &[r#"[7 "z"]"#],
+        r#"process 1 polled "z" at offset 7 of key "k", but no process sent it to that key"#,
+    ),
     (&[r#"2 send [[:send "k" 9]] -> fail"#, "[7 9]"], "but the send of it by process 2 failed"),
 ];
 

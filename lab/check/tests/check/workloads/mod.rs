@@ -1,4 +1,5 @@
-//! The workloads of Jepsen and Maelstrom get their verdicts, each violation with its sentence, in every syntax.
+//! The workloads of Jepsen and Maelstrom get their verdicts, each violation with its sentence, in
+//! every syntax.
 
 mod banks;
 mod convergence;
@@ -13,8 +14,9 @@ use synod_check::budget::Budget;
 use synod_check::formats::Reader;
 use synod_check::verdict::Verdict;
 
-/// Consecutive operations as EDN events. Each is `PROCESS F VALUE -> RESULT`, where the result is a value, `fail` or
-/// `info`; without a result the value is repeated. A `!` after the function marks a final read.
+/// Consecutive operations as EDN events. Each is `PROCESS F VALUE -> RESULT`, where the result is a
+/// value, `fail` or `info`; without a result the value is repeated. A `!` after the function marks
+/// a final read.
 fn events(operations: &[&str]) -> String {
     let pair = |operation: &&str| {
         let [process, f, rest] = operation.splitn(3, ' ').collect::<Vec<_>>()[..] else {
@@ -44,7 +46,9 @@ fn verdict_on(recording: &Recording, name: &str) -> String {
     let assessment = Assessment::of(recording, &Budget::default());
     let verdict = match Requirement::by_name(name).expect("a level or a guarantee") {
         Requirement::Level(level) => &assessment.finding(level).expect("it is judged").verdict,
-        Requirement::Guarantee(guarantee) => &assessment.guarantee(guarantee).expect("it applies").verdict,
+        Requirement::Guarantee(guarantee) => {
+            &assessment.guarantee(guarantee).expect("it applies").verdict
+        }
     };
     match verdict {
         Verdict::Holds(_) => "yes".into(),
@@ -58,7 +62,8 @@ fn verdict(operations: &[&str], name: &str) -> String {
 }
 
 fn holds(recording: &Recording, name: &str) -> Option<bool> {
-    Assessment::of(recording, &Budget::default()).decided(Requirement::by_name(name).expect("a known name"))
+    Assessment::of(recording, &Budget::default())
+        .decided(Requirement::by_name(name).expect("a known name"))
 }
 
 /// IDs must differ. A string differs from a number, and a request that timed out has no ID.
@@ -83,7 +88,10 @@ fn echoes_return_their_value() {
     let right = "0 echo \"a\" -> {:type \"echo_ok\", :echo \"a\"}";
     assert_eq!(verdict(&[right, "1 echo \"a\""], "echo"), "yes");
     let wrong = [right, "1 echo \"b\" -> {:echo \"B\"}"];
-    assert_eq!(verdict(&wrong, "linearizable"), "process 1 asked for an echo of \"b\" and got \"B\"");
+    assert_eq!(
+        verdict(&wrong, "linearizable"),
+        "process 1 asked for an echo of \"b\" and got \"B\""
+    );
     let silent = [right, "1 echo \"b\" -> info"];
     assert_eq!(verdict(&silent, "echo"), "process 1 asked for an echo of \"b\" and got no reply");
     assert_eq!(verdict(&silent, "linearizable"), "yes");
@@ -101,16 +109,25 @@ fn nothing_holds_if_nothing_succeeded() {
         ("send [[:send 1 1]]", "kafka"),
         ("transfer {:from 0, :to 1, :amount 1}", "bank"),
     ] {
-        let dead = read(&events(&[&format!("0 {operation} -> info"), &format!("1 {operation} -> fail")]));
-        assert_eq!((holds(&dead, "linearizable"), holds(&dead, guarantee)), (None, None), "{operation}");
+        let dead =
+            read(&events(&[&format!("0 {operation} -> info"), &format!("1 {operation} -> fail")]));
+        assert_eq!(
+            (holds(&dead, "linearizable"), holds(&dead, guarantee)),
+            (None, None),
+            "{operation}"
+        );
         let summary = Assessment::of(&dead, &Budget::default()).summary();
-        assert!(summary.contains("no operation succeeded (1 failed, 1 without an answer)"), "{summary}");
+        assert!(
+            summary.contains("no operation succeeded (1 failed, 1 without an answer)"),
+            "{summary}"
+        );
         let refusing = read(&events(&[&format!("0 {operation} -> fail")]));
         assert_eq!(holds(&refusing, "linearizable"), None, "{operation}");
     }
 }
 
-/// A history without reads, writes or final reads, or whose replies are not those of its calls, meets no requirement.
+/// A history without reads, writes or final reads, or whose replies are not those of its calls,
+/// meets no requirement.
 #[test]
 fn too_little_is_not_a_pass() {
     let (no_read, no_write) = ("1 read nil -> fail", "1 write 5 -> fail");

@@ -1,4 +1,5 @@
-//! One history gives one verdict, in whichever syntax it is written. The histories are random and seeded.
+//! One history gives one verdict, in whichever syntax it is written. The histories are random and
+//! seeded.
 
 use std::io::Write;
 
@@ -11,7 +12,8 @@ use synod_check::generate::Random;
 
 const SEEDS: u64 = if cfg!(debug_assertions) { 60 } else { 400 };
 
-const WORKLOADS: [&str; 9] = ["register", "keyed", "set", "counter", "ids", "bank", "txn", "lists", "log"];
+const WORKLOADS: [&str; 9] =
+    ["register", "keyed", "set", "counter", "ids", "bank", "txn", "lists", "log"];
 
 struct Operation {
     process: usize,
@@ -25,7 +27,8 @@ struct Operation {
     end: usize,
 }
 
-/// The function, argument and result of operation number `n`. Results come from a small range, so some are right.
+/// The function, argument and result of operation number `n`. Results come from a small range, so
+/// some are right.
 fn request(workload: &str, n: usize, random: &mut Random) -> (&'static str, Json, Json) {
     let update = n == 0 || random.percent(50);
     let (a, b, key) = (random.below(3), random.below(3), random.below(2));
@@ -44,9 +47,11 @@ fn request(workload: &str, n: usize, random: &mut Random) -> (&'static str, Json
         ("ids", _) => ("generate", Json::Null, json!(format!("id{}", random.below(12)))),
         ("bank", true) => same("transfer", json!({"from": key, "to": 1 - key, "amount": 1})),
         ("bank", false) => read(json!({"0": a as i64 - 1, "1": 4 - a})),
-        ("txn", _) => {
-            ("txn", json!([["r", key, null], ["w", b, n]]), json!([["r", key, or_nil(a)], ["w", b, n]]))
-        }
+        ("txn", _) => (
+            "txn",
+            json!([["r", key, null], ["w", b, n]]),
+            json!([["r", key, or_nil(a)], ["w", b, n]]),
+        ),
         ("lists", true) => same("txn", json!([["append", 0, n]])),
         ("lists", false) => ("txn", json!([["r", 0, null]]), json!([["r", 0, prefix]])),
         (_, true) => ("send", json!([["send", 4, n]]), json!([["send", 4, [n + a / 2, n]]])),
@@ -73,7 +78,16 @@ fn history(workload: &str, random: &mut Random) -> Vec<Operation> {
             let key = (workload == "keyed").then(|| random.below(2));
             open[client] = Some(operations.len());
             let process = processes[client];
-            operations.push(Operation { process, f, key, argument, result, outcome, start: time, end: 0 });
+            operations.push(Operation {
+                process,
+                f,
+                key,
+                argument,
+                result,
+                outcome,
+                start: time,
+                end: 0,
+            });
         }
     }
     operations
@@ -91,7 +105,10 @@ fn edn(value: &Json) -> String {
             format!(
                 "{{{}}}",
                 list(
-                    pairs.iter().map(|(key, value)| format!("{} {}", edn(&json!(key)), edn(value))).collect()
+                    pairs
+                        .iter()
+                        .map(|(key, value)| format!("{} {}", edn(&json!(key)), edn(value)))
+                        .collect()
                 )
             )
         }
@@ -111,14 +128,19 @@ fn spellings(operations: &[Operation]) -> Vec<Vec<u8>> {
         let value = one.key.map_or(value.clone(), |key| json!([key, value]));
         json!({"f": one.f, "process": one.process, "time": time, "type": kind, "value": value})
     };
-    let pair =
-        |one| [event(one, one.start, "invoke", &one.argument), event(one, one.end, one.outcome, &one.result)];
+    let pair = |one| {
+        [
+            event(one, one.start, "invoke", &one.argument),
+            event(one, one.end, one.outcome, &one.result),
+        ]
+    };
     let mut events: Vec<Json> = operations.iter().flat_map(pair).collect();
     events.sort_by_key(|event| event["time"].as_u64());
     let each = |items: &[Json], line: &dyn Fn(&Json) -> String| {
         items.iter().map(|item| line(item) + "\n").collect::<String>()
     };
-    let row = |event: &Json| ["process", "type", "f", "value"].map(|field| edn(&event[field])).join("\t");
+    let row =
+        |event: &Json| ["process", "type", "f", "value"].map(|field| edn(&event[field])).join("\t");
     let lines = |time: &dyn Fn(usize) -> Json| -> Vec<Json> {
         let line = |one: &Operation| {
             json!({"process": one.process, "f": one.f, "key": one.key, "value": one.result, "type": one.outcome,
@@ -143,11 +165,16 @@ fn spellings(operations: &[Operation]) -> Vec<Vec<u8>> {
 /// The model, the assumed initial value, and the verdict on every level and guarantee.
 fn verdicts(bytes: &[u8]) -> (String, Vec<Option<bool>>) {
     let read = Reader::default().read_all(bytes, "test");
-    let recording =
-        read.unwrap_or_else(|error| panic!("{error}:\n{}", String::from_utf8_lossy(bytes))).remove(0);
+    let recording = read
+        .unwrap_or_else(|error| panic!("{error}:\n{}", String::from_utf8_lossy(bytes)))
+        .remove(0);
     let assessment = Assessment::of(&recording, &Budget::default());
-    let levels =
-        assessment.report.findings.iter().chain(&assessment.isolation).map(|finding| &finding.verdict);
+    let levels = assessment
+        .report
+        .findings
+        .iter()
+        .chain(&assessment.isolation)
+        .map(|finding| &finding.verdict);
     let all = levels.chain(assessment.guarantees.iter().map(|finding| &finding.verdict));
     let reading = format!("{} from {:?}", assessment.report.model, recording.assumed_initial());
     (reading, all.map(|verdict| verdict.decided()).collect())
@@ -162,17 +189,23 @@ fn agreed(spellings: &[Vec<u8>], seed: u64) -> Vec<Option<bool>> {
     first.1
 }
 
-/// EDN, gzip, JSON events, history.txt, jepsen.log, our lines with integer and decimal times, and whole cases.
+/// EDN, gzip, JSON events, history.txt, jepsen.log, our lines with integer and decimal times, and
+/// whole cases.
 #[test]
 fn histories_with_real_time() {
     for workload in WORKLOADS {
-        let verdict = |seed| agreed(&spellings(&history(workload, &mut Random::new(seed))), seed)[0];
+        let verdict =
+            |seed| agreed(&spellings(&history(workload, &mut Random::new(seed))), seed)[0];
         let linearizable: Vec<Option<bool>> = (1..=SEEDS).map(verdict).collect();
-        assert!(linearizable.contains(&Some(true)) && linearizable.contains(&Some(false)), "{workload}");
+        assert!(
+            linearizable.contains(&Some(true)) && linearizable.contains(&Some(false)),
+            "{workload}"
+        );
     }
 }
 
-/// Sessions of transactions: dbcop's JSON and text, PolySI's text, EDN without invocations, and our lines.
+/// Sessions of transactions: dbcop's JSON and text, PolySI's text, EDN without invocations, and our
+/// lines.
 #[test]
 fn histories_without_real_time() {
     let mut serializable = Vec::new();
@@ -186,18 +219,22 @@ fn histories_without_real_time() {
             for _ in 0..=random.below(2) {
                 let access = |_| (["r", "w"][random.below(2)], random.below(2), random.below(3));
                 let accesses: Vec<_> = (0..1 + (seed + id) % 3 / 2).map(access).collect();
-                let spelt = accesses
-                    .iter()
-                    .map(|(f, key, value)| format!("k{key}{}{value}", if *f == "w" { ":=" } else { "==" }));
+                let spelt = accesses.iter().map(|(f, key, value)| {
+                    format!("k{key}{}{value}", if *f == "w" { ":=" } else { "==" })
+                });
                 hist += &format!("[{}]\n", spelt.collect::<Vec<_>>().join(" "));
                 plume.extend(
-                    accesses.iter().map(|(f, key, value)| format!("{f}({key},{value},{session},{id})\n")),
+                    accesses
+                        .iter()
+                        .map(|(f, key, value)| format!("{f}({key},{value},{session},{id})\n")),
                 );
-                events += &edn(&json!({"process": session, "type": "ok", "f": "txn", "value": accesses}));
+                events +=
+                    &edn(&json!({"process": session, "type": "ok", "f": "txn", "value": accesses}));
                 lines += &json!({"process": session, "f": "txn", "value": accesses, "start": id, "end": id})
                     .to_string();
                 let event = |&(f, key, value): &(&str, usize, usize)| json!({"write": f == "w", "variable": key, "value": value});
-                transactions.push(json!({"events": accesses.iter().map(event).collect::<Vec<_>>()}));
+                transactions
+                    .push(json!({"events": accesses.iter().map(event).collect::<Vec<_>>()}));
                 id += 1;
             }
             hist += "---\n";

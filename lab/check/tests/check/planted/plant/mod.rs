@@ -7,7 +7,9 @@ mod transactions;
 
 use synod_check::builder::Builder;
 use synod_check::generate::Random;
-use synod_check::history::{Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply, Value};
+use synod_check::history::{
+    Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply, Value,
+};
 
 /// A history and what is wrong with it.
 pub(crate) struct Planted {
@@ -27,8 +29,13 @@ pub(crate) struct Setting {
     pub(crate) timeouts: bool,
 }
 
-const MODELS: [ModelKind; 5] =
-    [ModelKind::Register, ModelKind::Set, ModelKind::Queue, ModelKind::TxnRegister, ModelKind::ListAppend];
+const MODELS: [ModelKind; 5] = [
+    ModelKind::Register,
+    ModelKind::Set,
+    ModelKind::Queue,
+    ModelKind::TxnRegister,
+    ModelKind::ListAppend,
+];
 
 impl Setting {
     /// Consecutive seeds go through all settings.
@@ -52,8 +59,11 @@ pub(crate) fn history(seed: u64) -> Planted {
     }
     .expect("an anomaly was asked for");
     let history = timeline.builder.finish();
-    let culprit =
-        history.operations.iter().position(|operation| operation.id == id).expect("it was recorded");
+    let culprit = history
+        .operations
+        .iter()
+        .position(|operation| operation.id == id)
+        .expect("it was recorded");
     Planted { history, anomaly, culprit: culprit as u32 }
 }
 
@@ -112,8 +122,18 @@ struct Timeline {
 impl Timeline {
     fn new(seed: u64) -> Timeline {
         let (setting, mut random) = (Setting::of(seed), Random::new(seed));
-        let (builder, strings) = (Builder::new("planted", "generated", setting.model), random.percent(20));
-        Timeline { builder, random, setting, strings, now: 0, floor: 0, busy_until: Vec::new(), values: 0 }
+        let (builder, strings) =
+            (Builder::new("planted", "generated", setting.model), random.percent(20));
+        Timeline {
+            builder,
+            random,
+            setting,
+            strings,
+            now: 0,
+            floor: 0,
+            busy_until: Vec::new(),
+            values: 0,
+        }
     }
 
     fn key(&mut self, number: usize) -> Key {
@@ -154,7 +174,9 @@ impl Timeline {
 
     /// Waits for all replies.
     fn barrier(&mut self) {
-        self.now = self.busy_until.iter().copied().filter(|time| *time != NEVER).fold(self.now, i64::max) + 1;
+        self.now =
+            self.busy_until.iter().copied().filter(|time| *time != NEVER).fold(self.now, i64::max)
+                + 1;
         self.floor = self.now;
     }
 
@@ -176,14 +198,34 @@ impl Timeline {
         if self.setting.timeouts { Outcome::Unknown } else { Outcome::Ok(Reply::Done) }
     }
 
-    fn record(&mut self, key: Key, call: Call, outcome: Outcome, (invoked, completed): (i64, i64)) -> u64 {
-        let idle: Vec<usize> = (0..self.busy_until.len()).filter(|&i| self.busy_until[i] < invoked).collect();
-        let number =
-            if idle.is_empty() { self.busy_until.len() } else { idle[self.random.below(idle.len())] };
+    fn record(
+        &mut self,
+        key: Key,
+        call: Call,
+        outcome: Outcome,
+        (invoked, completed): (i64, i64),
+    ) -> u64 {
+        let idle: Vec<usize> =
+            (0..self.busy_until.len()).filter(|&i| self.busy_until[i] < invoked).collect();
+        let number = if idle.is_empty() {
+            self.busy_until.len()
+        } else {
+            idle[self.random.below(idle.len())]
+        };
         self.busy_until.resize(self.busy_until.len().max(number + 1), 0);
         self.busy_until[number] = if outcome == Outcome::Unknown { NEVER } else { completed };
-        let (process, id) = (self.builder.process(Datum::Int(number as i64)), self.builder.id(None));
-        self.builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
+        let (process, id) =
+            (self.builder.process(Datum::Int(number as i64)), self.builder.id(None));
+        self.builder.push(Operation {
+            process,
+            key,
+            call,
+            outcome,
+            invoked,
+            completed,
+            id,
+            line: 0,
+        });
         id
     }
 }

@@ -38,9 +38,13 @@ impl Queue<'_> {
                 self.timeline.next(self.key, Call::Enqueue(value), end.outcome(Reply::Done));
                 continue;
             }
-            // A dequeue of unknown outcome that explains no acknowledged element could excuse the anomaly.
-            let (head, acknowledged) = self.elements.front().copied().unwrap_or((Value::NIL, false));
-            if end == End::TimedOutWithoutEffect || (end == End::TimedOutWithEffect && !acknowledged) {
+            // A dequeue of unknown outcome that explains no acknowledged element could excuse the
+            // anomaly.
+            let (head, acknowledged) =
+                self.elements.front().copied().unwrap_or((Value::NIL, false));
+            if end == End::TimedOutWithoutEffect
+                || (end == End::TimedOutWithEffect && !acknowledged)
+            {
                 end = End::Acknowledged;
             }
             if end.has_effect() {

@@ -99,8 +99,12 @@ impl Registers<'_> {
             _ => {
                 let (other, done) = (self.timeline.fresh(), Outcome::Ok(Reply::Flag(true)));
                 self.timeline.during((0, 20), key, Call::Cas { expected: old, new }, done.clone());
-                let second =
-                    self.timeline.during((10, 30), key, Call::Cas { expected: old, new: other }, done);
+                let second = self.timeline.during(
+                    (10, 30),
+                    key,
+                    Call::Cas { expected: old, new: other },
+                    done,
+                );
                 self.timeline.barrier();
                 self.values[0] = other;
                 ("lost update", second)

@@ -33,7 +33,9 @@ impl Set<'_> {
                     after.push(self.timeline.fresh());
                     (Call::Add(after[after.len() - 1]), Reply::Done)
                 }
-                4 if self.removes && !after.is_empty() => (Call::Remove(after.remove(0)), Reply::Done),
+                4 if self.removes && !after.is_empty() => {
+                    (Call::Remove(after.remove(0)), Reply::Done)
+                }
                 _ => (Call::Read, self.with(&[])),
             };
             self.timeline.next(self.key, call, end.outcome(reply));

@@ -26,7 +26,8 @@ struct Transaction {
 }
 
 pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
-    let (lists, blind) = (timeline.setting.model == ModelKind::ListAppend, timeline.random.percent(50));
+    let (lists, blind) =
+        (timeline.setting.model == ModelKind::ListAppend, timeline.random.percent(50));
     let keys = std::array::from_fn(|number| timeline.key(number));
     let mut database = Database { timeline, keys, state: State::default(), lists, blind };
     if database.timeline.setting.preloaded {
@@ -61,7 +62,8 @@ impl Database<'_> {
         }
     }
 
-    /// Runs a script on the current state: `rx` reads x, `wx` writes it, and `ux` reads it first unless writes are blind.
+    /// Runs a script on the current state: `rx` reads x, `wx` writes it, and `ux` reads it first
+    /// unless writes are blind.
     fn start(&mut self, script: &str) -> Transaction {
         let mut transaction = Transaction { accesses: Vec::new(), view: self.state.clone() };
         self.proceed(&mut transaction, script);
@@ -82,7 +84,8 @@ impl Database<'_> {
             if kind != "r" {
                 let value = self.timeline.fresh();
                 versions.push(value);
-                let kind = if self.lists { AccessKind::Append(value) } else { AccessKind::Write(value) };
+                let kind =
+                    if self.lists { AccessKind::Append(value) } else { AccessKind::Write(value) };
                 transaction.accesses.push(Access { key, kind });
             }
         }
@@ -112,7 +115,8 @@ impl Database<'_> {
     /// Ends a transaction that is concurrent with all others since the last barrier.
     fn end_together(&mut self, transaction: Transaction, end: End) -> u64 {
         let (call, outcome) = self.finish(transaction, end);
-        let interval = (self.timeline.random.below(20) as i64, 20 + self.timeline.random.below(20) as i64);
+        let interval =
+            (self.timeline.random.below(20) as i64, 20 + self.timeline.random.below(20) as i64);
         self.timeline.during(interval, self.keys[0], call, outcome)
     }
 
@@ -124,7 +128,10 @@ impl Database<'_> {
     /// Ends a writer whose effect a reader will prove, so that it may time out.
     fn end_writer(&mut self, writer: Transaction) {
         let timed_out = self.timeline.setting.timeouts && self.timeline.random.percent(50);
-        self.end_together(writer, if timed_out { End::TimedOutWithEffect } else { End::Acknowledged });
+        self.end_together(
+            writer,
+            if timed_out { End::TimedOutWithEffect } else { End::Acknowledged },
+        );
     }
 
     /// A transaction whose snapshot has one key from another view.
@@ -136,7 +143,8 @@ impl Database<'_> {
     }
 
     fn anomaly(&mut self, turn: usize) -> Plant {
-        // A write of unknown outcome that nothing has read could take effect late, and excuse the anomaly.
+        // A write of unknown outcome that nothing has read could take effect late, and excuse the
+        // anomaly.
         if self.timeline.setting.timeouts {
             let read = self.start("rx ry rz");
             self.commit_alone(read);
@@ -168,7 +176,8 @@ impl Database<'_> {
             }
             3 => {
                 let (one, other) = (self.start("ux"), self.start("uy"));
-                let readers = [self.reader(&one.view, 0, "rx ry"), self.reader(&other.view, 1, "rx ry")];
+                let readers =
+                    [self.reader(&one.view, 0, "rx ry"), self.reader(&other.view, 1, "rx ry")];
                 self.end_writer(one);
                 self.end_writer(other);
                 (Anomaly::LongFork, self.commit_together(readers))

@@ -1,5 +1,5 @@
-//! Verifies why a set is not eventually consistent. The level is about the end of the whole history, so each rule
-//! checks its definition there.
+//! Verifies why a set is not eventually consistent. The level is about the end of the whole
+//! history, so each rule checks its definition there.
 
 use synod_check::history::{Call, Outcome};
 
@@ -9,13 +9,21 @@ use super::{Accepted, Case, Rejected};
 pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Rejected> {
     let first = case.cited.first().ok_or(Rejected::NoViolation)?;
     let key = case.history.key(case.op(*first).key);
-    let sentence = sentence.replace(&format!(" of key \"{key}\""), "").replace(&format!(" of key {key}"), "");
-    let counted = sentence.strip_suffix(" elements are missing)").and_then(|rest| rest.rsplit_once(" ("));
-    apply(case, &RULES, counted.map_or(&sentence, |(story, _)| story)).ok_or(Rejected::FalseSentence)
+    let sentence =
+        sentence.replace(&format!(" of key \"{key}\""), "").replace(&format!(" of key {key}"), "");
+    let counted =
+        sentence.strip_suffix(" elements are missing)").and_then(|rest| rest.rsplit_once(" ("));
+    apply(case, &RULES, counted.map_or(&sentence, |(story, _)| story))
+        .ok_or(Rejected::FalseSentence)
 }
 
 const RULES: [Rule; 5] = [
-    Rule("never written", "a read by {who} contains {value}, but no process added it", &[0], never_added),
+    Rule(
+        "never written",
+        "a read by {who} contains {value}, but no process added it",
+        &[0],
+        never_added,
+    ),
     Rule(
         "aborted read",
         "a read by {who} contains {value}, but the add of it by {who} failed",
@@ -27,7 +35,9 @@ const RULES: [Rule; 5] = [
         "the final read by {who} lacks {value}, which {who} had added before",
         &[0],
         |case, t| {
-            case.op(t[2].op).call == Call::Add(t[1].value) && case.op(t[2].op).is_ok() && is_lost(case, t)
+            case.op(t[2].op).call == Call::Add(t[1].value)
+                && case.op(t[2].op).is_ok()
+                && is_lost(case, t)
         },
     ),
     Rule(
@@ -57,7 +67,8 @@ fn is_lost(case: &Case<'_>, t: &[Term]) -> bool {
     case.lacks(t[0].op, t[1].value) && case.before(t[2].op, t[0].op) && is_final(case, t[0].op)
 }
 
-/// Whether a read was called after all updates of its set had been answered, or called if they timed out.
+/// Whether a read was called after all updates of its set had been answered, or called if they
+/// timed out.
 fn is_final(case: &Case<'_>, read: u32) -> bool {
     let read = case.op(read);
     let mut updates =

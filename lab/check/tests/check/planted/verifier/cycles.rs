@@ -1,8 +1,9 @@
-//! Verifies a sentence about a cycle of transactions: each dependency that it states, and the definition of its
-//! anomaly (Adya, Liskov and O'Neil 2000).
+//! Verifies a sentence about a cycle of transactions: each dependency that it states, and the
+//! definition of its anomaly (Adya, Liskov and O'Neil 2000).
 //!
-//! A register does not reveal the order of its versions. One version counts as older than another if reads, real
-//! time or sessions show that, or if some of the cited reads are consistent, but not with the reverse order.
+//! A register does not reveal the order of its versions. One version counts as older than another
+//! if reads, real time or sessions show that, or if some of the cited reads are consistent, but not
+//! with the reverse order.
 
 use synod_check::history::{Access, AccessKind, Call, Datum, History, Key, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;
@@ -29,16 +30,17 @@ const SENTENCES: [Statement; 8] = [
     ),
     ("{txn} and {txn} both read {read}, and both replaced it", same_version),
     ("{txn} and {txn} both read {read}, and both appended to it", same_version),
-    ("{txn} read {read} and {txn} read {read}, and neither saw what the other wrote there", |case, t| {
-        Some(vec![case.misses_any(t[1], t[2].op)?, case.misses_any(t[3], t[0].op)?])
-    }),
+    (
+        "{txn} read {read} and {txn} read {read}, and neither saw what the other wrote there",
+        |case, t| Some(vec![case.misses_any(t[1], t[2].op)?, case.misses_any(t[3], t[0].op)?]),
+    ),
     (
         "{txn} read {read} and {read}, {txn} read {read} and {read}: each saw one write and not the other",
         |case, t| {
             let half = |old: Term, new: Term| {
-                case.cited
-                    .iter()
-                    .find_map(|&writer| Some([case.misses_any(old, writer)?, case.sees_any(writer, new)?]))
+                case.cited.iter().find_map(|&writer| {
+                    Some([case.misses_any(old, writer)?, case.sees_any(writer, new)?])
+                })
             };
             Some([half(t[2], t[4])?, half(t[5], t[1])?].concat())
         },
@@ -57,22 +59,29 @@ const SENTENCES: [Statement; 8] = [
 const CLAUSES: [Statement; 7] = [
     ("{txn} read {read} from {txn}", |case, t| Some(vec![case.sees_any(t[2].op, t[1])?])),
     ("{txn} saw {txn}'s {write}", |case, t| Some(vec![case.sees_write(t[2], t[0].op)?])),
-    ("{txn} read {read} without {txn}'s {write}", |case, t| Some(vec![case.misses_write(t[1], t[3])?])),
+    ("{txn} read {read} without {txn}'s {write}", |case, t| {
+        Some(vec![case.misses_write(t[1], t[3])?])
+    }),
     ("{txn}'s {write} came before {txn}'s {write}", |case, t| {
-        let shown = case.list_order(t[1], t[3]).unwrap_or_else(|| case.shown_before(t[1].op, t[3].op));
-        (shown && t[1].key == t[3].key).then(|| vec![dependency(t[1].op, t[3].op, Why::WriteOrder, t[1].key)])
+        let shown =
+            case.list_order(t[1], t[3]).unwrap_or_else(|| case.shown_before(t[1].op, t[3].op));
+        (shown && t[1].key == t[3].key)
+            .then(|| vec![dependency(t[1].op, t[3].op, Why::WriteOrder, t[1].key)])
     }),
     ("{txn}'s {write} must come before {txn}'s {write}", |case, t| {
         let holds = t[1].key == t[3].key && case.is_older(t[1].op, t[3].op);
         holds.then(|| vec![dependency(t[1].op, t[3].op, Why::WriteOrder, t[1].key)])
     }),
-    ("{txn} had completed before {txn} was called", |case, t| Some(vec![case.in_time(t[0].op, t[1].op)?])),
+    ("{txn} had completed before {txn} was called", |case, t| {
+        Some(vec![case.in_time(t[0].op, t[1].op)?])
+    }),
     ("{txn} followed {txn} in its session", |case, t| Some(vec![case.follows(t[1].op, t[0].op)?])),
 ];
 
 fn same_version(case: &Case<'_>, t: &[Term]) -> Option<Vec<Dependency>> {
     let mut reads = case.reads(t[0].op).into_iter();
-    let same = reads.find(|read| read.key == t[2].key && case.result(*read) == case.result(t[2]))?;
+    let same =
+        reads.find(|read| read.key == t[2].key && case.result(*read) == case.result(t[2]))?;
     Some(vec![case.misses_any(same, t[1].op)?, case.misses_any(t[2], t[0].op)?])
 }
 
@@ -81,19 +90,24 @@ fn dependency(from: u32, to: u32, why: Why, key: Key) -> Dependency {
 }
 
 pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<Accepted, Rejected> {
-    let story =
-        story.strip_suffix(" (a value was written twice; its other source fails too)").unwrap_or(story);
+    let story = story
+        .strip_suffix(" (a value was written twice; its other source fails too)")
+        .unwrap_or(story);
     let as_written = story.strip_suffix(" (with versions in the order in which they were written)");
     let story = as_written.unwrap_or(story);
     let mut readings = clauses(case, story);
     for (template, stated) in SENTENCES {
-        readings.extend(whole(case, template, story).iter().filter_map(|terms| stated(case, terms)));
+        readings
+            .extend(whole(case, template, story).iter().filter_map(|terms| stated(case, terms)));
     }
-    readings.retain(|steps| (0..steps.len()).all(|at| steps[at].to == steps[(at + 1) % steps.len()].from));
+    readings.retain(|steps| {
+        (0..steps.len()).all(|at| steps[at].to == steps[(at + 1) % steps.len()].from)
+    });
     if readings.is_empty() {
         return Err(Rejected::FalseSentence);
     }
-    // An anomaly implies that a level is violated, unless the sentence assumes an order of versions.
+    // An anomaly implies that a level is violated, unless the sentence assumes an order of
+    // versions.
     let implies_level = |level| as_written.is_some() || case.violates(level) == Some(true);
     let cycle = readings
         .iter()
@@ -139,10 +153,16 @@ fn meets_definition(
         Anomaly::DirtyWrite => rw + wr == 0 && violates(Level::ReadCommitted),
         Anomaly::CircularFlow => rw == 0 && wr > 0 && violates(Level::ReadCommitted),
         Anomaly::ReadSkew => rw == 1 && violates(Level::SnapshotIsolation),
-        Anomaly::LostUpdate => (rw, cycle.len()) == (2, 2) && one_key && violates(Level::SnapshotIsolation),
+        Anomaly::LostUpdate => {
+            (rw, cycle.len()) == (2, 2) && one_key && violates(Level::SnapshotIsolation)
+        }
         Anomaly::LongFork => is_fork && violates(Level::SnapshotIsolation),
-        Anomaly::WriteSkew => (rw, cycle.len()) == (2, 2) && !one_key && violates(Level::Serializable),
-        Anomaly::AntiDependencies => rw > 1 && cycle.len() > 2 && !is_fork && violates(Level::Serializable),
+        Anomaly::WriteSkew => {
+            (rw, cycle.len()) == (2, 2) && !one_key && violates(Level::Serializable)
+        }
+        Anomaly::AntiDependencies => {
+            rw > 1 && cycle.len() > 2 && !is_fork && violates(Level::Serializable)
+        }
         Anomaly::StaleRead => case.level == Level::Linearizable && time > 0 && rw > 0,
         Anomaly::FutureRead => case.level == Level::Linearizable && time > 0 && rw == 0 && wr > 0,
         Anomaly::TwoOrders => case.level == Level::Linearizable && time > 0 && rw + wr == 0,
@@ -154,13 +174,17 @@ fn meets_definition(
 impl Case<'_> {
     /// The reads of a transaction that show what others wrote.
     pub(super) fn reads(&self, op: u32) -> Vec<Term> {
-        let reads = accesses(self.op(op)).iter().enumerate().filter(|(_, access)| result(access).is_some());
+        let reads =
+            accesses(self.op(op)).iter().enumerate().filter(|(_, access)| result(access).is_some());
         let terms = reads.map(|(at, access)| Term { op, key: access.key, value: Value::NIL, at });
         terms.filter(|read| self.is_external(*read)).collect()
     }
 
     pub(super) fn writes(&self, op: u32, key: Key) -> Vec<Term> {
-        self.written(op, key, usize::MAX).into_iter().map(|value| Term { op, key, value, at: 0 }).collect()
+        self.written(op, key, usize::MAX)
+            .into_iter()
+            .map(|value| Term { op, key, value, at: 0 })
+            .collect()
     }
 
     fn in_time(&self, from: u32, to: u32) -> Option<Dependency> {
@@ -197,18 +221,24 @@ impl Case<'_> {
                 .any(|&source| source != write.op && self.is_older(source, write.op)),
             values => !self.is_list(read.key) || !values.contains(&write.value),
         };
-        let holds = read.op != write.op && read.key == write.key && self.is_external(read) && is_older();
+        let holds =
+            read.op != write.op && read.key == write.key && self.is_external(read) && is_older();
         holds.then_some(dependency(read.op, write.op, Why::Overwrites, read.key))
     }
 
     /// Whether a cited list has one element first, if any has either of two.
     fn list_order(&self, one: Term, other: Term) -> Option<bool> {
-        let reads = self.cited.iter().flat_map(|&i| self.reads(i)).filter(|read| read.key == one.key);
-        let mut elements = reads.filter(|_| self.is_list(one.key)).flat_map(|read| self.result(read));
-        elements.find(|value| [one.value, other.value].contains(value)).map(|first| *first == one.value)
+        let reads =
+            self.cited.iter().flat_map(|&i| self.reads(i)).filter(|read| read.key == one.key);
+        let mut elements =
+            reads.filter(|_| self.is_list(one.key)).flat_map(|read| self.result(read));
+        elements
+            .find(|value| [one.value, other.value].contains(value))
+            .map(|first| *first == one.value)
     }
 
-    /// Whether a path of reads, lists, real time and sessions leads from one cited transaction to another.
+    /// Whether a path of reads, lists, real time and sessions leads from one cited transaction to
+    /// another.
     fn shown_before(&self, first: u32, last: u32) -> bool {
         let step = |one: u32, other: u32| {
             let appends_first = |access: &Access| {
@@ -218,7 +248,8 @@ impl Case<'_> {
                     .is_some_and(|(mine, theirs)| self.list_order(*mine, *theirs) == Some(true))
             };
             let seen_before = |i: u32| {
-                self.before(i, other) && self.reads(i).iter().any(|read| self.sees_any(one, *read).is_some())
+                self.before(i, other)
+                    && self.reads(i).iter().any(|read| self.sees_any(one, *read).is_some())
             };
             self.before(one, other)
                 || (self.op(one).is_unknown() && self.all().any(seen_before))
@@ -236,14 +267,19 @@ impl Case<'_> {
             level => level,
         };
         self.shown_before(older, newer)
-            || [level, Level::Linearizable].iter().any(|&level| self.reads_force(older, newer, level))
+            || [level, Level::Linearizable]
+                .iter()
+                .any(|&level| self.reads_force(older, newer, level))
     }
 
-    /// Whether some of the cited reads satisfy a level, but not if `newer` commits before `older` starts.
+    /// Whether some of the cited reads satisfy a level, but not if `newer` commits before `older`
+    /// starts.
     fn reads_force(&self, older: u32, newer: u32, level: Level) -> bool {
         let mut alone = self.alone();
-        let (key, value) =
-            (Key(alone.keys.intern(Datum::text("probe"))), Value(alone.values.intern(Datum::text("probe"))));
+        let (key, value) = (
+            Key(alone.keys.intern(Datum::text("probe"))),
+            Value(alone.values.intern(Datum::text("probe"))),
+        );
         let reads = alone.operations.iter().enumerate().flat_map(|(i, operation)| {
             accesses(operation)
                 .iter()

@@ -1,7 +1,7 @@
 //! Decides an isolation level for the cited transactions, by its definition.
 //!
-//! The referee enumerates everything for a handful. For more, the orders of transactions, or of their snapshots
-//! and commits, are tried once for each state.
+//! The referee enumerates everything for a handful. For more, the orders of transactions, or of
+//! their snapshots and commits, are tried once for each state.
 
 use synod_check::history::{Access, AccessKind, Call, History, Key, Operation, Value};
 use synod_check::verdict::Level;
@@ -31,7 +31,9 @@ pub(super) fn holds(history: &History, level: Level) -> Option<bool> {
     };
     match level {
         Level::Linearizable => exist(&all, &|one, other| all[one].completed < all[other].invoked),
-        Level::Sequential => exist(&all, &|one, other| one < other && all[one].process == all[other].process),
+        Level::Sequential => {
+            exist(&all, &|one, other| one < other && all[one].process == all[other].process)
+        }
         Level::Serializable | Level::RepeatableRead => exist(&all, &|_, _| false),
         Level::SnapshotIsolation => {
             let halves: Vec<Operation> =
@@ -55,7 +57,10 @@ fn halves(history: &History, number: usize, transaction: &Operation) -> [Operati
             _ if written => commit.push(access.clone()),
             AccessKind::Read(_) | AccessKind::ReadList(_) => snapshot.push(access.clone()),
             _ => {
-                snapshot.extend([on_lock(AccessKind::Read(Some(free))), on_lock(AccessKind::Write(mine))]);
+                snapshot.extend([
+                    on_lock(AccessKind::Read(Some(free))),
+                    on_lock(AccessKind::Write(mine)),
+                ]);
                 commit.extend([
                     on_lock(AccessKind::Read(Some(mine))),
                     on_lock(AccessKind::Write(free)),
@@ -82,7 +87,9 @@ impl Case<'_> {
         };
         let misses = |read: Term, writer: u32| {
             let older = |value: &Value| {
-                self.sources(read.key, *value).iter().all(|&source| self.has_path(source, writer, &step))
+                self.sources(read.key, *value)
+                    .iter()
+                    .all(|&source| self.has_path(source, writer, &step))
             };
             writer != read.op
                 && self.writes(writer, read.key).last().is_some_and(|write| !self.has(read, *write))

@@ -5,8 +5,8 @@
 //! 2. the anomaly that the sentence describes meets its definition;
 //! 3. every "before", "after" and "never" in the sentence holds in the whole history.
 //!
-//! A sentence that it cannot parse is rejected. It shares with the checker only the types of a history and the
-//! spelling of single operations and values.
+//! A sentence that it cannot parse is rejected. It shares with the checker only the types of a
+//! history and the spelling of single operations and values.
 
 mod convergence;
 mod cycles;
@@ -34,7 +34,8 @@ impl Explanation {
     /// The explanation of a finding, if it is a violation.
     pub(crate) fn of(history: &History, finding: &Finding) -> Option<Explanation> {
         let Verdict::Violated(evidence) = &finding.verdict else { return None };
-        let evidence = piece::narrowed(history, finding.level, evidence).unwrap_or_else(|| evidence.clone());
+        let evidence =
+            piece::narrowed(history, finding.level, evidence).unwrap_or_else(|| evidence.clone());
         let sentence = explain::headline(history, finding.level, &evidence);
         Some(Explanation { level: finding.level, evidence, sentence })
     }
@@ -62,7 +63,8 @@ pub(crate) enum Rejected {
     WrongName,
     /// A step of real time or of a session does not hold.
     FalseStep,
-    /// The verifier has no definition of the model, or too many operations are cited to try all orders.
+    /// The verifier has no definition of the model, or too many operations are cited to try all
+    /// orders.
     Unsupported,
 }
 
@@ -90,8 +92,10 @@ impl Case<'_> {
     /// Whether steps among the cited operations lead from one to another.
     fn has_path(&self, first: u32, last: u32, step: &dyn Fn(u32, u32) -> bool) -> bool {
         let mut reached = vec![first];
-        while let Some(&next) =
-            self.cited.iter().find(|&&i| !reached.contains(&i) && reached.iter().any(|&known| step(known, i)))
+        while let Some(&next) = self
+            .cited
+            .iter()
+            .find(|&&i| !reached.contains(&i) && reached.iter().any(|&known| step(known, i)))
         {
             reached.push(next);
         }

@@ -1,8 +1,11 @@
-//! Tries all orders of a few operations on registers, sets, queues or stacks, or of a few transactions.
+//! Tries all orders of a few operations on registers, sets, queues or stacks, or of a few
+//! transactions.
 
 use std::collections::{BTreeMap, HashSet};
 
-use synod_check::history::{Access, AccessKind, Call, History, Key, ModelKind, Operation, Reply, Value};
+use synod_check::history::{
+    Access, AccessKind, Call, History, Key, ModelKind, Operation, Reply, Value,
+};
 
 /// How many operations fit into a set of placed ones.
 pub(super) const OPERATIONS_MAX: usize = 128;
@@ -15,7 +18,8 @@ pub(super) struct Orders<'a> {
     pub(super) history: &'a History,
     pub(super) operations: &'a [Operation],
     pub(super) must_precede: &'a dyn Fn(usize, usize) -> bool,
-    /// Further writes of the only register, which may take effect, any number of times, wherever real time allows.
+    /// Further writes of the only register, which may take effect, any number of times, wherever
+    /// real time allows.
     pub(super) excuses: &'a [&'a Operation],
 }
 
@@ -23,18 +27,22 @@ impl Orders<'_> {
     /// Whether some order explains all replies. Operations of unknown outcome may be left out.
     pub(super) fn exist(&self) -> bool {
         let all = self.operations.iter().enumerate();
-        let excuses: Vec<Vec<&Operation>> = self.operations.iter().map(|one| self.excuses_of(one)).collect();
+        let excuses: Vec<Vec<&Operation>> =
+            self.operations.iter().map(|one| self.excuses_of(one)).collect();
         let mut seen = HashSet::new();
         let mut pending = vec![(0u128, State::new())];
         while let Some((placed, state)) = pending.pop() {
             let is_placed = |i: usize| placed & (1 << i) != 0;
-            let required = || all.clone().filter(|(i, operation)| !is_placed(*i) && operation.is_ok());
+            let required =
+                || all.clone().filter(|(i, operation)| !is_placed(*i) && operation.is_ok());
             if required().next().is_none() {
                 return true;
             }
             let in_time = |write: &&&Operation| {
                 !required().any(|(_, other)| other.completed < write.invoked)
-                    && !all.clone().any(|(i, other)| is_placed(i) && write.completed < other.invoked)
+                    && !all
+                        .clone()
+                        .any(|(i, other)| is_placed(i) && write.completed < other.invoked)
             };
             let mut next = Vec::new();
             for (i, operation) in all.clone().filter(|(i, _)| !is_placed(*i)) {
@@ -43,8 +51,11 @@ impl Orders<'_> {
                 }
                 next.extend(self.step(&state, operation).map(|state| (placed | 1 << i, state)));
                 for write in excuses[i].iter().filter(in_time) {
-                    let written = State::from([(write.key, write.value_written().into_iter().collect())]);
-                    next.extend(self.step(&written, operation).map(|state| (placed | 1 << i, state)));
+                    let written =
+                        State::from([(write.key, write.value_written().into_iter().collect())]);
+                    next.extend(
+                        self.step(&written, operation).map(|state| (placed | 1 << i, state)),
+                    );
                 }
             }
             pending.extend(next.into_iter().filter(|next| seen.insert(next.clone())));
@@ -63,10 +74,13 @@ impl Orders<'_> {
         let content = state.get(&access.key).cloned().unwrap_or_default();
         let content = match &access.kind {
             AccessKind::Read(read) => {
-                return read
-                    .is_none_or(|read| read == content.first().copied().unwrap_or(self.history.initial));
+                return read.is_none_or(|read| {
+                    read == content.first().copied().unwrap_or(self.history.initial)
+                });
             }
-            AccessKind::ReadList(read) => return read.as_ref().is_none_or(|read| read[..] == content),
+            AccessKind::ReadList(read) => {
+                return read.as_ref().is_none_or(|read| read[..] == content);
+            }
             AccessKind::Write(value) => vec![*value],
             AccessKind::Append(value) => [&content[..], &[*value]].concat(),
         };
@@ -80,13 +94,16 @@ impl Orders<'_> {
             return accesses.iter().all(|access| self.access(&mut state, access)).then_some(state);
         }
         let register = self.history.model == ModelKind::Register;
-        let content =
-            state.entry(operation.key).or_insert_with(|| vec![self.history.initial; usize::from(register)]);
-        let flag_is = |right: bool| !matches!(operation.reply(), Some(Reply::Flag(said)) if *said != right);
+        let content = state
+            .entry(operation.key)
+            .or_insert_with(|| vec![self.history.initial; usize::from(register)]);
+        let flag_is =
+            |right: bool| !matches!(operation.reply(), Some(Reply::Flag(said)) if *said != right);
         let possible = match (&operation.call, operation.reply()) {
             (Call::Read, Some(Reply::Value(value))) => content[..] == [*value],
             (Call::Read, Some(Reply::Values(members))) => {
-                members.len() == content.len() && content.iter().all(|member| members.contains(member))
+                members.len() == content.len()
+                    && content.iter().all(|member| members.contains(member))
             }
             (Call::Read, _) => true,
             (Call::Cas { expected, .. }, reply) if content[0] != *expected => {
@@ -97,15 +114,18 @@ impl Orders<'_> {
                 true
             }
             (Call::Add(value) | Call::Remove(value), _) => {
-                let (was_there, adds) = (content.contains(value), operation.call == Call::Add(*value));
+                let (was_there, adds) =
+                    (content.contains(value), operation.call == Call::Add(*value));
                 content.retain(|member| member != value);
                 content.extend(adds.then_some(*value));
                 content.sort_unstable();
                 flag_is(was_there != adds)
             }
             (Call::Enqueue(value), _) => {
-                content
-                    .insert(if self.history.model == ModelKind::Stack { content.len() } else { 0 }, *value);
+                content.insert(
+                    if self.history.model == ModelKind::Stack { content.len() } else { 0 },
+                    *value,
+                );
                 true
             }
             (Call::Dequeue, reply) => {

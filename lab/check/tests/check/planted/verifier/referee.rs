@@ -1,12 +1,14 @@
 //! Brute force: checks the isolation levels of a handful of transactions by their definitions.
 //!
-//! It shares no code with the real algorithms. Lists only grow: every read returns a prefix of the final list.
+//! It shares no code with the real algorithms. Lists only grow: every read returns a prefix of the
+//! final list.
 //!
 //! - serializable (strict, by session, plain): some order of the transactions replays
 //! - repeatable read: some order of each key's versions whose dependencies have no cycle (Adya)
-//! - snapshot isolation: some sequence of snapshots and commits replays, and the first to commit wins
-//! - causal, read atomic: some order of all transactions, of which each returns the last write that it sees
-//!   (Cerone et al.)
+//! - snapshot isolation: some sequence of snapshots and commits replays, and the first to commit
+//!   wins
+//! - causal, read atomic: some order of all transactions, of which each returns the last write that
+//!   it sees (Cerone et al.)
 //! - read committed: some order of versions without a cycle of reads and overwrites (Adya)
 
 use synod_check::history::*;
@@ -45,7 +47,8 @@ pub(crate) fn holds(history: &History, level: Level) -> bool {
     let unsure: Vec<usize> = (0..all.len()).filter(|&i| !all[i].sure).collect();
     let keys = history.keys.len();
     (0..1u32 << unsure.len()).any(|set| {
-        let kept = |i: usize| unsure.iter().position(|&u| u == i).is_none_or(|at| set & (1 << at) != 0);
+        let kept =
+            |i: usize| unsure.iter().position(|&u| u == i).is_none_or(|at| set & (1 << at) != 0);
         let txns: Vec<Txn> = (0..all.len()).filter(|&i| kept(i)).map(|i| all[i].clone()).collect();
         let start = vec![Cell { value: history.initial, list: Vec::new() }; keys];
         match level {
@@ -123,7 +126,8 @@ fn writes(txn: &Txn, key: usize) -> bool {
     txn.acts.iter().any(|act| matches!(act, Act::Write(of, _) | Act::Append(of, _) if *of == key))
 }
 
-/// `commits`: who committed, in order, and the state then. `begun`: how many had when each transaction took its snapshot.
+/// `commits`: who committed, in order, and the state then. `begun`: how many had when each
+/// transaction took its snapshot.
 fn snapshots(
     txns: &[Txn],
     start: &State,
@@ -211,18 +215,27 @@ fn appended(txn: &Txn, key: usize) -> Vec<Value> {
     txn.acts.iter().filter_map(of_key).collect()
 }
 
-/// Adya: some order of each key's versions without a forbidden circle. With anti-dependencies it is PL-2.99, without them PL-2.
+/// Adya: some order of each key's versions without a forbidden circle. With anti-dependencies it is
+/// PL-2.99, without them PL-2.
 fn dependencies(txns: &[Txn], start: &State, anti: bool) -> bool {
     by_key(txns, start, anti, 0, &mut Vec::new())
 }
 
-fn by_key(txns: &[Txn], start: &State, anti: bool, key: usize, edges: &mut Vec<(usize, usize)>) -> bool {
+fn by_key(
+    txns: &[Txn],
+    start: &State,
+    anti: bool,
+    key: usize,
+    edges: &mut Vec<(usize, usize)>,
+) -> bool {
     if key == start.len() {
         return acyclic(txns.len(), edges);
     }
     let writers: Vec<usize> = (0..txns.len()).filter(|&i| writes(&txns[i], key)).collect();
     let list = txns.iter().any(|txn| {
-        txn.acts.iter().any(|act| matches!(act, Act::Append(of, _) | Act::List(of, _) if *of == key))
+        txn.acts
+            .iter()
+            .any(|act| matches!(act, Act::Append(of, _) | Act::List(of, _) if *of == key))
     });
     permutations(&writers).into_iter().any(|order| {
         let known = edges.len();
@@ -278,7 +291,11 @@ fn read_registers(
         edges.extend(writer.map(|writer| (writer, reader)));
         if anti {
             edges.extend(
-                order[at..].iter().filter(|next| **next != reader).take(1).map(|next| (reader, *next)),
+                order[at..]
+                    .iter()
+                    .filter(|next| **next != reader)
+                    .take(1)
+                    .map(|next| (reader, *next)),
             );
         }
         let found = read_registers(txns, start, anti, key, order, rest, edges);
@@ -287,7 +304,8 @@ fn read_registers(
     })
 }
 
-/// Each read of a list is a beginning of the final one, up to a last element of some transaction, with the reader's own so far.
+/// Each read of a list is a beginning of the final one, up to a last element of some transaction,
+/// with the reader's own so far.
 fn read_lists(
     txns: &[Txn],
     anti: bool,
@@ -307,32 +325,37 @@ fn read_lists(
                 true
             }
             Act::List(of, list) if *of == key => {
-                let begins =
-                    list.len() <= all.len() && all.iter().zip(list).all(|((_, one), other)| one == other);
+                let begins = list.len() <= all.len()
+                    && all.iter().zip(list).all(|((_, one), other)| one == other);
                 let shown = &all[..list.len().min(all.len())];
                 let others = shown.iter().rev().find(|(writer, _)| *writer != reader);
-                let complete =
-                    others.is_none_or(|(writer, value)| appended(&txns[*writer], key).last() == Some(value));
+                let complete = others.is_none_or(|(writer, value)| {
+                    appended(&txns[*writer], key).last() == Some(value)
+                });
                 edges.extend(others.map(|(writer, _)| (*writer, reader)));
                 if anti {
                     let next = all[shown.len()..].iter().find(|(writer, _)| *writer != reader);
                     edges.extend(next.map(|(writer, _)| (reader, *writer)));
                 }
-                begins && complete && shown.iter().filter(|(writer, _)| *writer == reader).count() == own
+                begins
+                    && complete
+                    && shown.iter().filter(|(writer, _)| *writer == reader).count() == own
             }
             _ => true,
         })
     })
 }
 
-/// Cerone et al.: an order of all transactions in which each sees some of those before it, and of each key the last of these.
+/// Cerone et al.: an order of all transactions in which each sees some of those before it, and of
+/// each key the last of these.
 fn visible(txns: &[Txn], start: &State, causal: bool) -> bool {
     let all: Vec<usize> = (0..txns.len()).collect();
     permutations(&all).into_iter().any(|order| {
         let begins = order.iter().all(|i| beginnings(txns, &order, *i));
         let keeps_sessions = || {
-            let late =
-                |at: usize| order[at..].iter().any(|later| in_session(&txns[*later], &txns[order[at]]));
+            let late = |at: usize| {
+                order[at..].iter().any(|later| in_session(&txns[*later], &txns[order[at]]))
+            };
             !(0..order.len()).any(late)
         };
         begins
@@ -340,7 +363,8 @@ fn visible(txns: &[Txn], start: &State, causal: bool) -> bool {
                 keeps_sessions() && past(txns, start, &order, 0, &mut vec![0; txns.len()])
             } else {
                 // What one sees is nothing to the others.
-                (0..order.len()).all(|at| (0..1u32 << at).any(|set| explains(txns, start, &order, at, set)))
+                (0..order.len())
+                    .all(|at| (0..1u32 << at).any(|set| explains(txns, start, &order, at, set)))
             }
     })
 }
@@ -348,7 +372,8 @@ fn visible(txns: &[Txn], start: &State, causal: bool) -> bool {
 /// Whether a transaction reads what those of a set of earlier ones wrote, in order.
 fn explains(txns: &[Txn], start: &State, order: &[usize], at: usize, set: u32) -> bool {
     let mut state = start.clone();
-    for &other in order[..at].iter().enumerate().filter(|(place, _)| set & (1 << place) != 0).map(|(_, i)| i)
+    for &other in
+        order[..at].iter().enumerate().filter(|(place, _)| set & (1 << place) != 0).map(|(_, i)| i)
     {
         for act in &txns[other].acts {
             match act {
@@ -361,7 +386,8 @@ fn explains(txns: &[Txn], start: &State, order: &[usize], at: usize, set: u32) -
     run(&txns[order[at]], &state).is_some()
 }
 
-/// Goes along the order and gives each transaction every set of earlier ones that contains its session and what its members saw.
+/// Goes along the order and gives each transaction every set of earlier ones that contains its
+/// session and what its members saw.
 fn past(txns: &[Txn], start: &State, order: &[usize], at: usize, seen: &mut Vec<u32>) -> bool {
     let Some(&i) = order.get(at) else { return true };
     (0..1u32 << at).any(|set| {

@@ -52,7 +52,11 @@ pub(super) fn whole(case: &Case<'_>, template: &str, text: &str) -> Vec<Vec<Term
 }
 
 /// Every way to read the beginning of a text as the template, with the rest of the text.
-pub(super) fn prefixes<'t>(case: &Case<'_>, template: &str, text: &'t str) -> Vec<(Vec<Term>, &'t str)> {
+pub(super) fn prefixes<'t>(
+    case: &Case<'_>,
+    template: &str,
+    text: &'t str,
+) -> Vec<(Vec<Term>, &'t str)> {
     let mut readings = vec![(Vec::new(), text)];
     for (position, part) in template.split(['{', '}']).enumerate() {
         let mut next = Vec::new();
@@ -62,7 +66,9 @@ pub(super) fn prefixes<'t>(case: &Case<'_>, template: &str, text: &'t str) -> Ve
                 continue;
             }
             for (spelling, term) in spellings(case, part, &terms) {
-                next.extend(rest.strip_prefix(&spelling).map(|rest| ([&terms[..], &[term]].concat(), rest)));
+                next.extend(
+                    rest.strip_prefix(&spelling).map(|rest| ([&terms[..], &[term]].concat(), rest)),
+                );
             }
         }
         readings = next;
@@ -70,7 +76,8 @@ pub(super) fn prefixes<'t>(case: &Case<'_>, template: &str, text: &'t str) -> Ve
     readings
 }
 
-/// Accepts the sentence that only lists the cited operations: "A, B and C", or the first six "and 2 more".
+/// Accepts the sentence that only lists the cited operations: "A, B and C", or the first six "and 2
+/// more".
 pub(super) fn unnamed(case: &Case<'_>, sentence: &str) -> Option<Accepted> {
     let text = sentence.strip_prefix("no order of the operations explains that ")?;
     let mut clauses: Vec<String> = case.cited.iter().take(6).map(|&i| did(case, i, "")).collect();
@@ -81,7 +88,11 @@ pub(super) fn unnamed(case: &Case<'_>, sentence: &str) -> Option<Accepted> {
 }
 
 fn did(case: &Case<'_>, i: u32, adverb: &str) -> String {
-    format!("{} {adverb}{}", words::who(case.history, case.op(i)), words::did(case.history, case.op(i)))
+    format!(
+        "{} {adverb}{}",
+        words::who(case.history, case.op(i)),
+        words::did(case.history, case.op(i))
+    )
 }
 
 /// The accesses of a transaction, with the results of its reads if it committed.
@@ -103,7 +114,9 @@ pub(super) fn result(access: &Access) -> Option<&[Value]> {
 
 fn values(operation: &Operation) -> Vec<Value> {
     let mut values = match operation.call {
-        Call::Write(value) | Call::Add(value) | Call::Remove(value) | Call::Enqueue(value) => vec![value],
+        Call::Write(value) | Call::Add(value) | Call::Remove(value) | Call::Enqueue(value) => {
+            vec![value]
+        }
         Call::Cas { expected, new } => vec![expected, new],
         Call::Delete => vec![Value::NIL],
         _ => accesses(operation).iter().filter_map(result).flatten().copied().collect(),
@@ -117,7 +130,8 @@ fn values(operation: &Operation) -> Vec<Value> {
 }
 
 fn spellings(case: &Case<'_>, hole: &str, terms: &[Term]) -> Vec<(String, Term)> {
-    let (hole, owner) = hole.strip_suffix("@0").map_or((hole, terms.last()), |hole| (hole, terms.first()));
+    let (hole, owner) =
+        hole.strip_suffix("@0").map_or((hole, terms.last()), |hole| (hole, terms.first()));
     if let ("read" | "wrote" | "write", Some(owner)) = (hole, owner) {
         return access_spellings(case, hole, owner.op);
     }
@@ -133,15 +147,20 @@ fn spellings(case: &Case<'_>, hole: &str, terms: &[Term]) -> Vec<(String, Term)>
             "own" => out.push((the()[who.len() + "'s ".len()..].to_string(), term)),
             "who" => out.push((who, term)),
             "txn" => {
-                let places =
-                    [format!(" (line {})", operation.line), format!(" (id {})", operation.id), String::new()];
+                let places = [
+                    format!(" (line {})", operation.line),
+                    format!(" (id {})", operation.id),
+                    String::new(),
+                ];
                 out.extend(places.map(|place| (format!("{who}{place}"), term)));
             }
             "value" | "assignment" => {
                 for value in values(operation) {
-                    let (key, text) = (words::key(history, operation.key), words::value(history, value));
+                    let (key, text) =
+                        (words::key(history, operation.key), words::value(history, value));
                     out.extend(
-                        (hole == "assignment").then(|| (format!("{key}={text}"), Term { value, ..term })),
+                        (hole == "assignment")
+                            .then(|| (format!("{key}={text}"), Term { value, ..term })),
                     );
                     out.push((text, Term { value, ..term }));
                 }
@@ -155,22 +174,34 @@ fn spellings(case: &Case<'_>, hole: &str, terms: &[Term]) -> Vec<(String, Term)>
 fn access_spellings(case: &Case<'_>, hole: &str, op: u32) -> Vec<(String, Term)> {
     let mut out = Vec::new();
     for (at, access) in accesses(case.op(op)).iter().enumerate() {
-        let (key, text) =
-            (words::key(case.history, access.key), |value: &Value| words::value(case.history, *value));
-        let mut add =
-            |spelling, value: &Value| out.push((spelling, Term { op, key: access.key, value: *value, at }));
+        let (key, text) = (words::key(case.history, access.key), |value: &Value| {
+            words::value(case.history, *value)
+        });
+        let mut add = |spelling, value: &Value| {
+            out.push((spelling, Term { op, key: access.key, value: *value, at }))
+        };
         match (hole, &access.kind) {
-            ("wrote", AccessKind::Write(value)) => add(format!("wrote {key}={}", text(value)), value),
-            ("write", AccessKind::Write(value)) => add(format!("write of {key}={}", text(value)), value),
-            ("wrote", AccessKind::Append(value)) => add(format!("appended {} to {key}", text(value)), value),
-            ("write", AccessKind::Append(value)) => add(format!("append of {} to {key}", text(value)), value),
+            ("wrote", AccessKind::Write(value)) => {
+                add(format!("wrote {key}={}", text(value)), value)
+            }
+            ("write", AccessKind::Write(value)) => {
+                add(format!("write of {key}={}", text(value)), value)
+            }
+            ("wrote", AccessKind::Append(value)) => {
+                add(format!("appended {} to {key}", text(value)), value)
+            }
+            ("write", AccessKind::Append(value)) => {
+                add(format!("append of {} to {key}", text(value)), value)
+            }
             ("read", AccessKind::Read(Some(value))) => add(format!("{key}={}", text(value)), value),
             ("read", AccessKind::ReadList(Some(list))) => {
                 // Any eight consecutive elements, with an ellipsis for the rest.
                 for start in 0..=list.len().saturating_sub(8) {
                     let end = list.len().min(start + 8);
-                    let (head, tail) =
-                        (if start > 0 { "… " } else { "" }, if end < list.len() { " …" } else { "" });
+                    let (head, tail) = (
+                        if start > 0 { "… " } else { "" },
+                        if end < list.len() { " …" } else { "" },
+                    );
                     let shown: Vec<String> = list[start..end].iter().map(text).collect();
                     add(format!("{key}=[{head}{}{tail}]", shown.join(" ")), &Value::NIL);
                 }

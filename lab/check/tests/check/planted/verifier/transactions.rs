@@ -1,4 +1,5 @@
-//! Verifies why transactions violate a level: the cited ones by brute force, and anomalies that need no cycle.
+//! Verifies why transactions violate a level: the cited ones by brute force, and anomalies that
+//! need no cycle.
 
 use synod_check::history::{AccessKind, Call, History, Key, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;
@@ -45,9 +46,14 @@ const RULES: [Rule; 9] = [
     Rule(NEVER_WRITTEN, "{txn} read {read}, which no transaction wrote", &[0], |case, t| {
         !case.is_initial(t[1].value) && case.sources(t[1].key, t[1].value).is_empty()
     }),
-    Rule(NEVER_WRITTEN, "{txn} read {read} with {value}, which no transaction appended", &[0], |case, t| {
-        case.result(t[1]).contains(&t[2].value) && case.sources(t[1].key, t[2].value).is_empty()
-    }),
+    Rule(
+        NEVER_WRITTEN,
+        "{txn} read {read} with {value}, which no transaction appended",
+        &[0],
+        |case, t| {
+            case.result(t[1]).contains(&t[2].value) && case.sources(t[1].key, t[2].value).is_empty()
+        },
+    ),
     Rule("internal inconsistency", "{txn} {wrote} and then read {read}", &[0], |case, t| {
         let is_last = case.is_list(t[1].key) || case.own(t[2]).last() == Some(&t[1].value);
         t[1].key == t[2].key && t[1].at < t[2].at && is_last && !case.has(t[2], t[1])
@@ -81,8 +87,9 @@ const RULES: [Rule; 9] = [
     ),
     Rule("incompatible order", "{txn} read {read}, but {txn} read {read}", &[0, 2], |case, t| {
         let (one, other) = (case.result(t[1]), case.result(t[3]));
-        let is_list =
-            |read: Term| matches!(accesses(case.op(read.op))[read.at].kind, AccessKind::ReadList(_));
+        let is_list = |read: Term| {
+            matches!(accesses(case.op(read.op))[read.at].kind, AccessKind::ReadList(_))
+        };
         t[1].key == t[3].key
             && is_list(t[1])
             && is_list(t[3])
@@ -112,7 +119,8 @@ impl Case<'_> {
 
     /// What a transaction wrote to a key in its first accesses.
     pub(super) fn written(&self, transaction: u32, key: Key, until: usize) -> Vec<Value> {
-        let of_key = accesses(self.op(transaction)).iter().take(until).filter(|access| access.key == key);
+        let of_key =
+            accesses(self.op(transaction)).iter().take(until).filter(|access| access.key == key);
         let values = of_key.filter_map(|access| match access.kind {
             AccessKind::Write(value) | AccessKind::Append(value) => Some(value),
             _ => None,
@@ -133,21 +141,23 @@ impl Case<'_> {
     /// The transactions that wrote a value and did not fail.
     pub(super) fn sources(&self, key: Key, value: Value) -> Vec<u32> {
         let wrote = |&i: &u32| {
-            self.op(i).outcome != Outcome::Failed && self.written(i, key, usize::MAX).contains(&value)
+            self.op(i).outcome != Outcome::Failed
+                && self.written(i, key, usize::MAX).contains(&value)
         };
         self.all().filter(wrote).collect()
     }
 
-    /// The cited transactions as a history. What they read from other transactions is ignored, so that leaving
-    /// those out cannot create a violation.
+    /// The cited transactions as a history. What they read from other transactions is ignored, so
+    /// that leaving those out cannot create a violation.
     pub(super) fn alone(&self) -> History {
         let mut alone = self.history.restricted(self.cited);
         for (operation, &op) in alone.operations.iter_mut().zip(self.cited) {
             let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
             for (at, access) in accesses.iter_mut().enumerate() {
                 let (key, Some(read)) = (access.key, result(access)) else { continue };
-                let is_cited =
-                    |value: &Value| self.sources(key, *value).iter().all(|i| self.cited.contains(i));
+                let is_cited = |value: &Value| {
+                    self.sources(key, *value).iter().all(|i| self.cited.contains(i))
+                };
                 access.kind = match read {
                     _ if self.is_list(key) => {
                         let elements = read.iter().copied().filter(|value| *value != Value::NIL);

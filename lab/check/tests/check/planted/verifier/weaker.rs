@@ -1,6 +1,7 @@
 //! Verifies why registers violate a level below linearizability.
 //!
-//! Real time does not count here. "A must come before B" is true if a path of sessions and reads leads from A to B.
+//! Real time does not count here. "A must come before B" is true if a path of sessions and reads
+//! leads from A to B.
 
 use synod_check::brute;
 use synod_check::history::{Clock, Outcome};
@@ -17,12 +18,16 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
     let timeless = || apply(&Case { cited: &named, ..*case }, &TIMELESS, sentence);
     // This level is about the end of the whole history, so the rule itself checks its definition.
     if case.level == Level::Eventual {
-        return apply(case, [&DIVERGENCE], sentence).or_else(timeless).ok_or(Rejected::FalseSentence);
+        return apply(case, [&DIVERGENCE], sentence)
+            .or_else(timeless)
+            .ok_or(Rejected::FalseSentence);
     }
     let sources = |&i: &u32| saw(case.op(i)).map_or(Vec::new(), |value| case.writers(i, value));
     let complete = case.cited.iter().flat_map(sources).all(|write| case.cited.contains(&write));
     let level = case.level.max(Level::Sequential);
-    if brute::holds(&case.history.restricted(case.cited), level).ok_or(Rejected::Unsupported)? || !complete {
+    if brute::holds(&case.history.restricted(case.cited), level).ok_or(Rejected::Unsupported)?
+        || !complete
+    {
         return Err(Rejected::NoViolation);
     }
     unnamed(case, sentence)
@@ -34,9 +39,11 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
 const DIVERGENCE: Rule =
     Rule("divergence", "when all writes had completed, {last} and {last}", &[0, 1], |case, t| {
         let is_final = |read: u32| {
-            case.all().filter(|&i| case.op(i).key == t[0].key).all(|i| match case.op(i).value_written() {
-                Some(_) => case.before(i, read) || case.history.clock != Clock::Shared,
-                None => !case.in_session(read, i) || case.op(i).value_read().is_none(),
+            case.all().filter(|&i| case.op(i).key == t[0].key).all(|i| {
+                match case.op(i).value_written() {
+                    Some(_) => case.before(i, read) || case.history.clock != Clock::Shared,
+                    None => !case.in_session(read, i) || case.op(i).value_read().is_none(),
+                }
             })
         };
         t[0].key == t[1].key
@@ -62,8 +69,9 @@ const RULES: [Rule; 5] = [
     }),
     Rule("stale read", "{did} again after {assignment}", &[0], |case, t| {
         let (again, between) = (saw(case.op(t[0].op)), t[1].op);
-        let is_first =
-            |&i: &u32| case.in_session(i, between) && case.op(i).key == t[0].key && saw(case.op(i)) == again;
+        let is_first = |&i: &u32| {
+            case.in_session(i, between) && case.op(i).key == t[0].key && saw(case.op(i)) == again
+        };
         (t[1].key, saw(case.op(between))) == (t[0].key, Some(t[1].value))
             && again != Some(t[1].value)
             && case.in_session(between, t[0].op)
@@ -77,7 +85,9 @@ impl Case<'_> {
     }
 
     fn causes(&self, first: u32, last: u32) -> bool {
-        self.has_path(first, last, &|one, other| self.in_session(one, other) || self.reads_from(one, other))
+        self.has_path(first, last, &|one, other| {
+            self.in_session(one, other) || self.reads_from(one, other)
+        })
     }
 
     /// Whether a write causally follows the one that an operation saw.
