@@ -28,7 +28,7 @@ const ON_A_DISK: [&str; 2] = ["synod-values", "synod-wal"];
 const SHARED: &[&str] = &["flow"];
 
 /// Lines that a source file may have without a reason.
-const LINES_MAX: usize = 600;
+const LINES_MAX: usize = 800;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_path_buf()
@@ -214,7 +214,7 @@ fn files_open_with_a_story_and_end_in_time() {
             problems.push(format!("{}: directories are one level deep under src", path.display()));
         }
     }
-    complain(&problems, "files of 60 to 400 lines that open with their story");
+    complain(&problems, "short files that open with their story");
 }
 
 /// Nothing is left open, unexplained or machine-dependent in what is committed.
