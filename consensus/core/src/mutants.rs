@@ -106,6 +106,35 @@ macro_rules! thread_mutants {
     };
 }
 
+/// Plants a mutant on a line of its own. Without that line, the code is the code that ships.
+///
+/// | form | effect while the mutant is active |
+/// |---|---|
+/// | `mutant!(SkipsSync => return Ok(()));` | runs the expression |
+/// | `mutant!(VotesTwice => let has_voted = false);` | gives a local variable another value |
+///
+/// The enum `Mutant` must be in scope. A protocol keeps its mutant in its options, so it names the
+/// replica first: `mutant!(self, VotesTwice => ...)` asks `self.has(Mutant::VotesTwice)`.
+#[macro_export]
+macro_rules! mutant {
+    ($name:ident => let $variable:ident = $value:expr) => {
+        let $variable = if Mutant::$name.is_on() { $value } else { $variable };
+    };
+    ($name:ident => $effect:expr) => {
+        if Mutant::$name.is_on() {
+            $effect;
+        }
+    };
+    ($owner:expr, $name:ident => let $variable:ident = $value:expr) => {
+        let $variable = if $owner.has(Mutant::$name) { $value } else { $variable };
+    };
+    ($owner:expr, $name:ident => $effect:expr) => {
+        if $owner.has(Mutant::$name) {
+            $effect;
+        }
+    };
+}
+
 #[cfg(test)]
 #[allow(unreachable_pub, reason = "the macro makes public items")]
 mod tests {
