@@ -24,6 +24,7 @@ mod managed;
 mod members;
 mod mutants;
 pub mod outline;
+mod properties;
 mod protocol;
 pub mod quorum;
 pub mod repair;
@@ -49,6 +50,7 @@ pub use machine::{
 pub use managed::{LeaseKeeper, Level, Managed, MemberAttributes, NodeCommand, Renewal};
 pub use members::{Change, ChangeError, Members};
 pub use mutants::{kebab, kebab_len};
+pub use properties::Properties;
 pub use protocol::{Config, Output, Protocol, Recovered, Retention, SnapshotPlaces};
 pub use rng::Rng;
 pub use sequence_set::Taken;
