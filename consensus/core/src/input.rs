@@ -51,6 +51,28 @@ pub enum Input<M> {
     Timeout,
 }
 
+impl<M> Input<M> {
+    /// Converts the message in this input, if it has one.
+    pub(crate) fn map_message<N>(self, convert: impl FnOnce(M) -> N) -> Input<N> {
+        match self {
+            Input::Message { from, message } => Input::Message { from, message: convert(message) },
+            Input::Installed { from, message, snapshot } => {
+                Input::Installed { from, message: convert(message), snapshot }
+            }
+            Input::Propose(batch) => Input::Propose(batch),
+            Input::Read(read) => Input::Read(read),
+            Input::Reconfigure(changes) => Input::Reconfigure(changes),
+            Input::Transfer(to) => Input::Transfer(to),
+            Input::Durable(upto) => Input::Durable(upto),
+            Input::Freezing(at) => Input::Freezing(at),
+            Input::Snapshot(snapshot) => Input::Snapshot(snapshot),
+            Input::TransferFailed(peer) => Input::TransferFailed(peer),
+            Input::Hint(hint) => Input::Hint(hint),
+            Input::Timeout => Input::Timeout,
+        }
+    }
+}
+
 /// A hint of the failure detector. Any hint may be false or missing, so safety must never depend on
 /// one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

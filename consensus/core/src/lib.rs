@@ -17,6 +17,7 @@ mod awaiting;
 mod command;
 mod described;
 mod effects;
+mod erased;
 mod input;
 mod lineage;
 mod machine;
@@ -41,6 +42,10 @@ pub use awaiting::Awaiting;
 pub use command::{Batch, Command, CommandId, batch_bytes, empty_batch};
 pub use described::{Coordinator, Described, Order};
 pub use effects::{Answer, Delivery, Outbound, Refusal, SendCondition, Special, Stamped};
+pub use erased::{
+    AnyMessage, AnyOptions, AnyProtocol, AnyRecord, AnyRepairable, Lanes, MessageDecoder,
+    ProtocolType,
+};
 pub use input::{Hint, Input, Pace};
 pub use lineage::{DigestAt, Head, Lineage, SavedLineage};
 pub use machine::{
@@ -58,4 +63,4 @@ pub use stamp::{Stamp, Vector};
 pub use status::{Peer, Role, Status};
 pub use types::{Index, Lsn, NodeId, ReadId, Time};
 pub use value::Value;
-pub use wire::{Wire, WireError};
+pub use wire::{Encode, Wire, WireError};

@@ -50,6 +50,21 @@ pub trait Wire: Sized {
     }
 }
 
+/// The writing half of [`Wire`], for code that never decodes.
+///
+/// Every `Wire` type has it. So does an [`AnyRecord`](crate::AnyRecord), which only its protocol
+/// can decode.
+pub trait Encode {
+    /// Appends this value's encoding.
+    fn encode_to(&self, out: &mut BytesMut);
+}
+
+impl<T: Wire> Encode for T {
+    fn encode_to(&self, out: &mut BytesMut) {
+        self.encode(out);
+    }
+}
+
 /// Why bytes cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {

@@ -11,7 +11,7 @@
 
 use std::collections::VecDeque;
 
-use synod_core::{Change, Coordinator, Described, Members, NodeId, Order, Refusal, Time};
+use synod_core::{Change, Coordinator, Members, NodeId, Order, Refusal, Time};
 use synod_core::{Managed as _, MemberAttributes, NodeCommand};
 
 use crate::checks::{Verdict, check, keeps_quorum};
@@ -96,11 +96,11 @@ fn is_in_force(change: Change, members: &Members) -> bool {
         }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// The checks that need no quorum, at the member that the client uses: without one, the call
     /// would time out.
     pub(crate) fn check_early(&self, now: Time, change: &MemberChange) -> Result<(), Decline> {
-        if !P::CHANGES_MEMBERS {
+        if !self.replica.properties().changes_members {
             return Err(Decline::Unsupported);
         }
         match change.edit {
@@ -181,7 +181,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         declined: Option<Refusal>,
     ) -> Option<MemberReply> {
         let decline = |why| Some(MemberReply::Declined(why));
-        let has_leader = P::COORDINATOR == Coordinator::Leader;
+        let has_leader = self.replica.properties().coordinator == Coordinator::Leader;
         if first.stage == Stage::Forwarded {
             return None;
         }
@@ -229,7 +229,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         }
         match first.stage {
             _ if now < self.changes.step_at || self.handover.is_some() => None,
-            Stage::New if P::ORDER == Order::Total => {
+            Stage::New if self.replica.properties().order == Order::Total => {
                 first.begun = Some((term, now));
                 self.commit_step(now, first, NodeCommand::Noop);
                 None
@@ -283,7 +283,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let Some(change) = first.change.edit.change() else {
             return Ok(Some(MemberReply::Changed));
         };
-        if P::COORDINATOR == Coordinator::Leader && !self.leads() {
+        if self.replica.properties().coordinator == Coordinator::Leader && !self.leads() {
             let request = MemberRequest::Reconfigure(change, first.change.guard);
             let number = self.outside.waiters.add_request(now, request, None);
             first.stage = Stage::Forwarded;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_core::{Described, Managed as _, Time};
+use synod_core::{Managed as _, Time};
 
 use crate::mutants::Mutant;
 use crate::waiters::Reader;
@@ -34,7 +34,7 @@ impl<W> GatedCommands<W> {
     }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     pub(crate) fn propose_when_known(&mut self, payload: Bytes, writer: H::Writer) {
         self.gated.last_number += 1;
         self.gated.commands.insert(self.gated.last_number, (payload, writer));

@@ -1,7 +1,7 @@
 //! Transfers of leadership: to a member that a client names, or to the best one before this member
 //! stops.
 
-use synod_core::{Described, NodeId, Refusal, Time};
+use synod_core::{NodeId, Refusal, Time};
 
 use crate::mutants::Mutant;
 use crate::waiters::Reader;
@@ -17,7 +17,7 @@ pub(crate) struct Handover<W> {
     pub(crate) deadline: Time,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Transfers leadership to `to`, and waits until it has taken over.
     pub fn move_leader(&mut self, now: Time, to: NodeId, waiter: H::Waiter) {
         self.observe(now);

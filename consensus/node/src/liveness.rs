@@ -144,7 +144,7 @@ impl Liveness {
     }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Tells the node how long its disk takes for a sync at present.
     pub fn set_sync_time(&mut self, sync_time: Duration) {
         // A full disk counts as a slow one, so that leadership moves away from it.
@@ -161,7 +161,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     pub(crate) fn detects_failures(&self) -> bool {
-        P::COORDINATOR == Coordinator::Leader && self.settings.detection != Detection::Off
+        self.replica.properties().coordinator == Coordinator::Leader && self.settings.detection != Detection::Off
             // To its peers, a member in repair is down.
             && self.replica.repair_status().is_none()
     }
@@ -244,7 +244,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Judges the peers and the leader, and acts on the result.
     pub(crate) fn check_peers(&mut self, now: Time) {
-        if P::COORDINATOR == Coordinator::Majority {
+        if self.replica.properties().coordinator == Coordinator::Majority {
             return self.judge_own_pace(now);
         }
         if self.liveness_deadline().is_none_or(|due| due > now) {
@@ -337,7 +337,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Whether messages travel both ways between this member and that one, as far as it knows.
     pub(crate) fn reaches(&self, now: Time, id: NodeId) -> bool {
-        let is_unheard = |beat: &Beat| P::PEERS_ARE_HONEST && beat.unreachable.contains(&self.id());
+        let is_unheard = |beat: &Beat| {
+            self.replica.properties().peers_are_honest && beat.unreachable.contains(&self.id())
+        };
         !self.liveness.peers.get(&id).is_some_and(PeerHealth::is_unreachable)
             && !self.beat_of(now, id).is_some_and(is_unheard)
     }
@@ -347,7 +349,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let members = self.roster.latest();
         let has_quorum = |voters: &BTreeSet<NodeId>| {
             let count = voters.iter().filter(|id| **id == self.id() || test(**id)).count();
-            count + P::losses_max(voters.len()) >= voters.len()
+            count + self.replica.properties().losses_max(voters.len()) >= voters.len()
         };
         has_quorum(&members.voters) && has_quorum(&members.outgoing)
     }
@@ -450,7 +452,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         // Where peers may lie, one member's view change draws no other along. A peer that saw the
         // quorum first must keep counting after it has left this view, or the rest would never see
         // a quorum and would stay in the view forever.
-        let counts_later_terms = !P::PEERS_ARE_HONEST && !Mutant::OverlooksEarlyViewChange.is_on();
+        let counts_later_terms = !self.replica.properties().peers_are_honest
+            && !Mutant::OverlooksEarlyViewChange.is_on();
         let is_leaderless = |beat: &&Beat| {
             beat.leader.is_none() && (beat.term == term || (counts_later_terms && beat.term > term))
         };
@@ -462,7 +465,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let rank = |id, beat: &Beat| (beat.last, beat.priority, Reverse(id));
         let wait_for = |id| match agreeing(id) {
             // Where peers may lie, every member asks for the view change itself.
-            _ if id == me || id == leader || !self.reaches(now, id) || !P::PEERS_ARE_HONEST => {
+            _ if id == me
+                || id == leader
+                || !self.reaches(now, id)
+                || !self.replica.properties().peers_are_honest =>
+            {
                 Duration::ZERO
             }
             Some(beat) if rank(id, beat) > rank(me, &self.liveness.beat) => {

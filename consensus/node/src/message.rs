@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use synod_core::wire::{Reader, put_bytes, put_u64};
-use synod_core::{Change, NodeId, Wire, WireError};
+use synod_core::{Change, MessageDecoder, NodeId, Wire, WireError};
 use synod_replica::Packet;
 
 use crate::Beat;
@@ -207,9 +207,9 @@ const DECLINES: [Decline; 10] = [
 
 /// A message to a peer.
 #[derive(Clone, Debug)]
-pub enum Envelope<M> {
+pub enum Envelope {
     /// A message of the replica.
-    Packet(Packet<M>),
+    Packet(Packet),
     /// A request with its number.
     Request(u64, MemberRequest),
     /// The response to the request with this number.
@@ -371,8 +371,32 @@ impl Wire for MemberReply {
     }
 }
 
-impl<M: Wire> Wire for Envelope<M> {
-    fn encode(&self, out: &mut BytesMut) {
+impl Envelope {
+    /// Encodes the envelope into a new buffer.
+    #[must_use]
+    pub fn to_bytes(&self) -> bytes::Bytes {
+        let mut out = BytesMut::new();
+        self.encode(&mut out);
+        out.freeze()
+    }
+
+    /// Reads an envelope that fills all of `bytes`, and a protocol's message in it with
+    /// `decode_message`.
+    ///
+    /// # Errors
+    /// If the bytes are not an envelope, or some are left over.
+    pub fn decode_all(
+        bytes: bytes::Bytes,
+        decode_message: MessageDecoder,
+    ) -> Result<Self, WireError> {
+        let mut reader = Reader::new(bytes);
+        let envelope = Envelope::decode(&mut reader, decode_message)?;
+        reader.finish()?;
+        Ok(envelope)
+    }
+
+    /// Appends the envelope's encoding.
+    pub fn encode(&self, out: &mut BytesMut) {
         match self {
             Envelope::Packet(packet) => {
                 out.extend_from_slice(&[0]);
@@ -407,9 +431,9 @@ impl<M: Wire> Wire for Envelope<M> {
         }
     }
 
-    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+    fn decode(from: &mut Reader, decode_message: MessageDecoder) -> Result<Self, WireError> {
         match from.u8("envelope")? {
-            0 => Ok(Envelope::Packet(Packet::decode(from)?)),
+            0 => Ok(Envelope::Packet(Packet::decode(from, decode_message)?)),
             1 => Ok(Envelope::Request(from.u64("request's number")?, MemberRequest::decode(from)?)),
             2 => Ok(Envelope::Reply(from.u64("request's number")?, MemberReply::decode(from)?)),
             3 => Beat::decode(from).map(Envelope::Beat),
@@ -445,7 +469,7 @@ mod tests {
             peer_urls: peer_urls.clone(),
             is_verified: false,
         };
-        let said: [Envelope<Bytes>; 16] = [
+        let said: [Envelope; 16] = [
             Envelope::Request(1, MemberRequest::Join(applicant)),
             Envelope::Request(1, MemberRequest::Scale(peer_urls.clone())),
             change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),
@@ -471,10 +495,10 @@ mod tests {
         ];
         for envelope in said {
             let bytes = envelope.to_bytes();
-            let back = Envelope::<Bytes>::decode_all(bytes.clone()).expect("decodes");
+            let back = Envelope::decode_all(bytes.clone(), |_| unreachable!()).expect("decodes");
             assert_eq!(format!("{envelope:?}"), format!("{back:?}"));
             for cut in 0..bytes.len() {
-                assert!(Envelope::<Bytes>::decode_all(bytes.slice(..cut)).is_err());
+                assert!(Envelope::decode_all(bytes.slice(..cut), |_| unreachable!()).is_err());
             }
         }
     }

@@ -5,7 +5,8 @@ use synod_core::Level;
 use synod_core::Refusal;
 use synod_core::space::Room;
 use synod_core::{
-    Change, Command, CommandId, Config, Described, Index, Managed as _, NodeId, Recovered, Time,
+    AnyOptions, AnyRecord, Change, Command, CommandId, Config, Described, Index, Managed as _,
+    NodeId, ProtocolType, Recovered, Time,
 };
 use synod_replica::{Halt, Opening, Replica, World};
 
@@ -29,9 +30,9 @@ use crate::succession::Succession;
 use crate::waiters::{Done, Reader, Waiters, Writer};
 use crate::{Application, DiskEvent, Envelope, Failure, Host, KnownPeers, Report, Settings, Stop};
 
-/// One member: a replica of the protocol `P` and the state machine `M`, in the environment `H`.
-pub struct Node<P: Described, M: Application, H: Host<P, M>> {
-    pub(crate) replica: Replica<P, M>,
+/// One member: a replica of a protocol and the state machine `M`, in the environment `H`.
+pub struct Node<M: Application, H: Host<M>> {
+    pub(crate) replica: Replica<M>,
     pub(crate) outside: Outside<H>,
     pub(crate) settings: Settings,
     pub(crate) roster: Roster,
@@ -63,7 +64,7 @@ pub struct Node<P: Described, M: Application, H: Host<P, M>> {
     has_background_work: bool,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Opens a node with the state from its disk. `config.members` are the founders of the cluster.
     /// The machine is restored from the snapshot first, which may take long; `clock` is read after
     /// that.
@@ -71,20 +72,22 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// # Errors
     /// If the machine cannot read the snapshot.
     pub fn open(
-        mut config: Config<P::Options>,
+        protocol: &'static ProtocolType,
+        mut config: Config<AnyOptions>,
         mut settings: Settings,
         peers: KnownPeers,
-        found: Recovered<P::Record>,
+        found: Recovered<AnyRecord>,
         machine: M,
         host: H,
         clock: impl Fn() -> Time,
     ) -> Result<Self, Halt> {
         if Mutant::FounderShortensTimeout.is_on() && config.members.voters.len() == 1 {
             let two_heartbeats = format!("{}us", 2 * settings.heartbeat.as_micros() + 2);
-            P::set_option(&mut config.options, "election_timeout", &two_heartbeats);
-            P::set_option(&mut config.options, "election_jitter", "0s");
+            protocol.set_option(&mut config.options, "election_timeout", &two_heartbeats);
+            protocol.set_option(&mut config.options, "election_jitter", "0s");
         }
-        let mut replica = Replica::<P, M>::open(&config, settings.limits, found, machine, &clock)?;
+        let mut replica =
+            Replica::open(protocol, &config, settings.limits, found, machine, &clock)?;
         // Under proof of work, competing histories and lost disks are part of the protocol.
         let run = settings.run.take().filter(|_| replica.protocol().settled().is_none());
         let history =
@@ -97,7 +100,13 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let mut node = Node {
             replica,
             outside: Outside::new(host, waiters, CommandNumbers::after(settings.first_number)),
-            roster: Roster::new(config.id, config.members, peers, &settings, P::CHANGES_MEMBERS),
+            roster: Roster::new(
+                config.id,
+                config.members,
+                peers,
+                &settings,
+                protocol.properties.changes_members,
+            ),
             seen: StatusTracker::default(),
             history,
             liveness: Liveness::default(),
@@ -152,7 +161,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Processes a message from an admitted peer.
-    pub fn receive(&mut self, now: Time, from: NodeId, envelope: Envelope<P::Message>) {
+    pub fn receive(&mut self, now: Time, from: NodeId, envelope: Envelope) {
         self.note_time(now);
         if !self.accepts(from, &envelope) {
             return;
@@ -346,7 +355,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// The replica, for its state.
-    pub fn replica(&self) -> &Replica<P, M> {
+    pub fn replica(&self) -> &Replica<M> {
         &self.replica
     }
 
@@ -403,11 +412,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         // cannot. Under PBFT it goes to all members, and only that makes them follow this one into
         // the next view.
         if self.liveness.is_isolated
-            || P::PEERS_ARE_HONEST
+            || self.replica.properties().peers_are_honest
                 && self.liveness.suspects_leader
                 && self.seen.status.coordinator.is_none()
         {
-            World::<P, M>::refuse(&mut self.outside, id, Refusal::NoLeader);
+            World::<M>::refuse(&mut self.outside, id, Refusal::NoLeader);
         } else if let Err(reason) = self.replica.submit(command) {
             self.outside.refuse_at_once(id, reason);
         }

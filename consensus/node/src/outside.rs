@@ -1,7 +1,7 @@
 //! The effects of the replica: those for disk and network go to the host, and the others to the
 //! waiting clients.
 
-use synod_core::{Command, CommandId, Index, Machine, Members, Protocol, ReadId, Refusal};
+use synod_core::{Command, CommandId, Index, Machine, Members, ReadId, Refusal};
 use synod_replica::{Io, World};
 
 use crate::command_numbers::CommandNumbers;
@@ -47,9 +47,9 @@ impl<H: Callers> Outside<H> {
     }
 
     /// Fails a command that the replica's full queue did not take.
-    pub(crate) fn refuse_at_once<P: Protocol, M: Machine>(&mut self, id: CommandId, reason: Refusal)
+    pub(crate) fn refuse_at_once<M: Machine>(&mut self, id: CommandId, reason: Refusal)
     where
-        H: Host<P, M>,
+        H: Host<M>,
     {
         self.host.report(Report::Refused(id, &reason));
         self.waiters.end_command(id.number, Err(reason.into()), &mut self.host);
@@ -60,8 +60,8 @@ fn lacks_leader(reason: &Refusal) -> bool {
     matches!(reason, Refusal::NoLeader | Refusal::NotLeader { .. } | Refusal::LeaderChanged)
 }
 
-impl<P: Protocol, M: Machine, H: Host<P, M>> World<P, M> for Outside<H> {
-    fn io(&mut self) -> &mut impl Io<P, M> {
+impl<M: Machine, H: Host<M>> World<M> for Outside<H> {
+    fn io(&mut self) -> &mut impl Io<M> {
         &mut self.host
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct PaceWatch {
     logged: Duration,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// How long this member's disk takes, or has taken so far for the write in progress.
     pub(crate) fn disk_delay(&self, now: Time) -> Duration {
         // A follower looks at its disk only once in a heartbeat interval, so shorter waits mean
@@ -46,8 +46,11 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let reachable = voters.iter().copied().filter(|id| test(*id) && self.reaches(now, *id));
         let mut delays: Vec<Duration> = reachable.map(delay_of).collect();
         delays.sort_unstable();
-        let delay =
-            *delays.get(voters.len().checked_sub(P::losses_max(voters.len().max(1)) + 1)?)?;
+        let delay = *delays.get(
+            voters
+                .len()
+                .checked_sub(self.replica.properties().losses_max(voters.len().max(1)) + 1)?,
+        )?;
         Some(if delay < self.settings.heartbeat / 2 { Duration::ZERO } else { delay })
     }
 

@@ -1,6 +1,6 @@
 //! The node's side of connections, and what it does about members that have left.
 
-use synod_core::{Described, Level, Members, NodeId, Time};
+use synod_core::{Level, Members, NodeId, Time};
 use synod_core::{Managed as _, MemberAttributes, NodeCommand};
 use synod_replica::Opening;
 
@@ -8,7 +8,7 @@ use crate::publishing::Publishing;
 use crate::roster::Context;
 use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Report};
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Decides about a peer of this cluster that connects. If it is admitted, the host has been
     /// told its address.
     ///
@@ -35,7 +35,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         self.update_peers(now);
         self.on_history_link(now, peer, event);
         // Where members never change, the peer must be lying.
-        if event == LinkEvent::Removed && P::CHANGES_MEMBERS {
+        if event == LinkEvent::Removed && self.replica.properties().changes_members {
             self.leave(now, peer);
         }
     }
@@ -57,7 +57,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             roster.set_table(state.shared_member_table(), state.level_in_use())
         });
         self.update_peers(now);
-        if P::CHANGES_MEMBERS {
+        if self.replica.properties().changes_members {
             self.bury(now);
             if self.roster.is_removed(self.id()) {
                 self.leave(now, self.id());

@@ -27,11 +27,11 @@ pub(crate) struct Placement {
     decided: u64,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Called with each regular beat.
     pub(crate) fn place_leader(&mut self, now: Time) {
         // A liar could claim to be the best.
-        if !self.leads() || !P::PEERS_ARE_HONEST {
+        if !self.leads() || !self.replica.properties().peers_are_honest {
             self.placement = Placement::default();
             return;
         }
@@ -63,7 +63,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn better_leader(&self, now: Time) -> Option<(NodeId, &'static str)> {
         let (me, own, voters) = (self.id(), &self.liveness.beat, &self.roster.latest().voters);
         let reach = |beat: &Beat| voters.iter().filter(|id| !beat.unreachable.contains(id)).count();
-        let has_bare_quorum = reach(own) + P::losses_max(voters.len()) <= voters.len();
+        let has_bare_quorum =
+            reach(own) + self.replica.properties().losses_max(voters.len()) <= voters.len();
         let slow: Duration = self.settings.heartbeat / 2;
         let reason = |beat: &Beat| match () {
             // Half the margins of the next rule, so that a small change does not move leadership

@@ -1,6 +1,6 @@
 //! Publishes this member's name and URLs in the store, once the cluster works.
 
-use synod_core::{Described, Time};
+use synod_core::Time;
 use synod_core::{Managed as _, MemberAttributes, NodeCommand};
 
 use crate::waiters::{Reader, Writer};
@@ -22,7 +22,7 @@ impl Publishing {
     }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// A member publishes only once it belongs to the configuration: attributes outside it mark one
     /// that was removed.
     pub(crate) fn publishing_deadline(&self) -> Option<Time> {

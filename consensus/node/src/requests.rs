@@ -4,7 +4,7 @@
 //! changes.
 
 use synod_core::Level;
-use synod_core::{Command, CommandId, Coordinator, Described, NodeId, ReadId, Time};
+use synod_core::{Command, CommandId, Coordinator, NodeId, ReadId, Time};
 
 use crate::changes::Origin;
 use crate::waiters::{Reader, WaitId};
@@ -13,7 +13,7 @@ use crate::{
     manages_members,
 };
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Sends a client's request to the coordinator, which may be this member.
     pub fn request(&mut self, now: Time, request: MemberRequest, requester: H::Requester) {
         if let MemberRequest::Change(change) = &request
@@ -40,7 +40,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn answer_outsider(&mut self, now: Time, request: MemberRequest) -> MemberReply {
         let leads = self.leads() && !self.liveness.is_isolated;
         let outcome = match request {
-            _ if !manages_members::<P>() => Err(Decline::Unsupported),
+            _ if !manages_members(self.replica.properties()) => Err(Decline::Unsupported),
             MemberRequest::Join(applicant) if leads => self.on_application(now, applicant),
             MemberRequest::Scale(wanted) if leads => self.on_scale(now, &wanted),
             _ => return MemberReply::NotLeader,
@@ -92,7 +92,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let origin = Origin::Peer(from, number);
         // Without a leader, members may disagree about the coordinator, and must not send a request
         // back and forth.
-        let is_handler = P::COORDINATOR != Coordinator::Leader || self.leads();
+        let is_handler =
+            self.replica.properties().coordinator != Coordinator::Leader || self.leads();
         match is_handler && self.roster.is_member(from) {
             true => self.handle(now, origin, request),
             false => self.respond(origin, MemberReply::NotLeader),

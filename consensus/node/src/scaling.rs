@@ -5,12 +5,12 @@
 //! Members are removed only while a client repeats its request: one that an operator adds later
 //! stays.
 
-use synod_core::{Described, NodeId, Time};
+use synod_core::{NodeId, Time};
 
 use crate::vacancy::{overlap, store_wanted};
 use crate::{Application, Decline, Edit, Guard, Host, MEMBERS_MAX, Node};
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// A cluster that was never scaled wants every address.
     pub(crate) fn is_wanted(&self, peer_urls: &[String]) -> bool {
         self.roster.wanted().is_none_or(|wanted| overlap(wanted, peer_urls))

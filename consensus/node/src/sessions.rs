@@ -1,6 +1,6 @@
 //! Reads that wait until this replica has applied up to their session's position.
 
-use synod_core::{Described, Managed as _, Time, Vector};
+use synod_core::{Managed as _, Time, Vector};
 
 use crate::{Application, Failure, Host, Node};
 
@@ -23,7 +23,7 @@ pub(crate) struct SessionRead<W> {
     pub(crate) waiter: W,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Waits until this replica has applied up to all of these positions.
     pub fn reach(&mut self, now: Time, places: Vec<Place>, waiter: H::Waiter) {
         if self.reaching.len() >= REACHING_MAX {

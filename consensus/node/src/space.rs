@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use synod_core::space::{Room, SpaceAlarm, SpaceStatus};
-use synod_core::{Described, Managed as _, Time};
+use synod_core::{Managed as _, Time};
 
 use crate::{Application, Host, Node};
 
@@ -29,7 +29,7 @@ pub(crate) struct SpaceWatch {
     snapshot_pause: Duration,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     pub(crate) fn watch_space(&mut self, now: Time) {
         let status = self.with_state(|state| state.space());
         let before = std::mem::replace(&mut self.space.status, status);

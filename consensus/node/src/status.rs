@@ -111,7 +111,7 @@ impl StatusTracker {
     }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// The status as of the last flush; under load, all but `applied` may be [a
     /// moment](crate::Settings::status_interval) older.
     pub fn status(&self) -> NodeStatus {
@@ -209,7 +209,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         if !self.seen.is_open && self.is_open() {
             self.seen.is_open = true;
             if self.replica.opening() == Opening::Alone
-                && P::ORDER == Order::Total
+                && self.replica.properties().order == Order::Total
                 && status.role != Role::Miner
             {
                 tracing::warn!(
@@ -221,13 +221,15 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     fn coordinator(&self, now: Time, protocol: &Status, has_majority: bool) -> Option<NodeId> {
-        match P::COORDINATOR {
+        match self.replica.properties().coordinator {
             Coordinator::Leader => {
                 protocol.leader.filter(|leader| !self.liveness.rules_out(*leader))
             }
             Coordinator::Majority if !has_majority => None,
             // Without a total order, each member manages its own revisions and quota.
-            Coordinator::Anyone if P::ORDER == Order::Causal => Some(self.id()),
+            Coordinator::Anyone if self.replica.properties().order == Order::Causal => {
+                Some(self.id())
+            }
             Coordinator::Majority | Coordinator::Anyone => {
                 let mut voters = protocol.members.voters.iter().copied();
                 voters.find(|id| self.roster.is_connected(now, *id)).or(Some(self.id()))
@@ -237,7 +239,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     fn on_new_coordinator(&mut self, now: Time) {
         let NodeStatus { coordinator, term, .. } = self.seen.status;
-        match (P::COORDINATOR, coordinator) {
+        match (self.replica.properties().coordinator, coordinator) {
             (Coordinator::Leader, Some(leader)) => {
                 self.seen.elected_at = Some(now);
                 tracing::info!(%leader, term, "raft.node: elected leader");

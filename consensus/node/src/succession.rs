@@ -10,7 +10,7 @@
 //! members ever share an address. Every step is an ordinary [change](crate::changes), so safety
 //! does not rest on judging who is alive.
 
-use synod_core::{Coordinator, Described, Managed as _, NodeCommand, NodeId, Time};
+use synod_core::{Coordinator, Managed as _, NodeCommand, NodeId, Time};
 
 use crate::changes::Origin;
 use crate::vacancy::{Vacancy, overlap};
@@ -18,8 +18,8 @@ use crate::{Applicant, Application, Decline, Edit, Guard, Host, MEMBERS_MAX, Mem
 
 /// Whether members can replace themselves, be promoted and be scaled under this protocol.
 #[must_use]
-pub fn manages_members<P: Described>() -> bool {
-    P::CHANGES_MEMBERS && P::COORDINATOR == Coordinator::Leader
+pub fn manages_members(protocol: &synod_core::Properties) -> bool {
+    protocol.changes_members && protocol.coordinator == Coordinator::Leader
 }
 
 /// What a leader keeps in memory for these changes.
@@ -41,7 +41,7 @@ enum Step {
     Change(Edit),
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Whether this leader's state shows the result of all earlier steps, also of its
     /// predecessors'.
     pub(crate) fn may_step(&mut self) -> bool {
@@ -133,7 +133,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
 
     /// Takes the next step, if one is due.
     pub(crate) fn settle_succession(&mut self, now: Time) {
-        if now < self.succession.check_at || !manages_members::<P>() {
+        if now < self.succession.check_at || !manages_members(self.replica.properties()) {
             return;
         }
         self.succession.check_at = now + self.settings.heartbeat * 2;

@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Command, Members, NodeId, Time};
+use synod_core::{AnyOptions, Command, Members, NodeId, ProtocolType, Time};
 use synod_protocols::paxos::{Ballot, Message, Options, Paxos};
 use synod_replica::Packet;
 use synod_sim::script::{Cluster, Flight};
@@ -32,17 +32,17 @@ const TRIALS: u64 = 1000;
 const REACHES_MS: [u64; 6] = [2, 5, 20, 80, 320, 640];
 
 struct Duel {
-    cluster: Cluster<Paxos>,
+    cluster: Cluster,
     /// The messages in flight with their arrival times; an Accept's includes the adversary's whole
     /// reach.
-    under_way: Vec<(Time, Flight<Paxos>)>,
+    under_way: Vec<(Time, Flight)>,
     reach: Duration,
     ballots: usize,
 }
 
-fn message(flight: &Flight<Paxos>) -> Option<&Message> {
+fn message(flight: &Flight) -> Option<&Message> {
     match &flight.packet {
-        Packet::Protocol(message) => Some(message),
+        Packet::Protocol(message) => Some(message.typed()),
         _ => None,
     }
 }
@@ -54,7 +54,13 @@ impl Duel {
         let options =
             Options { jitter, retry: hour, patience: hour, gossip: hour, ..Options::default() };
         let members = Members::of([1, 2, 3].map(NodeId));
-        let mut cluster = Cluster::new(options, members, seed, u64::MAX);
+        let mut cluster = Cluster::new(
+            ProtocolType::of::<Paxos>(),
+            AnyOptions::new(options),
+            members,
+            seed,
+            u64::MAX,
+        );
         [1, 2, 3].map(NodeId).iter().for_each(|id| cluster.start(*id));
         cluster.flights.clear();
         Duel { cluster, under_way: Vec::new(), reach, ballots: 0 }
@@ -107,7 +113,7 @@ impl Duel {
         self.gather();
     }
 
-    fn arrive(&mut self, flight: Flight<Paxos>) {
+    fn arrive(&mut self, flight: Flight) {
         let outbid_by = match message(&flight) {
             Some(Message::Prepare { ballot, .. }) => Some(*ballot),
             _ => None,
@@ -115,7 +121,7 @@ impl Duel {
         self.cluster.deliver(flight);
         // The other's Accept has been preempted: the adversary delivers it, to be refused.
         let now = self.cluster.now;
-        let loses = |flight: &Flight<Paxos>, by: Ballot| matches!(message(flight), Some(Message::Accept { ballot, .. }) if *ballot < by);
+        let loses = |flight: &Flight, by: Ballot| matches!(message(flight), Some(Message::Accept { ballot, .. }) if *ballot < by);
         for (at, flight) in &mut self.under_way {
             if outbid_by.is_some_and(|by| loses(flight, by)) {
                 *at = now + DELAY;

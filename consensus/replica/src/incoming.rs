@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Index, NodeId, Time};
+use synod_core::{AnyMessage, Index, NodeId, Time};
 
 use crate::mutants::Mutant;
 use crate::world::{Chunk, Piece, TransferId};
@@ -15,13 +15,13 @@ const REPEATING_PATIENCES: u32 = 6;
 
 /// The incoming transfer; there is at most one.
 #[derive(Debug)]
-pub(crate) struct Incoming<M> {
-    current: Option<PartialSnapshot<M>>,
+pub(crate) struct Incoming {
+    current: Option<PartialSnapshot>,
     patience: Duration,
 }
 
 #[derive(Debug)]
-struct PartialSnapshot<M> {
+struct PartialSnapshot {
     from: NodeId,
     transfer: TransferId,
     at: Index,
@@ -30,7 +30,7 @@ struct PartialSnapshot<M> {
     given: u64,
     given_at: Time,
     heard_at: Time,
-    message: Option<M>,
+    message: Option<AnyMessage>,
 }
 
 /// How to handle a chunk.
@@ -43,7 +43,7 @@ pub(crate) enum ChunkAction {
     Ignored,
 }
 
-impl<M> Incoming<M> {
+impl Incoming {
     pub(crate) fn new(patience: Duration) -> Self {
         Incoming { current: None, patience }
     }
@@ -67,7 +67,7 @@ impl<M> Incoming<M> {
         &mut self,
         now: Time,
         from: NodeId,
-        chunk: Chunk<M>,
+        chunk: Chunk,
         is_leader: impl Fn() -> bool,
     ) -> ChunkAction {
         let fits = chunk.offset.checked_add(chunk.data.len() as u64);
@@ -75,11 +75,10 @@ impl<M> Incoming<M> {
             *after <= chunk.total && (*after == chunk.total) == chunk.end.is_some()
         });
         let Some(after) = fits else { return ChunkAction::Ignored };
-        let is_current = |current: &PartialSnapshot<M>| {
-            current.from == from && current.transfer == chunk.transfer
-        };
+        let is_current =
+            |current: &PartialSnapshot| current.from == from && current.transfer == chunk.transfer;
         let silence_max = self.patience * SILENT_PATIENCES;
-        let stale = |current: &PartialSnapshot<M>| {
+        let stale = |current: &PartialSnapshot| {
             current.from == from || current.heard_at + silence_max < now || is_leader()
         };
         match &mut self.current {
@@ -121,7 +120,7 @@ impl<M> Incoming<M> {
     }
 
     /// The whole snapshot is on disk: returns the message that came with it.
-    pub(crate) fn finish(&mut self, from: NodeId, transfer: TransferId) -> Option<M> {
+    pub(crate) fn finish(&mut self, from: NodeId, transfer: TransferId) -> Option<AnyMessage> {
         let current =
             self.current.take_if(|current| current.from == from && current.transfer == transfer)?;
         current.message

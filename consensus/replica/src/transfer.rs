@@ -13,7 +13,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Index, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Time};
+use synod_core::{AnyMessage, Index, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Time};
 
 use crate::compression::compress;
 use crate::fetch::Fetch;
@@ -50,19 +50,19 @@ impl Default for TransferLimits {
 }
 
 /// What a transfer needs of its replica's world.
-pub(crate) enum Effect<M> {
-    Send(NodeId, Packet<M>),
+pub(crate) enum Effect {
+    Send(NodeId, Packet),
     Fetch(ReadJob),
     /// The snapshot cannot be read; the transfer has failed.
     Unreadable(io::Error),
 }
 
-impl<M> Effect<M> {
+impl Effect {
     pub(crate) fn is_damage(&self) -> bool {
         matches!(self, Effect::Unreadable(error) if synod_core::repair::is_damage(error))
     }
 
-    pub(crate) fn pass_to<P: Protocol<Message = M>, S: Machine>(self, io: &mut impl Io<P, S>) {
+    pub(crate) fn pass_to<S: Machine>(self, io: &mut impl Io<S>) {
         match self {
             Effect::Send(to, packet) => io.send(to, packet),
             Effect::Fetch(job) => io.fetch(job),
@@ -72,9 +72,9 @@ impl<M> Effect<M> {
 }
 
 /// Outgoing transfers, at most one for each peer.
-pub(crate) struct Transfers<M> {
+pub(crate) struct Transfers {
     limits: TransferLimits,
-    outgoing: BTreeMap<NodeId, Outgoing<M>>,
+    outgoing: BTreeMap<NodeId, Outgoing>,
     pauses: BTreeMap<NodeId, Pause>,
     next_id: TransferId,
     /// The jobs that open the snapshots of new transfers.
@@ -97,7 +97,7 @@ struct Pause {
 }
 
 #[derive(Debug)]
-struct Outgoing<M> {
+struct Outgoing {
     id: TransferId,
     /// The replica's own form of it, until `opening` has given the one for peers.
     snapshot: SnapshotRef,
@@ -105,7 +105,7 @@ struct Outgoing<M> {
     /// The chunk that is being read, with its offset.
     reading: Option<(u64, Fetch<io::Result<ChunkData>>)>,
     is_compressed: bool,
-    message: M,
+    message: AnyMessage,
     /// The receiver has everything before this offset.
     held: u64,
     /// Everything before this offset was sent at least once since the last retry.
@@ -122,7 +122,7 @@ struct Outgoing<M> {
     answered_retries: u32,
 }
 
-impl<M: Clone> Transfers<M> {
+impl Transfers {
     /// `first_id` keeps the transfer IDs of two incarnations apart.
     pub(crate) fn new(limits: TransferLimits, first_id: TransferId) -> Self {
         Transfers {
@@ -142,7 +142,7 @@ impl<M: Clone> Transfers<M> {
         to: NodeId,
         own: &SnapshotRef,
         for_peer: impl FnOnce() -> ReadJob<io::Result<SnapshotRef>>,
-        message: M,
+        message: AnyMessage,
     ) {
         if self.outgoing.contains_key(&to) {
             return;
@@ -240,13 +240,13 @@ impl<M: Clone> Transfers<M> {
         }
     }
 
-    fn end(&mut self, from: NodeId, transfer: TransferId) -> Option<Outgoing<M>> {
+    fn end(&mut self, from: NodeId, transfer: TransferId) -> Option<Outgoing> {
         self.outgoing.get(&from).filter(|outgoing| outgoing.id == transfer)?;
         self.outgoing.remove(&from)
     }
 
     /// Sends what the windows allow, and returns the peers whose transfers failed.
-    pub(crate) fn pump(&mut self, now: Time, mut emit: impl FnMut(Effect<M>)) -> Vec<NodeId> {
+    pub(crate) fn pump(&mut self, now: Time, mut emit: impl FnMut(Effect)) -> Vec<NodeId> {
         self.jobs.drain(..).map(Effect::Fetch).for_each(&mut emit);
         let (mut failed, chunk_bytes) = (Vec::new(), self.limits.chunk_bytes);
         self.outgoing.retain(|to, outgoing| {
@@ -284,7 +284,7 @@ enum TransferFailure {
     NoAnswer,
 }
 
-impl<M: Clone> Outgoing<M> {
+impl Outgoing {
     fn awaits_disk(&self) -> bool {
         self.opening.is_some() || self.reading.is_some()
     }
@@ -293,7 +293,7 @@ impl<M: Clone> Outgoing<M> {
     fn next_chunk(
         &mut self,
         bytes: usize,
-        emit: &mut impl FnMut(Effect<M>),
+        emit: &mut impl FnMut(Effect),
     ) -> Option<io::Result<ChunkData>> {
         let (_, read) = self.reading.get_or_insert_with(|| {
             let (snapshot, offset, is_compressed) =
@@ -314,7 +314,7 @@ impl<M: Clone> Outgoing<M> {
         now: Time,
         to: NodeId,
         chunk_bytes: usize,
-        emit: &mut impl FnMut(Effect<M>),
+        emit: &mut impl FnMut(Effect),
     ) -> Result<(), TransferFailure> {
         let chunk = chunk_bytes as u64;
         if self.awaits_disk() {
@@ -385,13 +385,13 @@ mod tests {
         Time::ZERO + Duration::from_secs(seconds)
     }
 
-    fn start(transfers: &mut Transfers<()>, now: Time) {
+    fn start(transfers: &mut Transfers, now: Time) {
         let own = SnapshotRef::in_memory(Index(9), vec![0; 100].into());
-        transfers.start(now, PEER, &own.clone(), || Box::new(|| Ok(own)), ());
+        transfers.start(now, PEER, &own.clone(), || Box::new(|| Ok(own)), AnyMessage::new(0u64));
     }
 
     /// The IDs and offsets of the chunks that are sent, and whether a failure is reported.
-    fn pump(transfers: &mut Transfers<()>, now: Time) -> (Vec<(TransferId, u64)>, bool) {
+    fn pump(transfers: &mut Transfers, now: Time) -> (Vec<(TransferId, u64)>, bool) {
         let mut sent = Vec::new();
         let failed = transfers.pump(now, |effect| match effect {
             Effect::Send(_, Packet::Chunk(chunk)) => sent.push((chunk.transfer, chunk.offset)),
@@ -401,7 +401,7 @@ mod tests {
         (sent, failed == [PEER])
     }
 
-    fn transfers() -> Transfers<()> {
+    fn transfers() -> Transfers {
         Transfers::new(TransferLimits { chunk_bytes: 1, patience: Duration::from_secs(1) }, 0)
     }
 
@@ -454,12 +454,20 @@ mod tests {
         transfers.compressed_for.insert(PEER);
         for to in [PEER, NodeId(3)] {
             let own = SnapshotRef::in_memory(Index(9), vec![5; 9000].into());
-            transfers.start(at(0), to, &own.clone(), || Box::new(|| Ok(own)), 0u64);
+            transfers.start(
+                at(0),
+                to,
+                &own.clone(),
+                || Box::new(|| Ok(own)),
+                AnyMessage::new(0u64),
+            );
         }
         transfers.pump(at(0), |effect| match effect {
             Effect::Send(_, packet) => {
                 lengths.push(packet.to_bytes().len());
-                let decoded = Packet::<u64>::decode_all(packet.to_bytes());
+                let decoded = Packet::decode_all(packet.to_bytes(), |from| {
+                    u64::decode(from).map(AnyMessage::new)
+                });
                 assert!(matches!(decoded, Ok(Packet::Chunk(chunk)) if chunk.data == [5; 9000][..]));
             }
             Effect::Fetch(job) => job(),

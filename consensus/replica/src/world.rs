@@ -3,16 +3,16 @@
 use bytes::{Bytes, BytesMut};
 use synod_core::wire::Reader;
 use synod_core::{
-    Command, CommandId, Index, Lsn, Machine, Members, NodeId, Protocol, ReadId, ReadJob, Refusal,
-    SnapshotRef, Wire, WireError,
+    AnyMessage, AnyRecord, Command, CommandId, Encode, Index, Lsn, Machine, Members,
+    MessageDecoder, NodeId, Protocol, ReadId, ReadJob, Refusal, SnapshotRef, Wire, WireError,
 };
 
 use crate::repair::RepairMessage;
 
 /// The environment of a replica: its clients, and its disk and network.
-pub trait World<P: Protocol, M: Machine> {
+pub trait World<M: Machine> {
     /// The disk and the network.
-    fn io(&mut self) -> &mut impl Io<P, M>;
+    fn io(&mut self) -> &mut impl Io<M>;
 
     /// A command that names this replica as its origin was applied.
     fn reply(&mut self, command: &Command, reply: M::Reply);
@@ -41,16 +41,16 @@ pub trait World<P: Protocol, M: Machine> {
 ///
 /// No call blocks or fails. Slow operations report back to the replica later, and an unrecoverable
 /// failure (a failed write or sync) ends the replica.
-pub trait Io<P: Protocol, M: Machine> {
-    /// Appends records to the log, in order, and drains `records`. Once all up to `upto` are
+pub trait Io<M: Machine> {
+    /// Appends records to the log, in order. Once all up to `upto` are
     /// durable, it calls [`Replica::durable`](crate::Replica::durable).
-    fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn);
+    fn persist(&mut self, records: Vec<AnyRecord>, upto: Lsn);
 
     /// Restarts the log: `records`, above `snapshot`, replace everything persisted so far. Once
     /// they are durable, so is everything up to `upto`, and older segments and snapshots may be
     /// deleted. Then it calls [`Replica::checkpointed`](crate::Replica::checkpointed), in the order
     /// in which the log got checkpoints and records.
-    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn);
+    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<AnyRecord>, upto: Lsn);
 
     /// Begins a checkpoint at the moment a snapshot is taken: records persisted from now on are
     /// kept when [`Io::finish_checkpoint`] replaces the older ones. Returns false if this world
@@ -63,16 +63,16 @@ pub trait Io<P: Protocol, M: Machine> {
     /// everything that was persisted before the checkpoint began; once they are durable it calls
     /// [`Replica::checkpointed`](crate::Replica::checkpointed). Only after [`Io::begin_checkpoint`]
     /// has returned true, and with no other checkpoint since.
-    fn finish_checkpoint(&mut self, _snapshot: &SnapshotRef, _records: Vec<P::Record>) {
+    fn finish_checkpoint(&mut self, _snapshot: &SnapshotRef, _records: Vec<AnyRecord>) {
         unreachable!("this world has begun none");
     }
 
     /// Sends a packet. The transport may lose, duplicate or delay it.
-    fn send(&mut self, to: NodeId, packet: Packet<P::Message>);
+    fn send(&mut self, to: NodeId, packet: Packet);
 
     /// As [`Io::send`], for a packet that may wait until another one goes to the same peer, or
     /// until this replica is idle.
-    fn send_low_priority(&mut self, to: NodeId, packet: Packet<P::Message>) {
+    fn send_low_priority(&mut self, to: NodeId, packet: Packet) {
         self.send(to, packet);
     }
 
@@ -82,7 +82,7 @@ pub trait Io<P: Protocol, M: Machine> {
     ///
     /// # Errors
     /// The message.
-    fn send_when_durable(&mut self, _to: NodeId, message: P::Message) -> Result<(), P::Message> {
+    fn send_when_durable(&mut self, _to: NodeId, message: AnyMessage) -> Result<(), AnyMessage> {
         Err(message)
     }
 
@@ -126,11 +126,11 @@ pub type TransferId = u64;
 
 /// A packet between replicas: a message of the protocol, or a part of a snapshot transfer.
 #[derive(Clone, Debug)]
-pub enum Packet<M> {
+pub enum Packet {
     /// A message of the protocol.
-    Protocol(M),
+    Protocol(AnyMessage),
     /// A part of a snapshot.
-    Chunk(Chunk<M>),
+    Chunk(Chunk),
     /// The receiver has everything of this transfer before `upto`; the sender continues from there.
     Held {
         /// Which transfer.
@@ -154,7 +154,7 @@ pub enum Packet<M> {
 
 /// A part of a snapshot on its way to a peer.
 #[derive(Clone, Debug)]
-pub struct Chunk<M> {
+pub struct Chunk {
     /// The sender's ID of the transfer.
     pub transfer: TransferId,
     /// The last delivery that the snapshot contains.
@@ -169,7 +169,7 @@ pub struct Chunk<M> {
     pub compressed: Option<Bytes>,
     /// In the last chunk: the CRC-32C of the whole snapshot, and the message that the sender's
     /// protocol attached to it.
-    pub end: Option<(u32, M)>,
+    pub end: Option<(u32, AnyMessage)>,
 }
 
 /// A piece of an incoming snapshot, for the disk.
@@ -194,7 +194,7 @@ pub struct Piece {
 /// The kind of a packet with a compressed chunk.
 const COMPRESSED_CHUNK: u8 = 16;
 
-impl<M: Wire> Chunk<M> {
+impl Chunk {
     fn encode(&self, out: &mut BytesMut) {
         self.transfer.encode(out);
         self.at.encode(out);
@@ -204,11 +204,11 @@ impl<M: Wire> Chunk<M> {
         out.extend_from_slice(&[u8::from(self.end.is_some())]);
         if let Some((sum, message)) = &self.end {
             u64::from(*sum).encode(out);
-            message.encode(out);
+            message.encode_to(out);
         }
     }
 
-    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+    fn decode(from: &mut Reader, decode_message: MessageDecoder) -> Result<Self, WireError> {
         let transfer = from.u64("transfer")?;
         let at = Index::decode(from)?;
         let total = from.u64("snapshot length")?;
@@ -222,7 +222,7 @@ impl<M: Wire> Chunk<M> {
                 value: sum,
                 allowed,
             })?;
-            Some((sum, M::decode(from)?))
+            Some((sum, decode_message(from)?))
         } else {
             None
         };
@@ -230,12 +230,32 @@ impl<M: Wire> Chunk<M> {
     }
 }
 
-impl<M: Wire> Wire for Packet<M> {
-    fn encode(&self, out: &mut BytesMut) {
+impl Packet {
+    /// Encodes the packet into a new buffer.
+    #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        self.encode(&mut out);
+        out.freeze()
+    }
+
+    /// Reads a packet that fills all of `bytes`.
+    ///
+    /// # Errors
+    /// As [`Packet::decode`], and if bytes are left over.
+    pub fn decode_all(bytes: Bytes, decode_message: MessageDecoder) -> Result<Self, WireError> {
+        let mut reader = Reader::new(bytes);
+        let packet = Packet::decode(&mut reader, decode_message)?;
+        reader.finish()?;
+        Ok(packet)
+    }
+
+    /// Appends the packet's encoding.
+    pub fn encode(&self, out: &mut BytesMut) {
         let (tag, transfer) = match self {
             Packet::Protocol(message) => {
                 out.extend_from_slice(&[0]);
-                return message.encode(out);
+                return message.encode_to(out);
             }
             Packet::Chunk(chunk) => {
                 out.extend_from_slice(&[if chunk.compressed.is_some() {
@@ -260,12 +280,16 @@ impl<M: Wire> Wire for Packet<M> {
         }
     }
 
-    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+    /// Reads one packet, and the message in it with `decode_message`.
+    ///
+    /// # Errors
+    /// If the bytes are not a packet of that protocol.
+    pub fn decode(from: &mut Reader, decode_message: MessageDecoder) -> Result<Self, WireError> {
         Ok(match from.u8("packet kind")? {
-            0 => Packet::Protocol(M::decode(from)?),
-            1 => Packet::Chunk(Chunk::decode(from)?),
+            0 => Packet::Protocol(decode_message(from)?),
+            1 => Packet::Chunk(Chunk::decode(from, decode_message)?),
             COMPRESSED_CHUNK => {
-                let chunk = Chunk::decode(from)?;
+                let chunk = Chunk::decode(from, decode_message)?;
                 Packet::Chunk(Chunk { data: crate::compression::decompress(&chunk.data)?, ..chunk })
             }
             2 => Packet::Held { transfer: from.u64("transfer")?, upto: from.u64("held bytes")? },

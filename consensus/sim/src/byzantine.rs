@@ -10,36 +10,37 @@
 //! Liars collude: each knows what any of them has received ([`SharedInbox`]), and can send every
 //! peer a message that fits it.
 
+use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 
-use synod_core::{Index, NodeId, Rng};
+use synod_core::{AnyMessage, Index, NodeId, Rng};
 use synod_replica::{Chunk, Packet};
 
 /// The number of a liar's messages that are kept for replays.
 const MEMORY_MAX: usize = 64;
 
 /// A liar's earlier messages.
-pub struct Memory<M> {
-    said: Vec<(NodeId, Packet<M>)>,
+pub struct Memory {
+    said: Vec<(NodeId, Packet)>,
 }
 
 /// The number of each replica's latest messages that the liars keep.
 const HEARD_MAX: usize = 64;
 
 /// The messages that all liars together have received, by sender.
-pub struct SharedInbox<M> {
-    by: BTreeMap<NodeId, VecDeque<M>>,
+pub struct SharedInbox {
+    by: BTreeMap<NodeId, VecDeque<AnyMessage>>,
 }
 
-impl<M> Default for SharedInbox<M> {
+impl Default for SharedInbox {
     fn default() -> Self {
         SharedInbox { by: BTreeMap::new() }
     }
 }
 
-impl<M> SharedInbox<M> {
+impl SharedInbox {
     /// Adds a message that a liar has received.
-    pub fn hear(&mut self, from: NodeId, message: M) {
+    pub fn hear(&mut self, from: NodeId, message: AnyMessage) {
         let messages = self.by.entry(from).or_default();
         if messages.len() == HEARD_MAX {
             messages.pop_front();
@@ -48,33 +49,37 @@ impl<M> SharedInbox<M> {
     }
 
     /// The messages of this replica, latest first.
-    pub fn of(&self, node: NodeId) -> impl Iterator<Item = &M> {
-        self.by.get(&node).into_iter().flat_map(|messages| messages.iter().rev())
+    pub fn of<T: Any>(&self, node: NodeId) -> impl Iterator<Item = &T> {
+        self.by
+            .get(&node)
+            .into_iter()
+            .flat_map(|messages| messages.iter().rev())
+            .map(AnyMessage::typed)
     }
 
     /// The messages of all replicas, the latest of each first.
-    pub fn all(&self) -> impl Iterator<Item = &M> {
-        self.by.values().flat_map(|messages| messages.iter().rev())
+    pub fn all<T: Any>(&self) -> impl Iterator<Item = &T> {
+        self.by.values().flat_map(|messages| messages.iter().rev()).map(AnyMessage::typed)
     }
 }
 
-impl<M> Default for Memory<M> {
+impl Default for Memory {
     fn default() -> Self {
         Memory { said: Vec::new() }
     }
 }
 
-impl<M: Clone> Memory<M> {
+impl Memory {
     /// What a liar sends instead of `packet`.
     pub fn twist(
         &mut self,
         to: NodeId,
-        packet: Packet<M>,
+        packet: Packet,
         rng: &mut Rng,
         states: States,
         lie_frequency: LieFrequency,
-        bend: impl FnOnce(&M, &mut Rng) -> Option<M>,
-    ) -> Vec<(NodeId, Packet<M>)> {
+        bend: impl FnOnce(&AnyMessage, &mut Rng) -> Option<AnyMessage>,
+    ) -> Vec<(NodeId, Packet)> {
         if self.said.len() < MEMORY_MAX {
             self.said.push((to, packet.clone()));
         } else {
@@ -113,10 +118,10 @@ impl<M: Clone> Memory<M> {
 /// The size of a forged state, if the liar has sent no state yet that it could change.
 const STATE_BYTES: usize = 64;
 
-impl<M: Clone> Memory<M> {
+impl Memory {
     /// A forged snapshot that the receiver did not ask for, with a valid checksum and `message`
     /// attached.
-    pub(crate) fn false_state(&self, at: Index, message: M, rng: &mut Rng) -> Chunk<M> {
+    pub(crate) fn false_state(&self, at: Index, message: AnyMessage, rng: &mut Rng) -> Chunk {
         let given = self.said.iter().rev().find_map(|(_, packet)| match packet {
             Packet::Chunk(chunk) if chunk.offset == 0 && chunk.end.is_some() => {
                 Some(chunk.data.to_vec())
@@ -155,7 +160,7 @@ pub enum States {
 }
 
 /// A false snapshot with a valid checksum; `None` if it has several chunks.
-fn another_state<M: Clone>(chunk: &Chunk<M>, rng: &mut Rng) -> Option<Chunk<M>> {
+fn another_state(chunk: &Chunk, rng: &mut Rng) -> Option<Chunk> {
     let (_, message) =
         chunk.end.as_ref().filter(|_| chunk.offset == 0 && !chunk.data.is_empty())?;
     let mut data = chunk.data.to_vec();
@@ -166,11 +171,11 @@ fn another_state<M: Clone>(chunk: &Chunk<M>, rng: &mut Rng) -> Option<Chunk<M>> 
 }
 
 /// A message that a liar may change.
-pub struct Lie<'a, M> {
+pub struct Lie<'a> {
     /// The liar.
     pub from: NodeId,
     /// The receiver.
     pub to: NodeId,
     /// What the liars have received.
-    pub heard: &'a SharedInbox<M>,
+    pub heard: &'a SharedInbox,
 }

@@ -9,6 +9,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use crate::any_family::AnyFamily;
 use crate::family::Family;
 use crate::oracle::Judged;
 use crate::subject::Subject;
@@ -42,14 +43,15 @@ impl LongRun {
     ///
     /// # Errors
     /// If the protocol does not support the options.
-    pub fn live<F: Family, S: Subject<Config = ()>>(
+    pub fn live<S: Subject<Config = ()>>(
         &self,
+        family: &'static dyn AnyFamily,
         mut watch: impl FnMut(u64, usize),
     ) -> Result<LongRunResult<S>, RunOptionsError> {
         let pace = Duration::from_secs(3600 * self.hours);
-        let plan = swarm::long_life::<F, S>(self.seed, DAY * self.days as u32, pace)?;
+        let plan = swarm::long_life::<S>(family, self.seed, DAY * self.days as u32, pace)?;
         let planned = plan.planned.len();
-        let mut world = World::<F, S>::new(self.seed, plan, Recorder::default());
+        let mut world = World::<S>::new(self.seed, plan, Recorder::default());
         world.employ();
         let mut days = 0;
         while days < self.days && world.violation().is_none() {
@@ -59,7 +61,7 @@ impl LongRun {
         }
         let books = world.books().cloned().unwrap_or_default();
         let outcome = world.retire();
-        let summary = self.summary(F::NAME, days, planned, &books, &outcome);
+        let summary = self.summary(family.name(), days, planned, &books, &outcome);
         Ok(LongRunResult { outcome, summary })
     }
 

@@ -167,7 +167,7 @@ pub trait Family: Sized + 'static {
     /// message.
     fn unasked_state(
         _message: &<Self::Protocol as Protocol>::Message,
-        _lie: Lie<'_, <Self::Protocol as Protocol>::Message>,
+        _lie: Lie<'_>,
         _rng: &mut Rng,
     ) -> Option<(Index, <Self::Protocol as Protocol>::Message)> {
         None
@@ -184,7 +184,7 @@ pub trait Family: Sized + 'static {
     /// A false message that a liar sends instead of this one; `None` if it cannot be changed.
     fn bend(
         _message: &<Self::Protocol as Protocol>::Message,
-        _lie: Lie<'_, <Self::Protocol as Protocol>::Message>,
+        _lie: Lie<'_>,
         _rng: &mut Rng,
     ) -> Option<<Self::Protocol as Protocol>::Message> {
         None

@@ -19,9 +19,10 @@
 //! | [`shrink`], [`report`] | minimal failures, the figures |
 //! | [`trace`], [`diagram`] | recorded runs, as text and as pictures |
 //!
-//! The simulator is generic over the protocol and over the state machine. It does not depend on the
-//! key-value store.
+//! The simulator is generic over the state machine, and reaches the protocol through
+//! [`any_family`]. It does not depend on the key-value store.
 
+pub mod any_family;
 pub mod byzantine;
 pub mod client;
 pub mod diagram;

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use synod_core::Described as _;
 
-use crate::family::Family;
+use crate::any_family::AnyFamily;
 pub use crate::subject::Mutant;
 use crate::subject::Subject;
 
@@ -29,13 +29,13 @@ pub fn all<S: Subject>() -> Vec<Mutant> {
 
 /// The mutants of a protocol; for Raft also those of the other layers.
 #[must_use]
-pub fn of<F: Family, S: Subject>() -> Vec<Mutant> {
-    let own = F::Protocol::mutants().into_iter().map(|(name, story)| Mutant {
-        part: F::NAME,
+pub fn of<S: Subject>(family: &'static dyn AnyFamily) -> Vec<Mutant> {
+    let own = family.protocol().mutants().into_iter().map(|(name, story)| Mutant {
+        part: family.name(),
         name,
         story,
     });
-    own.chain(all::<S>().into_iter().filter(|_| F::NAME == "raft")).collect()
+    own.chain(all::<S>().into_iter().filter(|_| family.name() == "raft")).collect()
 }
 
 /// The mutant of this name, if there is one.

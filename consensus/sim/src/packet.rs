@@ -1,14 +1,12 @@
 //! Packets and configurations in words, for scripts, recorded runs and pictures.
 
-use std::fmt::Debug;
-
 use synod_core::Members;
 use synod_node::{Beat, Envelope};
 use synod_replica::{Packet, RepairMessage};
 
 /// One line for a packet, without the bytes of snapshots.
 #[must_use]
-pub fn show_packet<M: Debug>(packet: &Packet<M>) -> String {
+pub fn show_packet(packet: &Packet) -> String {
     match packet {
         Packet::Protocol(message) => format!("{message:?}"),
         Packet::Chunk(chunk) => {
@@ -38,7 +36,7 @@ pub fn kind_of(shown: &str) -> &str {
 
 /// One line for a message between members.
 #[must_use]
-pub fn show_envelope<M: Debug>(envelope: &Envelope<M>) -> String {
+pub fn show_envelope(envelope: &Envelope) -> String {
     match envelope {
         Envelope::Packet(packet) => show_packet(packet),
         Envelope::Request(_, request) => format!("Request {{ {request:?} }}"),

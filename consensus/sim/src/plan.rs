@@ -2,26 +2,26 @@
 
 use std::time::Duration;
 
-use synod_core::{NodeId, Protocol};
+use synod_core::{AnyOptions, NodeId, Protocol};
 use synod_node::Detection;
 
-use crate::family::Family;
+use crate::any_family::AnyFamily;
+use crate::family::{Consistency, Finality};
 use crate::faults::{FaultKind, FaultSet, Planned};
 use crate::network::Rates;
 
 /// The number of request mixes that a seed draws from.
 pub const WORKLOADS: usize = 5;
 
-/// The plan type of a protocol.
-pub type PlanOf<F> = Plan<<<F as Family>::Protocol as Protocol>::Options>;
-
 /// Everything that is decided before the first event.
 #[derive(Clone, Debug)]
-pub struct Plan<O> {
+pub struct Plan {
+    /// The protocol that the replicas run.
+    pub family: &'static dyn AnyFamily,
     /// The initial number of replicas.
     pub nodes: u64,
     /// The protocol's options.
-    pub options: O,
+    pub options: AnyOptions,
     /// The longest election timeout under these options.
     pub election: Duration,
     /// The longest time in which a healthy core replies.
@@ -91,7 +91,7 @@ pub struct Plan<O> {
     pub defect: Option<&'static str>,
 }
 
-impl<O> Plan<O> {
+impl Plan {
     /// Whether the members may change in this run.
     #[must_use]
     pub fn changes_members(&self) -> bool {
@@ -118,43 +118,28 @@ impl<O> Plan<O> {
         self.is_automatic && self.faults.has(FaultKind::Wipe) && !self.victims.is_empty()
     }
 
-    /// The same plan with the protocol's options in another type.
-    pub fn map_options<T>(self, map: impl FnOnce(O) -> T) -> Plan<T> {
-        Plan {
-            nodes: self.nodes,
-            options: map(self.options),
-            election: self.election,
-            answer: self.answer,
-            faults: self.faults,
-            rates: self.rates,
-            calm: self.calm,
-            disk: self.disk,
-            drift_ppm: self.drift_ppm,
-            snapshot_every: self.snapshot_every,
-            applies_max: self.applies_max,
-            clients: self.clients,
-            watchers: self.watchers,
-            think: self.think,
-            patience: self.patience,
-            keys: self.keys,
-            workload: self.workload,
-            loyal: self.loyal,
-            passers: self.passers,
-            lurking: self.lurking,
-            operations_max: self.operations_max,
-            safety: self.safety,
-            victims: self.victims,
-            liars: self.liars,
-            older: self.older,
-            changes: self.changes,
-            is_automatic: self.is_automatic,
-            waits_for_leader: self.waits_for_leader,
-            detection: self.detection,
-            preferred: self.preferred,
-            unsynced_bytes_max: self.unsynced_bytes_max,
-            planned: self.planned,
-            defect: self.defect,
-        }
+    /// Returns the constants of the protocol.
+    #[must_use]
+    pub fn properties(&self) -> &'static synod_core::Properties {
+        &self.family.protocol().properties
+    }
+
+    /// Returns whether applied commands are final under the plan's options.
+    #[must_use]
+    pub fn finality(&self) -> Finality {
+        self.family.finality(&self.options)
+    }
+
+    /// Returns the consistency level under the plan's options.
+    #[must_use]
+    pub fn level(&self) -> Consistency {
+        self.family.level(&self.options)
+    }
+
+    /// Returns the heartbeat interval and the shortest election timeout under the plan's options.
+    #[must_use]
+    pub fn timing(&self) -> Option<(Duration, Duration)> {
+        self.family.timing(&self.options)
     }
 }
 

@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
+use crate::any_family::AnyFamily;
 use crate::family::Family;
 use crate::oracle::{Judged, Violation};
 use crate::shrink;
@@ -91,19 +92,20 @@ impl Failure {
     ///
     /// # Errors
     /// If the options are invalid.
-    pub fn of<F: Family, S: Subject>(
+    pub fn of<S: Subject>(
+        family: &'static dyn AnyFamily,
         config: &S::Config,
         seed: u64,
         wishes: &RunOptions,
         violation: &Violation,
     ) -> Result<Failure, RunOptionsError> {
-        let shrunk = shrink::shrink::<F, S>(config, seed, wishes, violation, || true)?;
+        let shrunk = shrink::shrink::<S>(family, config, seed, wishes, violation, || true)?;
         Ok(Failure {
             seed,
             property: violation.property.to_owned(),
             what: violation.what.clone(),
-            replay: command(F::NAME, seed, wishes),
-            smallest: command(F::NAME, seed, &shrunk.wishes),
+            replay: command(family.name(), seed, wishes),
+            smallest: command(family.name(), seed, &shrunk.wishes),
             faults_left: shrunk.faults,
         })
     }

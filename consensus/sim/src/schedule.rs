@@ -10,7 +10,7 @@ use crate::partition::Shape;
 use crate::plan::Plan;
 
 /// Draws the times of the faults: each kind at its own rate, over the whole safety phase.
-pub(crate) fn schedule<O>(rng: &mut Rng, plan: &Plan<O>) -> Vec<Planned> {
+pub(crate) fn schedule(rng: &mut Rng, plan: &Plan) -> Vec<Planned> {
     let mut planned = Vec::new();
     // The more kinds a seed has, the rarer each: a cluster that never decides anything shows
     // little.
@@ -96,7 +96,7 @@ fn left_out(rng: &mut Rng, planned: &[Planned], election: Duration) -> Vec<Plann
     .collect()
 }
 
-pub(crate) fn fault<O>(kind: FaultKind, rng: &mut Rng, plan: &Plan<O>) -> Option<Fault> {
+pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault> {
     let election = plan.election;
     let target =
         if rng.chance(0.4) { Target::Leader(rng.next_u64()) } else { Target::Any(rng.next_u64()) };

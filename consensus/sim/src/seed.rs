@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use synod_core::Time;
 
+use crate::any_family::AnyFamily;
 use crate::disk::Coverage;
-use crate::family::Family;
 use crate::mutants::ActiveMutant;
 use crate::oracle::Violation;
 use crate::subject::Subject;
@@ -20,32 +20,34 @@ use crate::world::{Counts, Observer, Outcome, Recovery, World};
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn run<F: Family, S: Subject>(
+pub fn run<S: Subject>(
+    family: &'static dyn AnyFamily,
     config: &S::Config,
     seed: u64,
     wishes: &RunOptions,
     recorder: Recorder,
 ) -> Result<Outcome<S>, RunOptionsError> {
-    run_observed::<F, S>(config, seed, wishes, recorder, None)
+    run_observed::<S>(family, config, seed, wishes, recorder, None)
 }
 
 /// As [`run`], with an observer that sees the simulation after every event.
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn run_observed<F: Family, S: Subject>(
+pub fn run_observed<S: Subject>(
+    family: &'static dyn AnyFamily,
     config: &S::Config,
     seed: u64,
     wishes: &RunOptions,
     recorder: Recorder,
-    observer: Option<Observer<F, S>>,
+    observer: Option<Observer<S>>,
 ) -> Result<Outcome<S>, RunOptionsError> {
-    let plan = swarm::draw::<F, S>(seed, wishes)?;
+    let plan = swarm::draw::<S>(family, seed, wishes)?;
     let safety = plan.safety;
     let _mutant = ActiveMutant::<S>::new(plan.defect);
     let recorded = recorder.clone();
     let result = catch_unwind(AssertUnwindSafe(|| {
-        let mut world = World::<F, S>::with_config(config, seed, plan, recorder);
+        let mut world = World::<S>::with_config(config, seed, plan, recorder);
         if let Some(observer) = observer {
             world.observe_with(observer);
         }
@@ -73,7 +75,7 @@ pub fn run_observed<F: Family, S: Subject>(
             judged: None,
             happenings,
             records: Vec::new(),
-            level: F::LEVEL,
+            level: family.usual_level(),
         }
     }))
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use synod_core::Time;
 
+use crate::any_family::AnyFamily;
 use crate::family::Family;
 use crate::oracle::Violation;
 use crate::seed;
@@ -37,14 +38,15 @@ pub struct Shrunk {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn shrink<F: Family, S: Subject>(
+pub fn shrink<S: Subject>(
+    family: &'static dyn AnyFamily,
     config: &S::Config,
     seed: u64,
     wishes: &RunOptions,
     violation: &Violation,
     mut may_continue: impl FnMut() -> bool,
 ) -> Result<Shrunk, RunOptionsError> {
-    let plan = swarm::draw::<F, S>(seed, wishes)?;
+    let plan = swarm::draw::<S>(family, seed, wishes)?;
     let mut best = Shrunk {
         wishes: RunOptions { nodes: Some(plan.nodes), faults: plan.faults, ..wishes.clone() },
         violation: violation.clone(),
@@ -57,22 +59,22 @@ pub fn shrink<F: Family, S: Subject>(
         runs <= RUNS_MAX && may_continue()
     };
     // Requests the drawn kinds by name, so that a calmer seed still draws them.
-    if !attempt::<F, S>(config, seed, &mut best, &mut may_run, |_| {})? {
+    if !attempt::<S>(family, config, seed, &mut best, &mut may_run, |_| {})? {
         best.wishes = wishes.clone();
     }
     if violation.at < Time::ZERO + best.wishes.safety && violation.at > Time::ZERO {
         let seconds = violation.at.since(Time::ZERO).as_secs() + 1;
-        attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| {
+        attempt::<S>(family, config, seed, &mut best, &mut may_run, |wishes| {
             wishes.safety = Duration::from_secs(seconds)
         })?;
     }
     for kind in best.wishes.faults.kinds().collect::<Vec<_>>() {
-        attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| {
+        attempt::<S>(family, config, seed, &mut best, &mut may_run, |wishes| {
             wishes.faults = wishes.faults.without(kind)
         })?;
     }
     let mut kept: Vec<usize> =
-        (0..swarm::draw::<F, S>(seed, &best.wishes)?.planned.len()).collect();
+        (0..swarm::draw::<S>(family, seed, &best.wishes)?.planned.len()).collect();
     let mut chunk = kept.len().div_ceil(2);
     while chunk > 0 {
         let mut at = 0;
@@ -84,7 +86,7 @@ pub fn shrink<F: Family, S: Subject>(
                 .map(|(_, n)| *n)
                 .collect();
             let tried = fewer.clone();
-            if attempt::<F, S>(config, seed, &mut best, &mut may_run, |wishes| {
+            if attempt::<S>(family, config, seed, &mut best, &mut may_run, |wishes| {
                 wishes.keep = Some(tried)
             })? {
                 kept = fewer;
@@ -99,7 +101,8 @@ pub fn shrink<F: Family, S: Subject>(
 }
 
 /// Whether the same property is violated with changed options; if so, they become the best.
-fn attempt<F: Family, S: Subject>(
+fn attempt<S: Subject>(
+    family: &'static dyn AnyFamily,
     config: &S::Config,
     seed: u64,
     best: &mut Shrunk,
@@ -111,7 +114,7 @@ fn attempt<F: Family, S: Subject>(
     }
     let mut wishes = best.wishes.clone();
     change(&mut wishes);
-    let outcome = seed::run::<F, S>(config, seed, &wishes, Recorder::default())?;
+    let outcome = seed::run::<S>(family, config, seed, &wishes, Recorder::default())?;
     match outcome.violation {
         Some(violation) if violation.property == best.violation.property => {
             best.violation = violation;

@@ -16,7 +16,7 @@ use crate::family::{Consistency, Family};
 use crate::machine::Auditable;
 use crate::oracle::Judged;
 use crate::oracle::ledger::Broken;
-use crate::plan::PlanOf;
+use crate::plan::Plan;
 use crate::record::Record;
 
 /// The reply of a subject's state machine.
@@ -35,7 +35,7 @@ pub trait Subject: Sized + 'static {
     type Ask: Clone + Debug;
 
     /// Creates the subject of one run.
-    fn new<F: Family>(config: &Self::Config, plan: &PlanOf<F>) -> Self;
+    fn new(config: &Self::Config, plan: &Plan) -> Self;
 
     /// Creates an empty state machine, each time that a replica starts.
     fn machine(&self, start: Start) -> Self::Machine;

@@ -12,11 +12,12 @@ use synod_core::{Described as _, NodeId, Order, Rng, Time};
 pub use synod_node::Detection;
 use synod_node::manages_members;
 
+use crate::any_family::AnyFamily;
 use crate::family::{Clocks, Family, Finality};
 use crate::faults::{ACCIDENTS, Cue, FaultKind, FaultSet, Planned};
 use crate::mutants;
 use crate::network::{LinkOrder, Rates};
-pub use crate::plan::{Changes, Plan, PlanOf, WORKLOADS};
+pub use crate::plan::{Changes, Plan, WORKLOADS};
 use crate::schedule::{fault, schedule};
 use crate::subject::Subject;
 
@@ -91,21 +92,22 @@ pub enum RunOptionsError {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn draw<F: Family, S: Subject>(
+pub fn draw<S: Subject>(
+    family: &'static dyn AnyFamily,
     seed: u64,
     wishes: &RunOptions,
-) -> Result<PlanOf<F>, RunOptionsError> {
+) -> Result<Plan, RunOptionsError> {
     let mut rng = Rng::new(seed ^ 0x5eed_0f5e_ed0f);
-    let possible = F::nodes();
+    let possible = family.nodes();
     let nodes = match wishes.nodes {
         Some(nodes) if possible.contains(&nodes) => nodes,
         Some(nodes) => {
             let (low, high) = (*possible.start(), *possible.end());
-            return Err(RunOptionsError::Nodes { protocol: F::NAME, nodes, low, high });
+            return Err(RunOptionsError::Nodes { protocol: family.name(), nodes, low, high });
         }
         None => usual_nodes(&mut rng, *possible.start(), *possible.end()),
     };
-    let mut options = F::options(&mut rng.fork());
+    let mut options = family.options(&mut rng.fork());
     let mut defect = None;
     for (name, value) in &wishes.options {
         if name == "mutant" && defect.is_none() {
@@ -114,15 +116,15 @@ pub fn draw<F: Family, S: Subject>(
                 continue;
             }
         }
-        if !F::Protocol::set_option(&mut options, name, value) {
+        if !family.protocol().set_option(&mut options, name, value) {
             let (name, value) = (name.clone(), value.clone());
-            return Err(RunOptionsError::Option { protocol: F::NAME, name, value });
+            return Err(RunOptionsError::Option { protocol: family.name(), name, value });
         }
     }
-    if let Some(cause) = F::Protocol::conflict_of(&options) {
+    if let Some(cause) = family.protocol().conflict_of(&options) {
         return Err(RunOptionsError::Conflict { seed, cause });
     }
-    let election = F::election_timeout(&options);
+    let election = family.election_timeout(&options);
 
     // One seed in eight has no faults, one in eight has all; the others draw each kind with even
     // odds.
@@ -144,25 +146,25 @@ pub fn draw<F: Family, S: Subject>(
     }
 
     // Under proof of work, competing histories and lost disks are part of the protocol.
-    if mood > 0 && wishes.liars.is_none() && F::finality(&options) != Finality::Probable {
+    if mood > 0 && wishes.liars.is_none() && family.finality(&options) != Finality::Probable {
         faults = with_accidents(faults, wishes.faults, seed);
     }
-    let has_one_history = F::ORDER == Order::Total && F::finality(&options) == Finality::Certain;
+    let has_one_history =
+        family.order() == Order::Total && family.finality(&options) == Finality::Certain;
     if !has_one_history {
         faults = faults.without(FaultKind::OlderRelease);
     }
     // Most clusters have their size from the start, so that all faults meet them at once.
     let is_grown = rng.chance(0.25) && wishes.nodes.is_none() || wishes.nodes == Some(1);
-    if !(is_grown && F::Protocol::CHANGES_MEMBERS && F::ORDER == Order::Total) {
+    if !(is_grown && family.protocol().properties.changes_members && family.order() == Order::Total)
+    {
         faults = faults.without(FaultKind::Growth);
     }
     let nodes = if faults.has(FaultKind::Growth) { 1 } else { nodes };
-    if <F::Protocol as synod_core::Protocol>::REPAIR.is_none()
-        || nodes == 1 && !faults.has(FaultKind::Growth)
-    {
+    if !family.protocol().properties.is_repairable || nodes == 1 && !faults.has(FaultKind::Growth) {
         faults = faults.without(FaultKind::Decay);
     }
-    if !<F::Protocol as synod_core::Protocol>::HAS_ONE_ORDER {
+    if !family.protocol().properties.has_one_order {
         faults = faults.without(FaultKind::ReadError);
     }
     let is_requested = rng.chance(0.5) || faults.has(FaultKind::Growth);
@@ -171,7 +173,7 @@ pub fn draw<F: Family, S: Subject>(
         rng.between(1, nodes) as usize * usize::from(faults.has(FaultKind::OlderRelease)),
     );
 
-    let clocks = F::clocks(&options);
+    let clocks = family.clocks(&options);
     if clocks != Clocks::Free {
         // No system's leases survive a pause or a clock jump: see the paper's own caveat.
         faults = faults.without(FaultKind::Jump);
@@ -188,8 +190,8 @@ pub fn draw<F: Family, S: Subject>(
     let snapshot_every = [1, 6, 60, 60][rng.below(4) as usize].min(rng.between(3, 60));
     let rates = network(&mut rng.fork(), faults, election);
     let slow = rng.between(1, 20);
-    let victims = victims(&mut rng, nodes, F::Protocol::losses_max(nodes as usize));
-    let liars_max = wishes.liars.unwrap_or(F::Protocol::liars_max(nodes as usize));
+    let victims = victims(&mut rng, nodes, family.protocol().properties.losses_max(nodes as usize));
+    let liars_max = wishes.liars.unwrap_or(family.protocol().properties.liars_max(nodes as usize));
     let liars = if faults.has(FaultKind::Byzantine) || wishes.liars.is_some() {
         let mut liars = self::victims(&mut rng.fork(), nodes, liars_max);
         liars.truncate(if wishes.liars.is_some() {
@@ -212,9 +214,10 @@ pub fn draw<F: Family, S: Subject>(
             _ => liars.clone(),
         };
     let mut plan = Plan {
+        family,
         nodes,
         election,
-        answer: F::answer_within(&options),
+        answer: family.answer_within(&options),
         faults,
         rates,
         calm: Rates::calm(election / 400, election / 400),
@@ -227,7 +230,7 @@ pub fn draw<F: Family, S: Subject>(
         think: Duration::from_millis(rng.between(5, 250)),
         // Clients with a short timeout ask often where there is no reply: a deposed leader then
         // gets reads until it steps down.
-        patience: F::answer_within(&options) * [1, 2, 4, 4, 8][rng.below(5) as usize] / 2,
+        patience: family.answer_within(&options) * [1, 2, 4, 4, 8][rng.below(5) as usize] / 2,
         keys: rng.between(1, 6),
         workload: rng.below(WORKLOADS as u64) as usize,
         loyal: rng.chance(0.5),
@@ -241,7 +244,7 @@ pub fn draw<F: Family, S: Subject>(
         changes: if is_requested { Changes::Requested } else { Changes::Direct },
         is_automatic: is_requested
             && has_one_history
-            && manages_members::<F::Protocol>()
+            && manages_members(&family.protocol().properties)
             && !seed.is_multiple_of(3),
         waits_for_leader: rng.chance(0.5),
         detection: [Detection::Off, Detection::Fixed, Detection::Adaptive, Detection::Adaptive]
@@ -343,11 +346,12 @@ fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
 ///
 /// # Errors
 /// If the protocol does not support the options.
-pub fn long_life<F: Family, S: Subject>(
+pub fn long_life<S: Subject>(
+    family: &'static dyn AnyFamily,
     seed: u64,
     span: Duration,
     pace: Duration,
-) -> Result<PlanOf<F>, RunOptionsError> {
+) -> Result<Plan, RunOptionsError> {
     let slow = [
         ("election_timeout", "10s"),
         ("election_jitter", "10s"),
@@ -359,17 +363,17 @@ pub fn long_life<F: Family, S: Subject>(
         ("check_quorum", "on"),
         ("lease_reads", "off"),
     ];
-    let mut scratch = F::options(&mut Rng::new(seed));
+    let mut scratch = family.options(&mut Rng::new(seed));
     let slow =
-        slow.iter().filter(|(name, value)| F::Protocol::set_option(&mut scratch, name, value));
+        slow.iter().filter(|(name, value)| family.protocol().set_option(&mut scratch, name, value));
     let wishes = RunOptions {
-        nodes: Some(3.clamp(*F::nodes().start(), *F::nodes().end())),
+        nodes: Some(3.clamp(*family.nodes().start(), *family.nodes().end())),
         faults: FaultSet::NONE,
         safety: span,
         options: slow.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         ..RunOptions::default()
     };
-    let mut plan = draw::<F, S>(seed, &wishes)?;
+    let mut plan = draw::<S>(family, seed, &wishes)?;
     let for_short_runs = [
         FaultKind::Byzantine,
         FaultKind::Bandwidth,
@@ -382,8 +386,8 @@ pub fn long_life<F: Family, S: Subject>(
     plan.faults =
         for_short_runs.into_iter().chain(ACCIDENTS).fold(FaultSet::all(), FaultSet::without);
     plan.changes = Changes::Direct;
-    plan.is_automatic =
-        manages_members::<F::Protocol>() && F::finality(&plan.options) == Finality::Certain;
+    plan.is_automatic = manages_members(&family.protocol().properties)
+        && family.finality(&plan.options) == Finality::Certain;
     // Beats would multiply the events of a year.
     plan.detection = Detection::Off;
     plan.rates = Rates::calm(Duration::from_millis(20), Duration::from_millis(10));

@@ -1,6 +1,6 @@
 //! Campaigns: runs many seeds, and adds up the figures.
 
-use crate::family::Family;
+use crate::any_family::AnyFamily;
 use crate::report::{Failure, Report};
 pub use crate::seed::{run, run_observed};
 use crate::subject::Subject;
@@ -23,18 +23,19 @@ pub enum Proceed {
 ///
 /// # Errors
 /// If the options are invalid.
-pub fn campaign<F: Family, S: Subject>(
+pub fn campaign<S: Subject>(
+    family: &'static dyn AnyFamily,
     config: &S::Config,
     seeds: impl Iterator<Item = u64>,
     wishes: &RunOptions,
     mut watch: impl FnMut(u64, &Outcome<S>) -> Proceed,
 ) -> Result<Report, RunOptionsError> {
-    let mut report = Report::new(F::NAME, wishes);
+    let mut report = Report::new(family.name(), wishes);
     for seed in seeds {
-        let outcome = run::<F, S>(config, seed, wishes, Recorder::default())?;
+        let outcome = run::<S>(family, config, seed, wishes, Recorder::default())?;
         let go_on = watch(seed, &outcome);
         let failure = match &outcome.violation {
-            Some(violation) => Some(Failure::of::<F, S>(config, seed, wishes, violation)?),
+            Some(violation) => Some(Failure::of::<S>(family, config, seed, wishes, violation)?),
             None => None,
         };
         report.add(seed, &outcome, failure);

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crc32c::{Crc32cReader, Crc32cWriter};
-use synod_core::{Described, Index, Lineage, Members, Wire};
+use synod_core::{Described, Index, Lineage, Members, ProtocolType, Wire};
 use synod_wal::{Disk, Identity, Log, LogOptions};
 
 use crate::BoxError;
@@ -53,7 +53,8 @@ pub(crate) fn write(
 }
 
 /// Gives a new data directory the snapshot and the log of a founder.
-pub(crate) fn restore<P: Described>(
+pub(crate) fn restore(
+    protocol: &'static ProtocolType,
     path: &Path,
     disk: Arc<dyn Disk>,
     identity: Identity,
@@ -68,8 +69,9 @@ pub(crate) fn restore<P: Described>(
     let at = Index(u64::from_le_bytes(
         at.ok_or("it is not a file of `Node::backup`, or a later release wrote it")?,
     ));
-    let records =
-        P::founding(at, founders.clone()).ok_or("only Raft can found a cluster from a backup")?;
+    let records = protocol
+        .founding(at, founders.clone())
+        .ok_or("only Raft can found a cluster from a backup")?;
 
     let (mut log, found) = Log::open(disk, identity, LogOptions::default())?;
     // These few may be from a restore that was interrupted.

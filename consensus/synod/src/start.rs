@@ -5,7 +5,10 @@ use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_core::{Described, MemberAttributes, Members, NodeId, Order, Output, Recovered, Time};
+use synod_core::{
+    AnyOptions, AnyRecord, Described, MemberAttributes, Members, NodeId, Order, Output,
+    ProtocolType, Recovered, Time,
+};
 use synod_net::{Address, Listener, PeerListener, PeerSecurity};
 use synod_node::{Arrival, LoneFounder, Past, PeerReport, RunError};
 use synod_wal::{Log, RealDisk};
@@ -33,16 +36,20 @@ const ASK_MAX: Duration = Duration::from_secs(2);
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 /// Opens the node, and returns its event loop. `position` is that of the state machine's own files.
-pub(crate) async fn open<P: Described + Send + 'static>(
+pub(crate) async fn open(
+    protocol: &'static ProtocolType,
     shared: &Arc<Shared>,
     machine: Replicated,
     position: Position,
-) -> Result<impl Future<Output = Result<(), engine::Error>> + use<P>, Error> {
+) -> Result<impl Future<Output = Result<(), engine::Error>> + use<>, Error> {
     let Shared { config, engine, application, .. } = &**shared;
-    if P::ORDER != Order::Total || !P::HAS_ONE_ORDER || !P::PEERS_ARE_HONEST {
+    if protocol.properties.order != Order::Total
+        || !protocol.properties.has_one_order
+        || !protocol.properties.peers_are_honest
+    {
         return Err(Error::start(format!(
             "{} is not a crash-tolerant protocol with one final order",
-            P::NAME
+            protocol.properties.name
         )));
     }
     let ((mut founders, mut own), mut settings) = (config.addresses()?, config.settings()?);
@@ -68,7 +75,7 @@ pub(crate) async fn open<P: Described + Send + 'static>(
     let new = NodeFile::new(
         id.0,
         cluster,
-        P::NAME,
+        protocol.properties.name,
         everybody.map(|(id, url)| (*id, vec![url.to_string()])).collect(),
     );
     let found = new.load_same(directory).map_err(Error::Start)?;
@@ -83,7 +90,7 @@ pub(crate) async fn open<P: Described + Send + 'static>(
     let identity = synod_net::Identity {
         me: id,
         cluster,
-        protocol: P::NAME,
+        protocol: protocol.properties.name,
         addresses: vec![own.clone()],
         security,
     };
@@ -113,11 +120,11 @@ pub(crate) async fn open<P: Described + Send + 'static>(
     let log_identity = synod_wal::Identity { cluster, node: id };
     match (state, &config.backup) {
         (DirectoryState::Restored, Some(path)) => {
-            backup::restore::<P>(path, disk.clone(), log_identity, &members).map_err(|error| {
-                Error::start(format!("cannot restore {}: {error}", path.display()))
-            })?
+            backup::restore(protocol, path, disk.clone(), log_identity, &members).map_err(
+                |error| Error::start(format!("cannot restore {}: {error}", path.display())),
+            )?
         }
-        (DirectoryState::Forced, _) => check_forced::<P>(&identity, &members, &file).await?,
+        (DirectoryState::Forced, _) => check_forced(protocol, &identity, &members, &file).await?,
         _ => {}
     }
     let locked = Directory {
@@ -128,7 +135,7 @@ pub(crate) async fn open<P: Described + Send + 'static>(
         members: file.peers().addresses.len(),
     };
     let OpenedDirectory { mut log, applied, mut found, run } =
-        locked.open::<P>(|_| ()).map_err(|error| match error {
+        locked.open(protocol, |_| ()).map_err(|error| match error {
             DirectoryError::LostLog => lost(),
             DirectoryError::Run(RunError::Excluded(why)) => Error::Start(with_remedy(why)),
             error => Error::start(error),
@@ -146,14 +153,14 @@ pub(crate) async fn open<P: Described + Send + 'static>(
         peer_urls: urls,
     });
     settings.first_number = file.first_number;
-    let protocol = synod_core::Config {
+    let protocol_config = synod_core::Config {
         id,
         members,
         seed: file.first_number,
-        options: options_of::<P>(&settings),
+        options: options_of(protocol, &settings),
     };
     if state == DirectoryState::Forced {
-        continue_alone::<P>(&protocol, &mut log, &mut found, position)?;
+        continue_alone(protocol, &protocol_config, &mut log, &mut found, position)?;
     }
     tokio::spawn(engine.clone().scrub(
         log.scrubber(),
@@ -161,12 +168,13 @@ pub(crate) async fn open<P: Described + Send + 'static>(
         config.scrub_interval,
         |_| (),
     ));
-    let parts = Parts::<P, _> {
+    let parts = Parts {
         name: id.0.to_string(),
         listeners: vec![listen(config, &own)?],
         identity,
         pages: pages(cluster, shared.state.clone()),
-        config: protocol,
+        protocol,
+        config: protocol_config,
         settings,
         peers: file.peers(),
         log,
@@ -209,15 +217,16 @@ fn directory_state(
 }
 
 /// Runs before the directory is opened, because a forced run erases the evidence of a rollback.
-async fn check_forced<P: Described>(
+async fn check_forced(
+    protocol: &'static ProtocolType,
     identity: &synod_net::Identity,
     founders: &Members,
     file: &NodeFile,
 ) -> Result<(), Error> {
-    if P::alone(identity.me, founders, &[]).is_none() {
+    if protocol.alone(identity.me, founders, &[]).is_none() {
         return Err(Error::start(format!(
             "{} cannot `force_new_cluster`; use `backup_stale`, and restore that",
-            P::NAME
+            protocol.properties.name
         )));
     }
     let peers = file.peers().addresses.into_iter();
@@ -232,22 +241,22 @@ async fn check_forced<P: Described>(
     }
 }
 
-fn continue_alone<P: Described>(
-    config: &synod_core::Config<P::Options>,
+fn continue_alone(
+    protocol: &'static ProtocolType,
+    config: &synod_core::Config<AnyOptions>,
     log: &mut Log,
-    found: &mut Recovered<P::Record>,
+    found: &mut Recovered<AnyRecord>,
     position: Position,
 ) -> Result<(), Error> {
-    if position.index
-        > P::open(config, found.clone(), Time::ZERO, &mut Output::default()).status().last.0
-    {
+    if position.index > protocol.open(config, found.clone(), Time::ZERO).status().last.0 {
         return Err(Error::start(
             "the state machine's files are ahead of this node's log; start without `force_new_cluster`, use \
              `backup_stale`, and restore that",
         ));
     }
-    let records =
-        P::alone(config.id, &config.members, &found.records).expect("the protocol was checked");
+    let records = protocol
+        .alone(config.id, &config.members, &found.records)
+        .expect("the protocol was checked");
     records.iter().try_for_each(|record| log.append(record).map(drop)).map_err(Error::start)?;
     log.sync().map_err(Error::start)?;
     found.records.extend(records);
@@ -277,8 +286,8 @@ pub(crate) fn with_remedy(why: Exclusion) -> String {
 }
 
 /// Sets those options that the protocol has.
-fn options_of<P: Described>(settings: &Settings) -> P::Options {
-    let (mut options, timeout) = (P::Options::default(), settings.election_timeout);
+fn options_of(protocol: &'static ProtocolType, settings: &Settings) -> AnyOptions {
+    let (mut options, timeout) = (protocol.default_options(), settings.election_timeout);
     let durations = [
         ("heartbeat", settings.heartbeat),
         ("election_timeout", timeout),
@@ -287,10 +296,10 @@ fn options_of<P: Described>(settings: &Settings) -> P::Options {
         ("disk_stuck_after", timeout * 2),
     ];
     for (name, duration) in durations {
-        P::set_option(&mut options, name, &format!("{}us", duration.as_micros()));
+        protocol.set_option(&mut options, name, &format!("{}us", duration.as_micros()));
     }
     for name in ["eager_start", "seals"] {
-        P::set_option(&mut options, name, "on");
+        protocol.set_option(&mut options, name, "on");
     }
     options
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use synod_core::{Index, Wire};
+use synod_core::{Encode, Index};
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::LogError;
@@ -121,7 +121,7 @@ pub(crate) fn put_record(
 
 /// Writes a checkpoint's records after the space reserved for the header; returns their size in
 /// bytes.
-pub(crate) fn write_checkpoint<R: Wire>(
+pub(crate) fn write_checkpoint<R: Encode>(
     header: &Header,
     file: &dyn DiskFile,
     records: &[R],
@@ -132,7 +132,7 @@ pub(crate) fn write_checkpoint<R: Wire>(
     let mut batch = Run { first: header.first, count: 0 };
     let mut at = HEADER_BYTES as u64;
     for (i, record) in records.iter().enumerate() {
-        put_record(&mut buffer, |out| record.encode(out)).map_err(MakeError::Refused)?;
+        put_record(&mut buffer, |out| record.encode_to(out)).map_err(MakeError::Refused)?;
         batch.count += 1;
         if buffer.len() >= CHECKPOINT_BATCH_BYTES || i + 1 == records.len() {
             seal_batch(&mut buffer, Kind::Checkpoint, batch, applied, salt, at);

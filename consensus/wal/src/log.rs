@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use synod_core::repair::Condition;
-use synod_core::{Index, Wire};
+use synod_core::{Encode, Index};
 
 use crate::checkpoint::{MakeError, Superseded, put_record, write_checkpoint};
 use crate::disk::{Disk, DiskFile};
@@ -79,8 +79,8 @@ pub enum OnDamage {
 impl OnDamage {
     /// The choice for a member that has run before, and knows of so many members, itself included.
     #[must_use]
-    pub fn among<P: synod_core::Protocol>(members: usize) -> OnDamage {
-        if P::REPAIR.is_some() && members > 1 { OnDamage::Salvage } else { OnDamage::Refuse }
+    pub fn among(members: usize, protocol: &synod_core::Properties) -> OnDamage {
+        if protocol.is_repairable && members > 1 { OnDamage::Salvage } else { OnDamage::Refuse }
     }
 }
 
@@ -277,8 +277,8 @@ impl Log {
     ///
     /// # Errors
     /// [`LogError::TooLarge`]: the record was not appended. Otherwise the error that ended the log.
-    pub fn append(&mut self, record: &impl Wire) -> Result<(), LogError> {
-        self.append_with(|out| record.encode(out))
+    pub fn append(&mut self, record: &impl Encode) -> Result<(), LogError> {
+        self.append_with(|out| record.encode_to(out))
     }
 
     /// As [`Log::append`], for an encoded record.
@@ -443,7 +443,7 @@ impl Log {
     /// # Errors
     /// [`LogError::NoSpace`], [`LogError::TooLarge`] and [`LogError::MissingSnapshot`] leave
     /// everything unchanged. Any other error ends the log.
-    pub fn checkpoint<R: Wire>(
+    pub fn checkpoint<R: Encode>(
         &mut self,
         snapshot: Index,
         records: &[R],
@@ -496,7 +496,7 @@ impl Log {
     ///
     /// # Errors
     /// As [`Log::checkpoint`].
-    pub fn finish_checkpoint<R: Wire>(
+    pub fn finish_checkpoint<R: Encode>(
         &mut self,
         snapshot: Index,
         records: &[R],

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
 use synod_core::outline::{Fact, Layout, Outline};
-use synod_core::{Index, Protocol, Wire};
+use synod_core::{AnyRecord, Encode, Index, ProtocolType};
 
 use crate::checkpoint::Superseded;
 use crate::disk::DiskFile;
@@ -43,15 +43,17 @@ impl<R> From<Log> for OutlinedLog<R> {
     }
 }
 
-impl<R: Wire> OutlinedLog<R> {
+impl OutlinedLog<AnyRecord> {
     /// Continues a log that was opened with these records.
-    pub fn new<P: Protocol<Record = R>>(log: Log, records: &[R]) -> Self {
-        let meaning = P::REPAIR.map(|repair| (repair.rules.layout, repair.fact));
+    pub fn new(protocol: &ProtocolType, log: Log, records: &[AnyRecord]) -> Self {
+        let meaning = protocol.repair.map(|repair| (repair.rules.layout, repair.fact));
         let mut outlined = OutlinedLog { meaning, ..log.into() };
         outlined.take(records, |_| true);
         outlined
     }
+}
 
+impl<R: Encode> OutlinedLog<R> {
     /// See [`Log::append`].
     pub fn append(&mut self, record: &R) -> Result<(), LogError> {
         self.log.append(record)?;

@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::repair::{Condition, Salvage};
-use synod_core::{Index, Recovered, Wire, WireError};
+use synod_core::{AnyRecord, Index, ProtocolType, Recovered, WireError};
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Damage, LogError};
@@ -83,9 +83,14 @@ impl Recovery {
     ///
     /// # Errors
     /// The number of the first record that cannot be decoded, and why.
-    pub fn decode<R: Wire>(self, applied: Index) -> Result<Recovered<R>, (usize, WireError)> {
-        let decode = |records: Vec<Bytes>| -> Result<Vec<R>, _> {
-            let one = |(number, bytes)| R::decode_all(bytes).map_err(|error| (number, error));
+    pub fn decode(
+        self,
+        protocol: &ProtocolType,
+        applied: Index,
+    ) -> Result<Recovered<AnyRecord>, (usize, WireError)> {
+        let decode = |records: Vec<Bytes>| -> Result<Vec<AnyRecord>, _> {
+            let one =
+                |(number, bytes)| (protocol.decode_record)(bytes).map_err(|error| (number, error));
             records.into_iter().enumerate().map(one).collect()
         };
         let condition = match self.condition {

@@ -62,7 +62,7 @@ impl Reading {
 
     /// The levels that a protocol gives (see `synod contract`).
     #[must_use]
-    pub fn given_by(simulator: &dyn Simulator) -> &'static [Reading] {
+    pub fn given_by(simulator: &Simulator) -> &'static [Reading] {
         use synod_sim::family::Reads;
         match (simulator.reads(), simulator.order()) {
             (Reads::Fenced, _) => &Reading::ALL,
@@ -128,7 +128,7 @@ const MESSAGES: [(&str, &str); 9] = [
 /// # Errors
 /// When the protocol cannot run so.
 pub fn plan(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     seed: u64,
     nodes: u64,
     set: &[(&str, &str)],
@@ -146,7 +146,7 @@ pub fn plan(
 /// # Errors
 /// When the protocol cannot run so.
 pub fn rough_plan(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     seed: u64,
     nodes: u64,
     set: &[(&str, &str)],

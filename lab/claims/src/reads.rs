@@ -182,7 +182,7 @@ pub(crate) const READERS: usize = 4;
 /// # Errors
 /// When the protocol cannot run so.
 pub fn run(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     name: &str,
     seed: u64,
     weather: Weather,

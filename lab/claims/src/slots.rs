@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use serde::Serialize;
-use synod_core::{Command, Members, NodeId, Protocol, Rng, Time, Wire as _};
+use synod_core::{Command, Members, NodeId, Protocol, ProtocolType, Rng, Time, Wire as _};
 use synod_protocols::multipaxos::MultiPaxos;
 use synod_protocols::raft::Raft;
 use synod_sim::network::{LinkOrder, Load, Network, PacketOutcome, Rates};
@@ -105,16 +105,22 @@ impl Comparison {
 /// # Errors
 /// If a run elects no leader, changes its leader, or does not commit every command.
 pub fn compare(links: Links, per_second: u32, seeds: &[u64]) -> Result<Comparison> {
-    let multipaxos = measure::<MultiPaxos>(links, per_second, seeds).context("Multi-Paxos")?;
-    let raft = measure::<Raft>(links, per_second, seeds).context("Raft")?;
+    let multipaxos = measure(ProtocolType::of::<MultiPaxos>(), links, per_second, seeds)
+        .context("Multi-Paxos")?;
+    let raft = measure(ProtocolType::of::<Raft>(), links, per_second, seeds).context("Raft")?;
     Ok(Comparison { links, per_second, multipaxos, raft })
 }
 
-fn measure<P: Protocol>(links: Links, per_second: u32, seeds: &[u64]) -> Result<Cost> {
+fn measure(
+    protocol: &'static ProtocolType,
+    links: Links,
+    per_second: u32,
+    seeds: &[u64],
+) -> Result<Cost> {
     let mut latencies = Vec::new();
     let mut bytes = 0;
     for &seed in seeds {
-        let mut simulation = Simulation::<P>::start(seed);
+        let mut simulation = Simulation::start(protocol, seed);
         latencies.extend(simulation.commit_commands(links, Duration::from_secs(1) / per_second)?);
         bytes += simulation.bytes_sent;
     }
@@ -129,20 +135,25 @@ fn measure<P: Protocol>(links: Links, per_second: u32, seeds: &[u64]) -> Result<
 }
 
 /// Replicas that are connected by the simulator's network.
-struct Simulation<P: Protocol> {
-    cluster: Cluster<P>,
+struct Simulation {
+    cluster: Cluster,
     network: Network,
     /// The messages in flight, by their time of arrival and their number.
-    arrivals: BTreeMap<(Time, u64), Flight<P>>,
+    arrivals: BTreeMap<(Time, u64), Flight>,
     bytes_sent: usize,
 }
 
-impl<P: Protocol> Simulation<P> {
+impl Simulation {
     /// A cluster that has had the time to elect its leader.
-    fn start(seed: u64) -> Simulation<P> {
+    fn start(protocol: &'static ProtocolType, seed: u64) -> Simulation {
         let replicas = lab::everybody(REPLICAS);
-        let mut cluster =
-            Cluster::new(P::Options::default(), Members::of(replicas.clone()), seed, u64::MAX);
+        let mut cluster = Cluster::new(
+            protocol,
+            protocol.default_options(),
+            Members::of(replicas.clone()),
+            seed,
+            u64::MAX,
+        );
         for id in replicas {
             cluster.start(id);
         }

@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use prost::Message as _;
 use synod_api::etcdserverpb as pb;
-use synod_core::{Index, NodeId, Wire};
+use synod_core::{AnyMessage, Index, NodeId, Wire};
 use synod_fuzz::storage;
 use synod_protocols::raft::{Message, Record, Term};
 use synod_replica::{Chunk, Packet};
@@ -34,9 +34,9 @@ fn main() -> io::Result<()> {
     seed(
         "packet",
         "timeout-now",
-        &Packet::Protocol(Message::TimeoutNow { term: Term(2) }).to_bytes(),
+        &Packet::Protocol(AnyMessage::new(Message::TimeoutNow { term: Term(2) })).to_bytes(),
     )?;
-    let appended = Message::Appended { term: Term(1), matched: Index(7) };
+    let appended = AnyMessage::new(Message::Appended { term: Term(1), matched: Index(7) });
     seed("packet", "appended", &Packet::Protocol(appended.clone()).to_bytes())?;
     let chunk = Chunk {
         compressed: None,
@@ -48,7 +48,7 @@ fn main() -> io::Result<()> {
         end: Some((77, appended)),
     };
     seed("packet", "chunk", &Packet::Chunk(chunk).to_bytes())?;
-    seed("packet", "held", &Packet::<Message>::Held { transfer: 5, upto: 4 }.to_bytes())?;
+    seed("packet", "held", &Packet::Held { transfer: 5, upto: 4 }.to_bytes())?;
 
     seed("record", "life", &Record::Life(3).to_bytes())?;
     seed("record", "vote", &Record::Vote { term: Term(2), voted_for: Some(NodeId(1)) }.to_bytes())?;

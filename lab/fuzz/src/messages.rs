@@ -3,14 +3,19 @@
 
 use bytes::Bytes;
 use synod_api::etcdserverpb as pb;
-use synod_core::Wire;
+use synod_core::{ProtocolType, Wire};
 use synod_kv::op::Op;
 use synod_protocols::raft;
 use synod_replica::Packet;
 
 /// What one replica sends to another.
 pub fn packet(bytes: &[u8]) {
-    encodes_the_same::<Packet<raft::Message>>(bytes);
+    let decode = |bytes| Packet::decode_all(bytes, ProtocolType::of::<raft::Raft>().decode_message);
+    if let Ok(packet) = decode(Bytes::copy_from_slice(bytes)) {
+        let encoded = packet.to_bytes();
+        let again = decode(encoded.clone()).expect("our own encoding");
+        assert_eq!(again.to_bytes(), encoded);
+    }
 }
 
 /// What Raft must not forget.

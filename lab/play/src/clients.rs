@@ -64,11 +64,11 @@ pub(crate) struct Clients {
 
 impl Clients {
     /// Takes note of a command that has run, and of its effects.
-    pub(crate) fn observe<P: Protocol>(
+    pub(crate) fn observe(
         &mut self,
         command: &str,
         effects: &str,
-        cluster: &Cluster<P>,
+        cluster: &Cluster,
         order: Order,
     ) {
         let words: Vec<&str> = command.split_whitespace().collect();
@@ -93,13 +93,7 @@ impl Clients {
         self.requests.drain(..excess);
     }
 
-    fn observe_command<P: Protocol>(
-        &mut self,
-        verb: &str,
-        id: NodeId,
-        arguments: &[&str],
-        cluster: &Cluster<P>,
-    ) {
+    fn observe_command(&mut self, verb: &str, id: NodeId, arguments: &[&str], cluster: &Cluster) {
         let node = format!("{id:?}");
         let is_running = cluster.nodes[&id].replica.is_some() && !cluster.nodes[&id].paused;
         let state = if is_running { RequestState::Waiting } else { RequestState::Unanswered };
@@ -163,7 +157,7 @@ impl Request {
 ///
 /// With one order of all writes, `x=2` replaces an earlier `x=1`. Without one, the position in a
 /// replica's log does not say which of two writes wins, so the read shows both.
-fn visible_values<P: Protocol>(cluster: &Cluster<P>, node: &str, order: Order) -> String {
+fn visible_values(cluster: &Cluster, node: &str, order: Order) -> String {
     let found = cluster.nodes.iter().find(|(id, _)| format!("{id:?}") == node);
     let Some(replica) = found.and_then(|(_, node)| node.replica.as_ref()) else {
         return String::new();

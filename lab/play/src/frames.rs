@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use synod_core::{Machine, NodeId, Order, Protocol, Role, Time};
+use synod_core::{AnyRecord, Machine, NodeId, Order, Protocol, Role, Time};
 use synod_protocols::ElectionTimer;
 use synod_replica::Replica;
 use synod_sim::family::Family;
@@ -37,8 +37,6 @@ pub(super) const FLIGHTS_MAX: usize = 400;
 
 /// The effects of a command in a frame: the first ones.
 pub(super) const EFFECTS_MAX: usize = 60;
-
-type RecordOf<S> = <<S as Family>::Protocol as Protocol>::Record;
 
 /// The answer to a script.
 #[derive(Debug, Serialize)]
@@ -279,7 +277,7 @@ pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> ScriptRes
 }
 
 fn frame<S: Shown>(
-    cluster: &Cluster<S::Protocol>,
+    cluster: &Cluster,
     clients: &Clients,
     effects: &str,
     whys: Vec<Why>,
@@ -319,11 +317,11 @@ fn lie(told: &ToldLie) -> Lie {
     Lie { from: format!("{from:?}"), to: format!("{to:?}"), said: short(said), truth: short(truth) }
 }
 
-fn node<S: Shown>(cluster: &Cluster<S::Protocol>, id: NodeId) -> Node {
+fn node<S: Shown>(cluster: &Cluster, id: NodeId) -> Node {
     let node = &cluster.nodes[&id];
     let replica = node.replica.as_ref();
     let drawn = draw::<S, _>(id, replica, &node.disk.records, node.disk.pending());
-    let timer = replica.and_then(|replica| S::election_timer(replica.protocol()));
+    let timer = replica.and_then(|replica| S::election_timer(replica.protocol().typed()));
     Node {
         is: if replica.is_some() && node.paused { "paused" } else { drawn.is },
         lies: cluster.liars.nodes.contains(&id),
@@ -338,17 +336,17 @@ fn node<S: Shown>(cluster: &Cluster<S::Protocol>, id: NodeId) -> Node {
 /// would lose.
 pub(super) fn draw<'a, S: Shown, M: Machine>(
     id: NodeId,
-    replica: Option<&Replica<S::Protocol, M>>,
-    written: impl IntoIterator<Item = &'a RecordOf<S>>,
-    pending: impl IntoIterator<Item = &'a RecordOf<S>>,
+    replica: Option<&Replica<M>>,
+    written: impl IntoIterator<Item = &'a AnyRecord>,
+    pending: impl IntoIterator<Item = &'a AnyRecord>,
 ) -> Node {
     let mut picture = Picture { is_written: true, ..Picture::default() };
-    written.into_iter().for_each(|record| S::draw(record, &mut picture));
+    written.into_iter().for_each(|record| S::draw(record.typed(), &mut picture));
     picture.is_written = false;
-    pending.into_iter().for_each(|record| S::draw(record, &mut picture));
+    pending.into_iter().for_each(|record| S::draw(record.typed(), &mut picture));
     let status = replica.map(|replica| replica.status());
     let decided = status.as_ref().map_or(0, |status| status.decided.0);
-    S::finish(replica.map(|replica| replica.protocol()), &mut picture);
+    S::finish(replica.map(|replica| replica.protocol().typed()), &mut picture);
     for cell in picture.cells.values_mut().filter(|cell| cell.branch == 0 && cell.at <= decided) {
         cell.state = State::Decided;
     }
@@ -410,7 +408,7 @@ fn doom(nodes: &mut [Node], by_term: bool) {
     }
 }
 
-fn packet<P: Protocol>(flight: &Flight<P>) -> Packet {
+fn packet(flight: &Flight) -> Packet {
     Packet {
         until: flight.not_before.0 / 1_000,
         truth: flight.truth.as_deref().map(short),

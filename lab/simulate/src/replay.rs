@@ -1,23 +1,10 @@
-//! Replays a script under the protocol with a given name. The runner of each protocol is compiled
-//! here, once.
+//! Replays a script under the protocol with a given name.
 
-use synod_sim::families::Simulated;
-use synod_sim::family::Family;
 use synod_sim::script::{self, Runner, ScriptError};
+use synod_store_sim::protocols;
 
-macro_rules! runner {
-    ($($module:ident: $protocol:ident,)*) => {
-        /// The effects of a script under a known protocol, and their hash.
-        pub(crate) fn replay(protocol: &str, text: &str) -> Result<(String, u64), ScriptError> {
-            $({
-                type Chosen = Simulated<synod_protocols::$module::$protocol>;
-                if protocol == Chosen::NAME {
-                    return script::replay_with_hash(text, Runner::of::<Chosen>());
-                }
-            })*
-            unreachable!("{protocol} is not in the table")
-        }
-    };
+/// Returns the effects of a script under a known protocol, and their hash.
+pub(crate) fn replay(protocol: &str, text: &str) -> Result<(String, u64), ScriptError> {
+    let simulator = protocols::find(protocol).expect("the caller has checked the protocol's name");
+    script::replay_with_hash(text, Runner::of_family(simulator.family()))
 }
-
-synod_protocols::each_protocol!(runner);

@@ -1,8 +1,7 @@
-//! The simulator of the store for each protocol, compiled once.
+//! The simulator of the store, for each protocol.
 //!
-//! Simulator, node and replica are generic over the protocol, and each crate that names them
-//! compiles them again. Only this file does. Its users choose a [`Simulator`], and cross the trait
-//! object once for each run or manual step.
+//! The simulated world is generic over the state machine, and each crate that runs it compiles it
+//! again. Only this file runs it for the store; other crates call a [`Simulator`].
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -10,6 +9,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use synod_core::{Described as _, Order, Protocol, Rng};
+use synod_sim::any_family::{AnyFamily, erase};
 use synod_sim::endurance::{LongRun, LongRunResult};
 use synod_sim::families::{self, Simulated};
 use synod_sim::family::{Family, Finality, Reads};
@@ -22,191 +22,147 @@ use synod_sim::world::{Experiment, Observer};
 
 use crate::store::{Outcome, StoreSubject};
 
-/// The plan of a run. Its `options` are of the protocol's own type; [`RunOptions::options`] sets
-/// them by name.
-pub type Plan = swarm::Plan<Box<dyn Any>>;
+pub use synod_sim::swarm::Plan;
 
 /// A simulated cluster of the store, under manual control.
 pub type World = Box<dyn Experiment<StoreSubject>>;
 
 /// The simulator of the store under one protocol.
 ///
-/// Methods with a [`Plan`] panic if another protocol has drawn it. Those with a [`RunOptionsError`]
+/// Methods with a [`RunOptionsError`]
 /// return it if the protocol does not support the options.
-pub trait Simulator: Sync {
+pub struct Simulator {
+    family: &'static dyn AnyFamily,
+}
+
+impl Simulator {
+    /// Returns the simulator of the family `F`.
+    pub const fn of<F: Family>() -> Simulator {
+        Simulator { family: erase::<F>() }
+    }
+
+    /// The description of the protocol.
+    pub fn family(&self) -> &'static dyn AnyFamily {
+        self.family
+    }
+
     /// The protocol's name on command lines.
-    fn name(&self) -> &'static str;
+    pub fn name(&self) -> &'static str {
+        self.family.name()
+    }
 
     /// The order in which it delivers commands.
-    fn order(&self) -> Order;
+    pub fn order(&self) -> Order {
+        self.family.order()
+    }
 
     /// How it serves reads.
-    fn reads(&self) -> Reads;
+    pub fn reads(&self) -> Reads {
+        self.family.reads()
+    }
 
     /// The cluster sizes that it supports.
-    fn nodes(&self) -> RangeInclusive<u64>;
+    pub fn nodes(&self) -> RangeInclusive<u64> {
+        self.family.nodes()
+    }
 
     /// The function that names one of its terms, views or ballots.
-    fn term_names(&self) -> fn(u64) -> String;
+    pub fn term_names(&self) -> fn(u64) -> String {
+        self.family.term_names()
+    }
 
     /// Whether it has an option of this name that accepts the value.
-    fn has_option(&self, name: &str, value: &str) -> bool;
-
-    /// Whether it may undo decisions under a plan.
-    fn finality(&self, plan: &Plan) -> Finality;
+    pub fn has_option(&self, name: &str, value: &str) -> bool {
+        let mut options = self.family.options(&mut Rng::new(1));
+        self.family.protocol().set_option(&mut options, name, value)
+    }
 
     /// Draws the plan of a seed.
-    fn draw(&self, seed: u64, options: &RunOptions) -> Result<Plan, RunOptionsError>;
+    pub fn draw(&self, seed: u64, options: &RunOptions) -> Result<Plan, RunOptionsError> {
+        swarm::draw::<StoreSubject>(self.family, seed, options)
+    }
 
     /// Draws the plan of a long run: see [`swarm::long_life`].
-    fn draw_long(
-        &self,
-        seed: u64,
-        duration: Duration,
-        pace: Duration,
-    ) -> Result<Plan, RunOptionsError>;
-
-    /// Creates a cluster at time zero.
-    fn world(&self, seed: u64, plan: Plan, recorder: Recorder) -> World;
-
-    /// Runs one seed.
-    fn run(
-        &self,
-        seed: u64,
-        options: &RunOptions,
-        recorder: Recorder,
-    ) -> Result<Outcome, RunOptionsError>;
-
-    /// Runs many seeds: see [`sweep::campaign`].
-    fn campaign(
-        &self,
-        seeds: &mut dyn Iterator<Item = u64>,
-        options: &RunOptions,
-        watch: &mut dyn FnMut(u64, &Outcome) -> Proceed,
-    ) -> Result<Report, RunOptionsError>;
-
-    /// Runs one cluster for a long time: see [`LongRun::live`].
-    fn endure(
-        &self,
-        run: &LongRun,
-        watch: &mut dyn FnMut(u64, usize),
-    ) -> Result<LongRunResult<StoreSubject>, RunOptionsError>;
-
-    /// The protocol's mutants: see [`mutants::of`].
-    fn mutants(&self) -> Vec<Mutant>;
-}
-
-struct Of<F>(PhantomData<fn() -> F>);
-
-type OptionsOf<F> = <<F as Family>::Protocol as Protocol>::Options;
-
-const OWN_PLAN: &str = "a plan is run by the protocol that has drawn it";
-
-fn boxed<O: 'static>(plan: swarm::Plan<O>) -> Plan {
-    plan.map_options(|options| Box::new(options) as Box<dyn Any>)
-}
-
-impl<F: Family> Simulator for Of<F> {
-    fn name(&self) -> &'static str {
-        F::NAME
-    }
-
-    fn order(&self) -> Order {
-        F::ORDER
-    }
-
-    fn reads(&self) -> Reads {
-        F::READS
-    }
-
-    fn nodes(&self) -> RangeInclusive<u64> {
-        F::nodes()
-    }
-
-    fn term_names(&self) -> fn(u64) -> String {
-        F::term
-    }
-
-    fn has_option(&self, name: &str, value: &str) -> bool {
-        F::Protocol::set_option(&mut F::options(&mut Rng::new(1)), name, value)
-    }
-
-    fn finality(&self, plan: &Plan) -> Finality {
-        F::finality(plan.options.downcast_ref().expect(OWN_PLAN))
-    }
-
-    fn draw(&self, seed: u64, options: &RunOptions) -> Result<Plan, RunOptionsError> {
-        swarm::draw::<F, StoreSubject>(seed, options).map(boxed)
-    }
-
-    fn draw_long(
+    pub fn draw_long(
         &self,
         seed: u64,
         duration: Duration,
         pace: Duration,
     ) -> Result<Plan, RunOptionsError> {
-        swarm::long_life::<F, StoreSubject>(seed, duration, pace).map(boxed)
+        swarm::long_life::<StoreSubject>(self.family, seed, duration, pace)
     }
 
-    fn world(&self, seed: u64, plan: Plan, recorder: Recorder) -> World {
-        let plan = plan.map_options(|options| *options.downcast::<OptionsOf<F>>().expect(OWN_PLAN));
-        Box::new(synod_sim::world::World::<F, StoreSubject>::new(seed, plan, recorder))
+    /// Creates a cluster at time zero.
+    pub fn world(&self, seed: u64, plan: Plan, recorder: Recorder) -> World {
+        Box::new(synod_sim::world::World::<StoreSubject>::new(seed, plan, recorder))
     }
 
-    fn run(
+    /// Runs one seed.
+    pub fn run(
         &self,
         seed: u64,
         options: &RunOptions,
         recorder: Recorder,
     ) -> Result<Outcome, RunOptionsError> {
-        sweep::run::<F, StoreSubject>(&(), seed, options, recorder)
+        sweep::run(self.family, &(), seed, options, recorder)
     }
 
-    fn campaign(
+    /// Runs one seed with an observer that sees the simulation after every event.
+    pub fn run_observed(
+        &self,
+        seed: u64,
+        options: &RunOptions,
+        recorder: Recorder,
+        observer: Observer<StoreSubject>,
+    ) -> Result<Outcome, RunOptionsError> {
+        sweep::run_observed(self.family, &(), seed, options, recorder, Some(observer))
+    }
+
+    /// Runs many seeds: see [`sweep::campaign`].
+    pub fn campaign(
         &self,
         seeds: &mut dyn Iterator<Item = u64>,
         options: &RunOptions,
         watch: &mut dyn FnMut(u64, &Outcome) -> Proceed,
     ) -> Result<Report, RunOptionsError> {
-        sweep::campaign::<F, StoreSubject>(&(), seeds, options, watch)
+        sweep::campaign(self.family, &(), seeds, options, watch)
     }
 
-    fn endure(
+    /// Runs one cluster for a long time: see [`LongRun::live`].
+    pub fn endure(
         &self,
         run: &LongRun,
         watch: &mut dyn FnMut(u64, usize),
     ) -> Result<LongRunResult<StoreSubject>, RunOptionsError> {
-        run.live::<F, StoreSubject>(watch)
+        run.live(self.family, watch)
     }
 
-    fn mutants(&self) -> Vec<Mutant> {
-        mutants::of::<F, StoreSubject>()
+    /// The protocol's mutants: see [`mutants::of`].
+    pub fn mutants(&self) -> Vec<Mutant> {
+        mutants::of::<StoreSubject>(self.family)
     }
 }
 
-// Statics, to be read at run time only: a crate that evaluates one in a constant compiles all its
-// methods again.
-
 /// Raft.
-pub static RAFT: &dyn Simulator = &Of::<families::RaftFamily>(PhantomData);
+pub static RAFT: &Simulator = &Simulator::of::<families::RaftFamily>();
 /// Multi-Paxos.
-pub static MULTIPAXOS: &dyn Simulator = &Of::<families::MultiPaxosFamily>(PhantomData);
+pub static MULTIPAXOS: &Simulator = &Simulator::of::<families::MultiPaxosFamily>();
 /// Paxos.
-pub static PAXOS: &dyn Simulator = &Of::<families::PaxosFamily>(PhantomData);
+pub static PAXOS: &Simulator = &Simulator::of::<families::PaxosFamily>();
 /// PBFT.
-pub static PBFT: &dyn Simulator = &Of::<families::PbftFamily>(PhantomData);
+pub static PBFT: &Simulator = &Simulator::of::<families::PbftFamily>();
 /// Primary-backup.
-pub static BACKUP: &dyn Simulator = &Of::<families::BackupFamily>(PhantomData);
+pub static BACKUP: &Simulator = &Simulator::of::<families::BackupFamily>();
 /// Causal broadcast.
-pub static CAUSAL: &dyn Simulator = &Of::<families::CausalFamily>(PhantomData);
+pub static CAUSAL: &Simulator = &Simulator::of::<families::CausalFamily>();
 /// Proof of work.
-pub static POW: &dyn Simulator = &Of::<families::PowFamily>(PhantomData);
+pub static POW: &Simulator = &Simulator::of::<families::PowFamily>();
 
 /// The simulator of the protocol with this name.
 ///
 /// # Errors
 /// One sentence with the list of protocols.
-pub fn find(name: &str) -> anyhow::Result<&'static dyn Simulator> {
+pub fn find(name: &str) -> anyhow::Result<&'static Simulator> {
     ALL.iter().copied().find(|simulator| simulator.name() == name).ok_or_else(|| {
         let names: Vec<&str> = ALL.iter().map(|simulator| simulator.name()).collect();
         anyhow::anyhow!(
@@ -216,39 +172,12 @@ pub fn find(name: &str) -> anyhow::Result<&'static dyn Simulator> {
     })
 }
 
-/// A protocol whose runs can be observed, by the playground, which draws each protocol's own state.
-pub trait Observable: Family {
-    /// Runs one seed with an observer that sees the simulation after every event.
-    ///
-    /// # Errors
-    /// If the options are invalid.
-    fn run_observed(
-        seed: u64,
-        options: &RunOptions,
-        recorder: Recorder,
-        observer: Observer<Self, StoreSubject>,
-    ) -> Result<Outcome, RunOptionsError>;
-}
-
-macro_rules! compile {
+macro_rules! list_simulators {
     ($($module:ident: $protocol:ident,)*) => {
         /// The simulators of all protocols; the first is the default.
-        pub static ALL: &[&dyn Simulator] =
-            &[$(&Of::<Simulated<synod_protocols::$module::$protocol>>(PhantomData)),*];
-
-        $(impl Observable for Simulated<synod_protocols::$module::$protocol> {
-            // Inlined, it would be compiled in the caller's crate.
-            #[inline(never)]
-            fn run_observed(
-                seed: u64,
-                options: &RunOptions,
-                recorder: Recorder,
-                observer: Observer<Self, StoreSubject>,
-            ) -> Result<Outcome, RunOptionsError> {
-                sweep::run_observed(&(), seed, options, recorder, Some(observer))
-            }
-        })*
+        pub static ALL: &[&Simulator] =
+            &[$(&Simulator::of::<Simulated<synod_protocols::$module::$protocol>>()),*];
     };
 }
 
-synod_protocols::each_protocol!(compile);
+synod_protocols::each_protocol!(list_simulators);

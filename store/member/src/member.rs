@@ -41,7 +41,7 @@ use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
 use crate::node::{Handle, corruption, housekeeping, joining, scrub, value_repair};
 use crate::open::{OpenedStorage, distrust_state, open, options_of};
-use crate::protocol::{self, Job, Served};
+use crate::protocol::{self, Served};
 use crate::replace::{self, join_handler::JoinHandler};
 use crate::second_cluster::earlier_backup;
 use crate::second_cluster::listed_peers::{self, ListedPeers};
@@ -133,15 +133,7 @@ fn run(
             .build()
             .map_err(MemberError::Start)?;
         let (ready, stopped) = (ready.clone(), stopped.clone());
-        let has_run = &has_run;
-        let outcome = settings.protocol.run(Serve {
-            runtime: &runtime,
-            settings,
-            ready,
-            stopped,
-            loss,
-            has_run,
-        });
+        let outcome = runtime.block_on(serve(settings, ready, stopped, loss, &has_run));
         // Only tasks without a result are left.
         runtime.shutdown_background();
         outcome
@@ -184,32 +176,6 @@ fn run(
 /// Taken when the member serves clients for the first time.
 type Ready = Arc<Mutex<Option<oneshot::Sender<()>>>>;
 
-/// [`serve`] for the protocol of the settings.
-struct Serve<'a> {
-    runtime: &'a Runtime,
-    settings: &'a Settings,
-    ready: Ready,
-    stopped: watch::Receiver<bool>,
-    /// Why the data directory cannot be used, if an earlier attempt has shown that.
-    loss: Option<MemberError>,
-    /// Set when the node has started.
-    has_run: &'a Cell<bool>,
-}
-
-impl Job for Serve<'_> {
-    type Output = Result<(), MemberError>;
-
-    fn run<P: Served>(self) -> Self::Output {
-        self.runtime.block_on(serve::<P>(
-            self.settings,
-            self.ready,
-            self.stopped,
-            self.loss,
-            self.has_run,
-        ))
-    }
-}
-
 /// The second and the third of three members write so much more log before a snapshot than the one
 /// before: then they do not all take it at once, and a majority is free for the clients.
 const SNAPSHOT_TURN_BYTES: u64 = 16 << 20;
@@ -235,7 +201,7 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
 }
 
 /// Runs a member with one protocol until it ends.
-async fn serve<P: Served>(
+async fn serve(
     settings: &Settings,
     ready: Ready,
     mut stopped: watch::Receiver<bool>,
@@ -256,13 +222,13 @@ async fn serve<P: Served>(
         client_tls.map_err(MemberError::Tls)?.map(|side| Arc::new(TlsPort::new(side, "client")));
     // Before the client ports open: a client is better refused than kept waiting.
     let joins = tokio::select! {
-        joins = replace::from_backup::run::<P>(settings, &security), if loss.is_none() => joins?,
+        joins = replace::from_backup::run(settings, &security), if loss.is_none() => joins?,
         () = std::future::ready(()), if loss.is_some() => None,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
     let settings = joins.as_ref().unwrap_or(settings);
     let admitted = tokio::select! {
-        admitted = replace::prepare::<P>(settings, &security, loss) => admitted?,
+        admitted = replace::prepare(settings, &security, loss) => admitted?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
 
@@ -280,7 +246,7 @@ async fn serve<P: Served>(
     let peers = listen_peers(settings)?;
     let lock = LayoutLock::take(&settings.data_dir)?;
     layout::settle(&settings.data_dir, &lock)?;
-    take_over::restored::<P>(settings, &lock)?;
+    take_over::restored(settings, &lock)?;
     let membership = match admitted {
         Some(membership) => membership,
         None => tokio::select! {
@@ -293,13 +259,17 @@ async fn serve<P: Served>(
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
     listed_peers::warn_if_restored_alone(settings, &membership);
-    recover::check_forced::<P>(settings, &membership).await?;
+    recover::check_forced(settings, &membership).await?;
     let decoding = Decoding::default();
-    let OpenedStorage { membership, directory, files } =
-        open::<P>(settings, membership, &decoding)?;
+    let OpenedStorage { membership, directory, files } = open(settings, membership, &decoding)?;
     let OpenedDirectory { mut log, applied, mut found, run } = directory;
     let _sealer = Sealer::start(&settings.name, &files).map_err(MemberError::Start)?;
-    let machine = SharedMachine::new(P::ORDER, membership.member, files.clone(), decoding.clone());
+    let machine = SharedMachine::new(
+        settings.protocol.properties().order,
+        membership.member,
+        files.clone(),
+        decoding.clone(),
+    );
     drop(lock);
     tracing::info!(
         name = settings.name,
@@ -323,9 +293,15 @@ async fn serve<P: Served>(
     });
     let contract = crate::contract::of(settings.protocol, &settings.protocol_flags);
     let identity = backend::Identity { cluster: membership.cluster, member: membership.member };
-    let node = Handle::new(identity, P::ORDER, contract, machine.store.clone(), infos.collect());
-    let options = options_of::<P>(settings, &membership, &founders, node.engine().now())?;
-    if let Some(signing) = P::signing(&options) {
+    let node = Handle::new(
+        identity,
+        settings.protocol.properties().order,
+        contract,
+        machine.store.clone(),
+        infos.collect(),
+    );
+    let options = options_of(settings, &membership, &founders, node.engine().now())?;
+    if let Some(signing) = (settings.protocol.signing)(&options) {
         let voice = WitnessSigner::new(settings.name.clone(), membership.cluster, signing);
         assert!(node.0.signer.set(Arc::new(voice)).is_ok(), "a member has one voice");
         machine.store.write().keep_answers();
@@ -334,8 +310,8 @@ async fn serve<P: Served>(
         Config { id: membership.member, members: founders, seed: membership.first_number, options };
 
     unreadable.map_or(Ok(()), |halt| distrust_state(&mut found, halt))?;
-    recover::go_on_alone::<P>(settings, &membership, &mut log, &mut found)?;
-    let checked = P::check_found(&config.options, &found.records);
+    recover::go_on_alone(settings, &membership, &mut log, &mut found)?;
+    let checked = (settings.protocol.check_found)(&config.options, &found.records);
     checked.map_err(|wrong| {
         MemberError::Options(format!("{}: {wrong}", settings.data_dir.display()))
     })?;
@@ -354,7 +330,8 @@ async fn serve<P: Served>(
         replaces_itself: settings.auto_replace,
         run: Some(run),
         token: settings.founding.cluster.token.clone(),
-        request_timeout: P::patience(&settings.protocol_flags) + timing.election_timeout * 2,
+        request_timeout: (settings.protocol.patience)(&settings.protocol_flags)
+            + timing.election_timeout * 2,
         attributes: Some(attributes(settings, &membership, port)),
         first_number: membership.first_number,
         // At moderate rates the timer of a postponed look would cost more than the look.
@@ -363,13 +340,15 @@ async fn serve<P: Served>(
         ..engine::Settings::timed(timing.heartbeat, timing.election_timeout)
     };
     // Other protocols check or merge a peer's snapshot, and may not restore it.
-    let adopts_snapshots = P::HAS_ONE_ORDER && P::PEERS_ARE_HONEST;
+    let adopts_snapshots = settings.protocol.properties().has_one_order
+        && settings.protocol.properties().peers_are_honest;
     let (pages, join_handler) =
         (node.clone(), Arc::new(JoinHandler::new(settings, &membership, &security)));
     let _uploader = crate::node::backup::start(settings, &node, &machine)?;
     let (scrubber, (repairs, inbox)) =
         (log.scrubber(), tokio::sync::mpsc::channel(value_repair::MESSAGES_MAX));
-    let parts = Parts::<P, _> {
+    let parts = Parts {
+        protocol: settings.protocol.consensus,
         name: settings.name.clone(),
         identity: synod_net::Identity {
             me: membership.member,
@@ -427,7 +406,7 @@ async fn serve<P: Served>(
         settings.upkeep.scrub_bytes_per_second,
         settings.upkeep.scrub_interval,
     ));
-    tasks.spawn(value_repair::run(node.clone(), P::REPAIR.map(|_| inbox)));
+    tasks.spawn(value_repair::run(node.clone(), settings.protocol.consensus.repair.map(|_| inbox)));
     tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
     tasks.spawn(ListedPeers::new(settings, &security).watch(node.clone()));
     if let Some(pending) = backup_check {

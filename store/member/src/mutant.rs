@@ -4,6 +4,7 @@
 //! The flag exists only with the cargo feature `mutants`. The log's mutants lose data only when the
 //! power fails, so they need `synod test --server`.
 
+use synod_core::{AnyOptions, ProtocolType};
 use synod_kv::mutants::Mutant as StoreMutant;
 use synod_replica::mutants::Mutant as ReplicaMutant;
 use synod_wal::mutants::Mutant as LogMutant;
@@ -20,10 +21,11 @@ pub(crate) const FLAG: Flag = Flag::honoured(
 
 /// Activates a mutant: the protocol's through its options, the others on this thread, which runs
 /// replica and store.
-pub(crate) fn activate<P: Served>(
+pub(crate) fn activate(
+    protocol: &ProtocolType,
     name: &str,
-    mut options: P::Options,
-) -> Result<P::Options, MemberError> {
+    mut options: AnyOptions,
+) -> Result<AnyOptions, MemberError> {
     if name.is_empty() {
         return Ok(options);
     }
@@ -33,9 +35,9 @@ pub(crate) fn activate<P: Served>(
     if of_log.is_none()
         && of_store.is_none()
         && of_replica.is_none()
-        && !P::set_option(&mut options, "mutant", name)
+        && !protocol.set_option(&mut options, "mutant", name)
     {
-        let mut names: Vec<&str> = P::mutants().into_iter().map(|(name, _)| name).collect();
+        let mut names: Vec<&str> = protocol.mutants().into_iter().map(|(name, _)| name).collect();
         names.extend(ReplicaMutant::ALL.iter().map(|mutant| mutant.name()));
         names.extend(StoreMutant::ALL.iter().map(|mutant| mutant.name()));
         names.extend(LogMutant::ALL.iter().map(|mutant| mutant.name()));

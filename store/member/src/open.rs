@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use synod_core::repair::{Condition, Salvage};
-use synod_core::{Members, Recovered, Time};
+use synod_core::{AnyOptions, Members, Recovered, Time};
 use synod_kv::linked;
 use synod_kv::values::{Files, Options};
 use synod_node::{Exclusion, RunError};
@@ -21,9 +21,9 @@ use crate::restore::FIRST;
 use synod::engine::{Directory, DirectoryError, DirectoryState, OpenedDirectory};
 
 /// The content of the data directory.
-pub(crate) struct OpenedStorage<P: Served> {
+pub(crate) struct OpenedStorage {
     pub(crate) membership: Membership,
-    pub(crate) directory: OpenedDirectory<P>,
+    pub(crate) directory: OpenedDirectory,
     pub(crate) files: Arc<Files>,
 }
 
@@ -31,11 +31,11 @@ pub(crate) struct OpenedStorage<P: Served> {
 ///
 /// # Errors
 /// If the directory cannot be used, or its log is damaged or missing and no peer can repair it.
-pub(crate) fn open<P: Served>(
+pub(crate) fn open(
     settings: &Settings,
     mut membership: Membership,
     decoding: &Decoding,
-) -> Result<OpenedStorage<P>, MemberError> {
+) -> Result<OpenedStorage, MemberError> {
     let paths = &membership.paths;
     if let Some(wal_dir) = &settings.wal_dir
         && !paths.state.is_dir()
@@ -70,7 +70,8 @@ wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
         source,
     };
     // Where peers may lie, members compare their snapshots byte for byte.
-    let (cache_bytes, are_linked) = (settings.upkeep.cache_bytes, P::PEERS_ARE_HONEST);
+    let (cache_bytes, are_linked) =
+        (settings.upkeep.cache_bytes, settings.protocol.properties().peers_are_honest);
     let disk = Arc::new(disk);
     #[cfg(test)]
     let disk = crate::cold_reads::gated(disk);
@@ -85,7 +86,9 @@ wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
         state,
         members: membership.addresses().len(),
     };
-    let directory = locked.open::<P>(ahead).map_err(|error| explain(settings, error))?;
+    let directory = locked
+        .open(settings.protocol.consensus, ahead)
+        .map_err(|error| explain(settings, error))?;
     let found = &directory.found;
 
     if let Some(snapshot) = &found.snapshot {
@@ -125,12 +128,12 @@ fn explain(settings: &Settings, error: DirectoryError) -> MemberError {
 }
 
 /// The protocol's options; `now` is the current time of the replica.
-pub(crate) fn options_of<P: Served>(
+pub(crate) fn options_of(
     settings: &Settings,
     membership: &Membership,
     founders: &Members,
     now: Time,
-) -> Result<P::Options, MemberError> {
+) -> Result<AnyOptions, MemberError> {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let sources = OptionSources {
         flags: &settings.protocol_flags,
@@ -145,9 +148,10 @@ pub(crate) fn options_of<P: Served>(
         founding: &membership.founders,
         zero: since_1970.saturating_sub(Duration::from_nanos(now.0)),
     };
-    let options = P::options(&sources).map_err(|wrong| MemberError::Options(wrong.to_string()))?;
+    let options = (settings.protocol.options)(&sources)
+        .map_err(|wrong| MemberError::Options(wrong.to_string()))?;
     #[cfg(feature = "mutants")]
-    let options = crate::mutant::activate::<P>(&settings.mutant, options)?;
+    let options = crate::mutant::activate(settings.protocol.consensus, &settings.mutant, options)?;
     Ok(options)
 }
 

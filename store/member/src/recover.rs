@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use synod_core::{
-    CommandId, Config, Index, Lsn, Machine, Members, NodeId, Order, Protocol, ReadId, Recovered,
-    Refusal, SnapshotRef, Time,
+    AnyOptions, AnyRecord, CommandId, Config, Index, Lsn, Machine, Members, NodeId, Order,
+    Protocol, ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time,
 };
 use synod_etcd_files::image;
 use synod_front::values::Address;
@@ -33,7 +33,7 @@ use crate::node::cluster_page;
 use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::open::options_of;
-use crate::protocol::{Job, Served};
+use crate::protocol::Served;
 use crate::salvage::{self, Entries};
 use synod::engine::{AppliedFile, recovered};
 
@@ -135,57 +135,48 @@ fn read(
         Err(wrong) => Err(wrong),
     };
     let settings = settings.map_err(|wrong| refuse(wrong.to_string()))?;
-    settings.protocol.run(ExamineJob { settings: &settings, membership, wal_dir, on_damage })
+    examine_files(&settings, membership, wal_dir, on_damage)
 }
 
 /// Reads the files of this member.
-struct ExamineJob<'a> {
-    settings: &'a Settings,
+fn examine_files(
+    settings: &Settings,
     membership: Membership,
-    wal_dir: Option<&'a Path>,
+    wal_dir: Option<&Path>,
     on_damage: OnDamage,
-}
-
-impl Job for ExamineJob<'_> {
-    type Output = Result<Holding, MemberError>;
-
-    fn run<P: Served>(self) -> Self::Output {
-        let ExamineJob { settings, membership, wal_dir, on_damage } = self;
-        let paths = &membership.paths;
-        let log_dir = wal_dir.unwrap_or(&paths.log);
-        // The log may be elsewhere, so only an explicit directory lets a salvage do without it.
-        if wal_dir.is_none() && log_move::segments(log_dir)?.is_empty() {
-            return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
-        }
-        let disk: Arc<dyn Disk> =
-            Arc::new(paths.disk(RealDisk::read_only(&paths.state)?, log_dir)?);
-        // Nothing is sealed, so the directory stays as it is.
-        let files = Files::open(
-            disk.clone(),
-            Options { unsealed_bytes_max: u64::MAX, ..Options::default() },
-        );
-        let founders = membership.founding_members();
-        let options = options_of::<P>(settings, &membership, &founders, Time::ZERO)?;
-        let stopped = StoppedMember::<P> {
-            membership: &membership,
-            identity: Identity { cluster: membership.cluster, node: membership.member },
-            config: Config { id: membership.member, members: founders, seed: 1, options },
-            files: files.map_err(failed)?,
-            disk,
-        };
-        let intact = stopped.read_intact();
-        if on_damage == OnDamage::Refuse || P::ORDER != Order::Total {
-            return intact;
-        }
-        let damage = match intact {
-            Ok(holding) => match holding.decided.frozen.verify_values() {
-                Ok(()) => return Ok(holding),
-                Err(error) => error.to_string(),
-            },
-            Err(error) => error.damage().ok_or(error)?,
-        };
-        stopped.salvage(damage)
+) -> Result<Holding, MemberError> {
+    let paths = &membership.paths;
+    let log_dir = wal_dir.unwrap_or(&paths.log);
+    // The log may be elsewhere, so only an explicit directory lets a salvage do without it.
+    if wal_dir.is_none() && log_move::segments(log_dir)?.is_empty() {
+        return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
     }
+    let disk: Arc<dyn Disk> = Arc::new(paths.disk(RealDisk::read_only(&paths.state)?, log_dir)?);
+    // Nothing is sealed, so the directory stays as it is.
+    let files =
+        Files::open(disk.clone(), Options { unsealed_bytes_max: u64::MAX, ..Options::default() });
+    let founders = membership.founding_members();
+    let options = options_of(settings, &membership, &founders, Time::ZERO)?;
+    let stopped = StoppedMember {
+        protocol: settings.protocol.consensus,
+        membership: &membership,
+        identity: Identity { cluster: membership.cluster, node: membership.member },
+        config: Config { id: membership.member, members: founders, seed: 1, options },
+        files: files.map_err(failed)?,
+        disk,
+    };
+    let intact = stopped.read_intact();
+    if on_damage == OnDamage::Refuse || settings.protocol.properties().order != Order::Total {
+        return intact;
+    }
+    let damage = match intact {
+        Ok(holding) => match holding.decided.frozen.verify_values() {
+            Ok(()) => return Ok(holding),
+            Err(error) => error.to_string(),
+        },
+        Err(error) => error.damage().ok_or(error)?,
+    };
+    stopped.salvage(damage)
 }
 
 fn failed(error: io::Error) -> MemberError {
@@ -193,22 +184,23 @@ fn failed(error: io::Error) -> MemberError {
 }
 
 /// The files of a stopped member.
-struct StoppedMember<'a, P: Protocol> {
+struct StoppedMember<'a> {
+    protocol: &'static ProtocolType,
     membership: &'a Membership,
     identity: Identity,
-    config: Config<P::Options>,
+    config: Config<AnyOptions>,
     disk: Arc<dyn Disk>,
     files: Arc<Files>,
 }
 
-impl<P: Served> StoppedMember<'_, P> {
+impl StoppedMember<'_> {
     fn holding(&self, voters: usize, decided: State, everything: State) -> Holding {
         Holding {
             member: self.identity.node,
             cluster: self.identity.cluster,
-            protocol: P::NAME,
+            protocol: self.protocol.properties.name,
             voters,
-            founds_clusters: P::ORDER == Order::Total,
+            founds_clusters: self.protocol.properties.order == Order::Total,
             decided,
             everything,
             damage: None,
@@ -222,20 +214,21 @@ impl<P: Served> StoppedMember<'_, P> {
         if recovery.fresh {
             return Err(MemberError::LostLog(directory.display().to_string()));
         }
-        let found = recovered::<P>(recovery, AppliedFile::read(directory, sequence))?;
+        let found = recovered(self.protocol, recovery, AppliedFile::read(directory, sequence))?;
         let state = |found, until| -> Result<(State, usize), Halt> {
             let mut replica = self.open(found)?;
             replay(&mut replica, until)?;
             Ok((State::of(&replica.machine().store.read()), replica.status().members.voters.len()))
         };
         let (decided, voters) = state(found.clone(), Opening::Alone)?;
-        let everything = match P::alone(self.config.id, &self.config.members, &found.records) {
-            Some(more) => {
-                let records = found.records.into_iter().chain(more).collect();
-                state(Recovered { records, ..found }, Opening::UpToDate)?.0
-            }
-            None => decided.clone(),
-        };
+        let everything =
+            match self.protocol.alone(self.config.id, &self.config.members, &found.records) {
+                Some(more) => {
+                    let records = found.records.into_iter().chain(more).collect();
+                    state(Recovered { records, ..found }, Opening::UpToDate)?.0
+                }
+                None => decided.clone(),
+            };
         let lost = AppliedFile::synced_before(directory).saturating_sub(sequence);
         let losses = (lost > 0)
             .then(|| format!("records at the end of the log: {lost}"))
@@ -250,12 +243,19 @@ impl<P: Served> StoppedMember<'_, P> {
             ReadableLog::read(&*self.disk, self.identity, AppliedFile::synced_before(directory))?;
         let mut store = salvage::snapshot_state(&self.disk, self.identity, &log, &mut losses)
             .map_err(failed)?;
-        if P::REPAIR.is_some() || log.consistent == log.records.len() && !log.is_end_lost {
+        if self.protocol.properties.is_repairable
+            || log.consistent == log.records.len() && !log.is_end_lost
+        {
             log.applied = log.applied.max(AppliedFile::read(directory, u64::MAX));
         }
-        let mut found =
-            recovered::<P>(Recovery { records: log.records, ..Recovery::default() }, log.applied)?;
-        let mut rest = P::REPAIR
+        let mut found = recovered(
+            self.protocol,
+            Recovery { records: log.records, ..Recovery::default() },
+            log.applied,
+        )?;
+        let mut rest = self
+            .protocol
+            .repair
             .map(|protocol| Entries::of(&protocol, &found.records, log.snapshot, log.applied));
         if let Some(entries) = &mut rest {
             entries.apply_committed(&mut store, &mut losses);
@@ -286,7 +286,7 @@ impl<P: Served> StoppedMember<'_, P> {
         &self,
         store: &mut Store,
         at: Index,
-        found: Recovered<P::Record>,
+        found: Recovered<AnyRecord>,
     ) -> Result<(), Halt> {
         let empty = || {
             SnapshotRef::in_memory(at, synod_core::Frozen::into_bytes(Store::new().freeze()).into())
@@ -299,12 +299,17 @@ impl<P: Served> StoppedMember<'_, P> {
         replayed
     }
 
-    fn open(&self, found: Recovered<P::Record>) -> Result<Replica<P, SharedMachine>, Halt> {
-        let machine =
-            SharedMachine::new(P::ORDER, self.config.id, self.files.clone(), Decoding::default());
+    fn open(&self, found: Recovered<AnyRecord>) -> Result<Replica<SharedMachine>, Halt> {
+        let machine = SharedMachine::new(
+            self.protocol.properties.order,
+            self.config.id,
+            self.files.clone(),
+            Decoding::default(),
+        );
         // Snapshots would not be saved.
         let never = CompactionPolicy { deliveries_min: u64::MAX, ..CompactionPolicy::default() };
         Replica::open(
+            self.protocol,
             &self.config,
             Limits { compaction: never, ..Limits::default() },
             found,
@@ -319,7 +324,7 @@ impl<P: Served> StoppedMember<'_, P> {
 ///
 /// # Errors
 /// If another member still runs, or the protocol does not support it.
-pub(crate) async fn check_forced<P: Served>(
+pub(crate) async fn check_forced(
     settings: &Settings,
     membership: &Membership,
 ) -> Result<(), MemberError> {
@@ -332,11 +337,16 @@ pub(crate) async fn check_forced<P: Served>(
         return Ok(());
     }
     let refuse = |why: String| Err(MemberError::Founding(format!("--force-new-cluster: {why}")));
-    if P::alone(membership.member, &membership.founding_members(), &[]).is_none() {
+    if settings
+        .protocol
+        .consensus
+        .alone(membership.member, &membership.founding_members(), &[])
+        .is_none()
+    {
         return refuse(format!(
             "--protocol={} does not let a member continue alone; save its data with `synod recover {} \
              --save FILE`, then create a new cluster with `synod snapshot restore`",
-            P::NAME,
+            settings.protocol.properties().name,
             settings.data_dir.display()
         ));
     }
@@ -362,16 +372,19 @@ pub(crate) async fn check_forced<P: Served>(
 ///
 /// # Errors
 /// If the log cannot be written.
-pub(crate) fn go_on_alone<P: Served>(
+pub(crate) fn go_on_alone(
     settings: &Settings,
     membership: &Membership,
     log: &mut Log,
-    found: &mut Recovered<P::Record>,
+    found: &mut Recovered<AnyRecord>,
 ) -> Result<(), MemberError> {
     if !settings.force_new_cluster || !membership.was_known || found.records.is_empty() {
         return Ok(());
     }
-    let more = P::alone(membership.member, &membership.founding_members(), &found.records)
+    let more = settings
+        .protocol
+        .consensus
+        .alone(membership.member, &membership.founding_members(), &found.records)
         .expect("the protocol was checked");
     if more.is_empty() {
         tracing::warn!("--force-new-cluster: this member is already the only one; remove the flag");
@@ -390,7 +403,7 @@ pub(crate) fn go_on_alone<P: Served>(
 }
 
 /// Applies the entries known to be committed; or more, until the replica is up to date.
-fn replay<P: Served>(replica: &mut Replica<P, SharedMachine>, until: Opening) -> Result<(), Halt> {
+fn replay(replica: &mut Replica<SharedMachine>, until: Opening) -> Result<(), Halt> {
     let mut now = Time(1);
     let mut nowhere = IsolatedWorld { written: Lsn::ZERO };
     for _ in 0..TURNS_MAX {
@@ -413,23 +426,22 @@ struct IsolatedWorld {
     written: Lsn,
 }
 
-impl<P: Protocol, M: Machine<Reply = Reply>> Io<P, M> for IsolatedWorld {
-    fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
-        records.clear();
+impl<M: Machine<Reply = Reply>> Io<M> for IsolatedWorld {
+    fn persist(&mut self, _: Vec<AnyRecord>, upto: Lsn) {
         self.written = upto;
     }
 
-    fn checkpoint(&mut self, _: &SnapshotRef, _: Vec<P::Record>, upto: Lsn) {
+    fn checkpoint(&mut self, _: &SnapshotRef, _: Vec<AnyRecord>, upto: Lsn) {
         self.written = upto;
     }
 
-    fn send(&mut self, _: NodeId, _: Packet<P::Message>) {}
+    fn send(&mut self, _: NodeId, _: Packet) {}
     fn save(&mut self, _: Index, _: M::Frozen) {}
     fn stage(&mut self, _: Piece) {}
 }
 
-impl<P: Protocol, M: Machine<Reply = Reply>> World<P, M> for IsolatedWorld {
-    fn io(&mut self) -> &mut impl Io<P, M> {
+impl<M: Machine<Reply = Reply>> World<M> for IsolatedWorld {
+    fn io(&mut self) -> &mut impl Io<M> {
         self
     }
 

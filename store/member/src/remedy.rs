@@ -6,7 +6,7 @@ use synod_node::{Exclusion, manages_members};
 use crate::config::Settings;
 use crate::error::MemberError;
 use crate::layout::Paths;
-use crate::protocol::{Job, Served};
+use crate::protocol::Served;
 
 /// Adds the remedy to the error that has ended a member.
 pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberError {
@@ -20,22 +20,12 @@ pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberErro
     } else if cause.damage().is_none() {
         return cause;
     }
-    if settings.protocol.run(OrderOf) != Order::Total {
+    if settings.protocol.properties().order != Order::Total {
         return cause;
     }
     let flag = wal_dir.map(|dir| format!(" --wal-dir {}", dir.display())).unwrap_or_default();
     let command = format!("synod recover {}{flag} --save FILE", settings.data_dir.display());
     MemberError::Unrepaired { cause: Box::new(cause), command }
-}
-
-struct OrderOf;
-
-impl Job for OrderOf {
-    type Output = Order;
-
-    fn run<P: Served>(self) -> Order {
-        P::ORDER
-    }
 }
 
 fn after_exclusion(settings: &Settings, why: Exclusion) -> String {
@@ -52,30 +42,20 @@ _ => format!("If its volume or a peer's is not mounted, mount it and start them 
 
 /// The sentence on replacing the member with this ID.
 pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
-    settings.protocol.run(Replacement { name: &settings.name, id })
-}
-
-struct Replacement<'a> {
-    name: &'a str,
-    id: &'a str,
-}
-
-impl Job for Replacement<'_> {
-    type Output = String;
-
-    fn run<P: Served>(self) -> String {
-        let Replacement { name, id } = self;
-        if !P::CHANGES_MEMBERS {
-            return format!(
-                "Under --protocol={} a member cannot be replaced: continue without it, or copy the keys to a new cluster",
-                P::NAME
-            );
-        }
-        let automatic =
-            if manages_members::<P>() { "; or start it with --auto-replace" } else { "" };
-        format!(
-            "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} --peer-urls=...), and start it \
-             on an empty directory with --initial-cluster-state=existing{automatic}"
-        )
+    let name = &settings.name;
+    if !settings.protocol.properties().changes_members {
+        return format!(
+            "Under --protocol={} a member cannot be replaced: continue without it, or copy the keys to a new cluster",
+            settings.protocol.properties().name
+        );
     }
+    let automatic = if manages_members(settings.protocol.properties()) {
+        "; or start it with --auto-replace"
+    } else {
+        ""
+    };
+    format!(
+        "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} --peer-urls=...), and start it \
+             on an empty directory with --initial-cluster-state=existing{automatic}"
+    )
 }

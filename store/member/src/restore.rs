@@ -27,7 +27,7 @@ use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock, Paths, Staging, log_move};
-use crate::protocol::{Job, Served};
+use crate::protocol::Served;
 
 /// The index of a restored state in the new cluster's log.
 pub(crate) const FIRST: Index = Index(1);
@@ -209,7 +209,7 @@ pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), Memb
 /// As [`restore`].
 pub fn found(settings: &Settings, store: Store, bump: u64) -> Result<(), MemberError> {
     check(settings)?;
-    settings.protocol.run(LayOut { settings, store, bump })
+    create_directory(settings, store, bump)
 }
 
 /// Checks whether a cluster can be created from a state, as far as flags and disk show.
@@ -243,54 +243,32 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
             wal_dir.display()
         ));
     }
-    settings.protocol.run(CanBegin(settings))
+    can_begin(settings)
 }
 
-/// [`lay_out`] for the protocol of the settings.
-struct LayOut<'a> {
-    settings: &'a Settings,
-    store: Store,
-    bump: u64,
-}
-
-impl Job for LayOut<'_> {
-    type Output = Result<(), MemberError>;
-
-    fn run<P: Served>(self) -> Self::Output {
-        let LayOut { settings, store, bump } = self;
-        let lock = LayoutLock::take(&settings.data_dir)?;
-        lay_out::<P>(settings, &lock, Membership::find(settings)?, store, bump)?;
-        let paths = Paths::of(&settings.data_dir);
-        Ok(log_move::run(&paths.log, settings.wal_dir.as_ref().unwrap_or(&paths.log))?)
-    }
-}
-
-/// [`can_begin`] for the protocol of the settings.
-struct CanBegin<'a>(&'a Settings);
-
-impl Job for CanBegin<'_> {
-    type Output = Result<(), MemberError>;
-
-    fn run<P: Served>(self) -> Self::Output {
-        can_begin::<P>(self.0)
-    }
+/// Creates the data directory of a restored member, and moves its log to `--wal-dir`.
+fn create_directory(settings: &Settings, store: Store, bump: u64) -> Result<(), MemberError> {
+    let lock = LayoutLock::take(&settings.data_dir)?;
+    lay_out(settings, &lock, Membership::find(settings)?, store, bump)?;
+    let paths = Paths::of(&settings.data_dir);
+    Ok(log_move::run(&paths.log, settings.wal_dir.as_ref().unwrap_or(&paths.log))?)
 }
 
 /// Checks whether this protocol's log can start with a snapshot.
-pub(crate) fn can_begin<P: Served>(settings: &Settings) -> Result<(), MemberError> {
+pub(crate) fn can_begin(settings: &Settings) -> Result<(), MemberError> {
     let founders = Membership::from_flags(settings).founding_members();
-    match P::founding(FIRST, founders) {
+    match settings.protocol.consensus.founding(FIRST, founders) {
         Some(_) => Ok(()),
         None => Err(MemberError::Founding(format!(
             "--protocol={}: only --protocol=raft can start from a snapshot",
-            P::NAME
+            settings.protocol.properties().name
         ))),
     }
 }
 
 /// Creates `member/` from this state, with its revision increased by `bump`, and with the log in
 /// its default place.
-pub(crate) fn lay_out<P: Served>(
+pub(crate) fn lay_out(
     settings: &Settings,
     lock: &LayoutLock,
     membership: Membership,
@@ -303,7 +281,10 @@ pub(crate) fn lay_out<P: Served>(
     // Members with different states or revision increments must refuse each other.
     let mark = [store.digest(), bump].map(u64::to_le_bytes).concat();
     let membership = membership.beginning_with(crc32c::crc32c(&mark));
-    let records = P::founding(FIRST, membership.founding_members())
+    let records = settings
+        .protocol
+        .consensus
+        .founding(FIRST, membership.founding_members())
         .expect("it was asked before whether it can");
     let founding = store.found(FIRST, bump).map_err(refuse)?;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_core::outline::{Entry, Fact, Layout};
 use synod_core::repair::Repairable;
-use synod_core::{Audience, Index, Machine, Protocol, Value};
+use synod_core::{AnyRecord, AnyRepairable, Audience, Index, Machine, Protocol, Value};
 use synod_kv::Store;
 use synod_kv::salvage::SalvagedStore;
 use synod_kv::values::Files;
@@ -62,9 +62,9 @@ pub(crate) struct Entries {
 
 impl Entries {
     /// The entries after the snapshot at `snapshot`, among records that may have gaps.
-    pub(crate) fn of<P: Protocol>(
-        protocol: &Repairable<P>,
-        records: &[P::Record],
+    pub(crate) fn of(
+        protocol: &AnyRepairable,
+        records: &[AnyRecord],
         snapshot: Index,
         mut committed: Index,
     ) -> Entries {

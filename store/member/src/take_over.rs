@@ -21,10 +21,7 @@ use crate::restore;
 ///
 /// # Errors
 /// If etcd has run on the directory, it is damaged, or the disk fails.
-pub(crate) fn restored<P: Served>(
-    settings: &Settings,
-    lock: &LayoutLock,
-) -> Result<(), MemberError> {
+pub(crate) fn restored(settings: &Settings, lock: &LayoutLock) -> Result<(), MemberError> {
     let refuse = |error: synod_etcd_files::Error| MemberError::Founding(error.to_string());
     let Some(mut found) = layout::etcd_files(&settings.data_dir) else { return Ok(()) };
     if let Some(wal_dir) = &settings.wal_dir
@@ -35,7 +32,7 @@ pub(crate) fn restored<P: Served>(
     if !found.is_just_restored().map_err(refuse)? {
         return Err(layout::belongs_to_etcd(&settings.data_dir).into());
     }
-    restore::can_begin::<P>(settings)?;
+    restore::can_begin(settings)?;
     let mut founders = Vec::new();
     for member in found.restored_members().map_err(refuse)? {
         let urls = member.peer_urls.iter().map(|url| Address::parse("initial-cluster", url));
@@ -53,7 +50,7 @@ pub(crate) fn restored<P: Served>(
     let (cluster, member, revision) =
         (holding.cluster, NodeId(holding.member), holding.store.revision());
     let membership = Membership { cluster, member, founders, ..Membership::from_flags(settings) };
-    restore::lay_out::<P>(settings, lock, membership, holding.store, 0)?;
+    restore::lay_out(settings, lock, membership, holding.store, 0)?;
     tracing::info!(data_dir = %settings.data_dir.display(), revision, "loaded a snapshot restored by etcd's tools");
     Ok(())
 }

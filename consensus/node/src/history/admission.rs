@@ -16,7 +16,7 @@ const CLAIMS_MISSED: u32 = 3;
 /// shorter time a peer may not have noticed the end of the member's last run.
 const REFUSED_ELECTIONS: u32 = 4;
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// What this member says when it connects to a peer.
     pub fn credentials(&mut self, now: Time, to: NodeId) -> Option<Credentials> {
         let has_history = self.head().is_some();
@@ -142,7 +142,9 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
                 }
             }
             // Where peers may lie, one of them must not stop a member.
-            LinkEvent::Superseded if P::PEERS_ARE_HONEST && !node.has_quorum(guard, now) => {
+            LinkEvent::Superseded
+                if node.replica.properties().peers_are_honest && !node.has_quorum(guard, now) =>
+            {
                 node.exclude(guard, Exclusion::Superseded(peer));
             }
             LinkEvent::Answered | LinkEvent::Gone | LinkEvent::Removed | LinkEvent::Superseded => {}

@@ -5,7 +5,7 @@
 //! volume. So the next run begins *on probation*: it only compares histories, and stops again
 //! unless that peer, or a majority without this member, accepts it.
 
-use synod_core::{Described, NodeId, Time};
+use synod_core::{NodeId, Time};
 
 use super::{HistoryGuard, Phase};
 use crate::claim::Verdict;
@@ -18,7 +18,7 @@ use crate::{Application, Host, Node};
 /// How many election timeouts a member on probation waits for its peers.
 const PROBATION_ELECTIONS: u32 = 3;
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Stops this member at the next flush.
     pub(super) fn exclude(&mut self, guard: &mut HistoryGuard, why: Exclusion) {
         if guard.stop.is_none() {

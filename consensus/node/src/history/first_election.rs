@@ -7,7 +7,7 @@
 //! rollback is found. If the other copies elected one of themselves, they would replace that entry,
 //! and the member with the newest copy would have to stop.
 
-use synod_core::{Described, Time};
+use synod_core::Time;
 
 use super::{HistoryGuard, Phase};
 use crate::claim::Verdict;
@@ -18,7 +18,7 @@ use crate::{Application, Host, Node};
 /// within two, and the limit keeps a voter that cannot win from blocking the cluster.
 pub(super) const HOLD_BACK_ELECTIONS: u32 = 3;
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Pauses the protocol's timeouts while a better candidate is known. The member still votes and
     /// follows.
     pub(super) fn hold_back_if_behind(&mut self, guard: &mut HistoryGuard, now: Time) {

@@ -4,7 +4,7 @@
 //! Older releases do not know the command, so the first mark waits until a read barrier has shown
 //! all members to know it.
 
-use synod_core::{Coordinator, Described, Level, Managed, NodeCommand, Order, Time};
+use synod_core::{Coordinator, Level, Managed, NodeCommand, Order, Time};
 
 use super::{HistoryGuard, Phase};
 use crate::waiters::Reader;
@@ -19,15 +19,19 @@ pub(super) struct Marking {
     retry_at: Time,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// A new leader's mark goes before its clients' commands.
     pub(crate) fn mark_leadership(&mut self, now: Time) {
         self.with_guard(|node, guard| node.propose_mark(guard, now));
     }
 
     pub(super) fn propose_mark(&mut self, guard: &mut HistoryGuard, now: Time) {
-        let term = match P::COORDINATOR {
-            _ if P::ORDER != Order::Total || guard.phase != Phase::Running => return,
+        let term = match self.replica.properties().coordinator {
+            _ if self.replica.properties().order != Order::Total
+                || guard.phase != Phase::Running =>
+            {
+                return;
+            }
             Coordinator::Leader if self.leads() => self.seen.status.term,
             Coordinator::Majority if self.seen.status.coordinator.is_some() && self.is_open() => 0,
             _ => return,

@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use synod_core::outline::Layout;
-use synod_core::{Described, Head, Index, Lsn, Managed, NodeId, Rng, Time};
+use synod_core::{Head, Index, Lsn, Managed, NodeId, Rng, Time};
 use synod_replica::Packet;
 
 use self::marks::Marking;
@@ -206,7 +206,7 @@ impl HistoryGuard {
     }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Runs `work` with the guard, unless this node compares no histories.
     fn with_guard<R>(&mut self, work: impl FnOnce(&mut Self, &mut HistoryGuard) -> R) -> Option<R> {
         let mut guard = self.history.take()?;
@@ -216,7 +216,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     /// Whether this message of a peer may have an effect.
-    pub fn accepts(&self, from: NodeId, envelope: &Envelope<P::Message>) -> bool {
+    pub fn accepts(&self, from: NodeId, envelope: &Envelope) -> bool {
         let Some(guard) = &self.history else { return true };
         let verdict = guard.verdict(from);
         match envelope {
@@ -246,7 +246,10 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     pub fn log_end(&self) -> Promise {
         let status = self.replica.status();
         // The protocols that can be repaired are those whose term is a promise.
-        Promise { term: if P::REPAIR.is_some() { status.term } else { 0 }, index: status.last }
+        Promise {
+            term: if self.replica.properties().is_repairable { status.term } else { 0 },
+            index: status.last,
+        }
     }
 
     /// Records what the disk holds, once the log is replayed or repaired.
@@ -266,8 +269,12 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     /// A leader knows what its followers have acknowledged, sooner than they say it themselves.
     pub(crate) fn witness_followers(&mut self) {
         // An acceptor of Multi-Paxos also reports decided slots that are not on its disk yet.
-        let leads =
-            P::REPAIR.is_some_and(|it| !matches!(it.rules.layout, Layout::Slots)) && self.leads();
+        let leads = self
+            .replica
+            .protocol_type()
+            .repair
+            .is_some_and(|it| !matches!(it.rules.layout, Layout::Slots))
+            && self.leads();
         let Some(guard) = self.history.as_mut().filter(|_| leads) else { return };
         let (term, decided) = (self.seen.status.term, Index(self.seen.status.decided));
         for peer in self.seen.peers.iter().filter(|peer| peer.matched > Index::ZERO) {
@@ -329,7 +336,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             _ => return,
         };
         // The protocols that can be repaired are those that elect a leader among honest members.
-        if phase == Phase::Listening && !is_repairing && P::REPAIR.is_some() {
+        if phase == Phase::Listening && !is_repairing && self.replica.properties().is_repairable {
             let limit = self.settings.election_timeout * first_election::HOLD_BACK_ELECTIONS;
             guard.may_hold_back_until = Some(now + limit);
         }
@@ -427,7 +434,8 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return (guard.promise, guard.next_promise) = (Promise::default(), None);
         }
         let (written, durable) = self.replica.log_marks();
-        let is_final = P::RECOVERS_LAST && !self.replica.protocol().may_lose_decisions();
+        let is_final = self.replica.properties().recovers_last
+            && !self.replica.protocol().may_lose_decisions();
         let present = Promise {
             index: if is_final { self.replica.applied() } else { Index::ZERO },
             ..self.log_end()

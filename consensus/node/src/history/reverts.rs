@@ -9,7 +9,7 @@
 //! The process stops, and is not repaired while it runs: all of its memory is suspect, including
 //! its waiting clients. Its next start begins with the repair of a rollback.
 
-use synod_core::{Described, NodeId, Role};
+use synod_core::{NodeId, Role};
 
 use super::{HistoryGuard, Phase};
 use crate::claim::{Claim, Credentials, Verdict};
@@ -37,7 +37,7 @@ impl HistoryGuard {
     }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Compares the counts in the handshake of a peer's process that is already known.
     pub(super) fn on_reconnection(
         &mut self,
@@ -104,7 +104,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
         let evidence = "the log has a command of this process that it does not remember";
         // Where peers may lie, or anybody may mine a block, a forged command must not stop a
         // member.
-        if !P::PEERS_ARE_HONEST || self.history.is_none() {
+        if !self.replica.properties().peers_are_honest || self.history.is_none() {
             tracing::error!(evidence, "{REVERTED}; the outcome of its waiting writes is unknown");
             return;
         }
@@ -123,7 +123,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
             return;
         }
         tracing::error!(%witness, evidence, "{REVERTED}");
-        if P::REPAIR.is_none() {
+        if !self.replica.properties().is_repairable {
             return self.exclude(guard, Exclusion::RolledBack(witness));
         }
         // The peers alone might not notice the rollback at the next start: a reverted leader may

@@ -15,7 +15,7 @@
 //! | was restored as a cluster of one | has a quorum | this member: a restore never stops a cluster that serves |
 //! | is one of several voters | was restored, with most of them | this member, in `verdict` |
 
-use synod_core::{Described, NodeId, Time};
+use synod_core::{NodeId, Time};
 
 use super::{HistoryGuard, Phase};
 use crate::claim::{Credentials, Verdict, name_digest};
@@ -23,7 +23,7 @@ use crate::failure::Exclusion;
 use crate::mutants::Mutant;
 use crate::{Application, Caller, Greeting, Host, Node, Rejection};
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Processes the call of a process with another cluster ID, which is never admitted.
     ///
     /// # Errors

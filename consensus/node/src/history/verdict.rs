@@ -27,7 +27,7 @@ pub(super) const ROLLED_BACK: &str =
 /// A peer of another cluster dials again within this many election timeouts.
 const REDIAL_ELECTIONS: u32 = 20;
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     pub(crate) fn on_claim(&mut self, now: Time, from: NodeId, claim: Claim) {
         self.with_guard(|node, guard| {
             let Some(contact) = guard.contacts.get_mut(&from) else { return };
@@ -165,7 +165,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     }
 
     pub(super) fn liars_max(&self) -> usize {
-        P::liars_max(self.roster.latest().voters.len())
+        self.replica.properties().liars_max(self.roster.latest().voters.len())
     }
 
     /// Counts a peer that remembers more of this member; true once an honest one must be among
@@ -178,7 +178,7 @@ impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
     fn on_rollback(&mut self, guard: &mut HistoryGuard, witness: NodeId, seen: &Witnessed) {
         tracing::error!(%witness, term = seen.promise.term, index = seen.promise.index.0, "{ROLLED_BACK}");
         self.outside.host.report(Report::RolledBack);
-        if P::REPAIR.is_none() {
+        if !self.replica.properties().is_repairable {
             return self.exclude(guard, Exclusion::RolledBack(witness));
         }
         guard.runs.forget_earlier(seen.run.number);

@@ -12,7 +12,7 @@ mod sharing;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{Described, LeaseKeeper, Level, Managed as _, NodeId, Time};
+use synod_core::{LeaseKeeper, Level, Managed as _, NodeId, Time};
 
 pub(crate) use self::notice::LeaseMessage;
 use self::sharing::Sharing;
@@ -46,7 +46,7 @@ pub(crate) struct LeaseState {
     has_unlogged_renewals: bool,
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     fn with_leases<R>(&mut self, work: impl FnOnce(&mut dyn LeaseKeeper) -> R) -> Option<R> {
         self.with_state(|state| state.lease_keeper().map(work))
     }

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use synod_core::{Described, Level, NodeId, Time};
+use synod_core::{Level, NodeId, Time};
 
 use super::notice::{LeaseMessage, NoticeId};
 use crate::changes::Origin;
@@ -63,11 +63,11 @@ impl Sharing {
     }
 }
 
-impl<P: Described, M: Application, H: Host<P, M>> Node<P, M, H> {
+impl<M: Application, H: Host<M>> Node<M, H> {
     /// Whether a leader of this cluster may share renewals. Under PBFT a read barrier needs the log
     /// anyway.
     fn knows_notices(&self) -> bool {
-        P::PEERS_ARE_HONEST
+        self.replica.properties().peers_are_honest
             && self.settings.level >= Level::RENEWALS
             && !self.replica.protocol().may_lose_decisions()
     }

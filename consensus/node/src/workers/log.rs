@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use synod_core::{Index, Lsn, Wire};
+use synod_core::{Encode, Index, Lsn};
 use synod_wal::{Log, LogError, OutlinedLog, Superseded};
 
 use crate::DiskEvent;
@@ -91,7 +91,7 @@ pub struct LogWorker<R> {
     is_full: bool,
 }
 
-impl<R: Wire> LogWorker<R> {
+impl<R: Encode> LogWorker<R> {
     /// Continues an open log.
     #[must_use]
     pub fn new(log: OutlinedLog<R>) -> LogWorker<R> {

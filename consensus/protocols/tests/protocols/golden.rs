@@ -5,47 +5,47 @@
 
 use std::path::Path;
 
-use synod_core::Protocol;
+use synod_core::{Described, ProtocolType};
 use synod_protocols::backup::{self, PrimaryBackup};
 use synod_protocols::causal::{self, Causal};
 use synod_protocols::pbft::{self, Pbft};
 use synod_protocols::raft::{Options, Raft};
 use synod_protocols::{multipaxos, paxos, pow};
-use synod_sim::script::{OptionParser, Order, check_folder};
+use synod_sim::script::{Order, check_folder};
 
 /// Replays the traces of a folder, of which there are at least so many.
-fn replay<P: Protocol>(folder: &str, order: Order, set: OptionParser<P>, traces_min: usize) {
+fn replay<P: Described + 'static>(folder: &str, order: Order, traces_min: usize) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(folder);
-    assert!(check_folder::<P>(&folder, order, set) >= traces_min);
+    assert!(check_folder(&folder, ProtocolType::of::<P>(), order) >= traces_min);
 }
 
 /// A test for each folder: its traces have the recorded effects.
 macro_rules! traces {
-    ($($(#[$about:meta])* $test:ident: $folder:literal of $protocol:ty, $order:ident, $set:path, $min:literal;)+) => {$(
+    ($($(#[$about:meta])* $test:ident: $folder:literal of $protocol:ty, $order:ident, $min:literal;)+) => {$(
         $(#[$about])*
         #[test]
         fn $test() {
-            replay::<$protocol>($folder, Order::$order, $set, $min);
+            replay::<$protocol>($folder, Order::$order, $min);
         }
     )+};
 }
 
 traces! {
     /// Raft.
-    raft: "raft" of Raft, Total, Options::set, 15;
+    raft: "raft" of Raft, Total, 15;
     /// PBFT.
-    pbft: "pbft" of Pbft, Total, pbft::Options::set, 14;
+    pbft: "pbft" of Pbft, Total, 14;
     /// Synchronous primary-backup.
-    primary_backup: "primary-backup" of PrimaryBackup, Total, backup::Options::set, 15;
+    primary_backup: "primary-backup" of PrimaryBackup, Total, 15;
     /// Asynchronous primary-backup. A failover may undo applied commands, so positions are not
     /// compared.
-    primary_backup_async: "primary-backup-async" of PrimaryBackup, Causal, backup::Options::set, 5;
+    primary_backup_async: "primary-backup-async" of PrimaryBackup, Causal, 5;
     /// Multi-Paxos.
-    multipaxos: "multipaxos" of multipaxos::MultiPaxos, Total, multipaxos::Options::set, 20;
+    multipaxos: "multipaxos" of multipaxos::MultiPaxos, Total, 20;
     /// Paxos.
-    paxos: "paxos" of paxos::Paxos, Total, paxos::Options::set, 20;
+    paxos: "paxos" of paxos::Paxos, Total, 20;
     /// Causal broadcast.
-    causal: "causal" of Causal, Causal, causal::Options::set, 15;
+    causal: "causal" of Causal, Causal, 15;
     /// Proof of work. A reorganisation undoes applied commands, so positions are not compared.
-    pow: "pow" of pow::Pow, Causal, pow::Options::set, 20;
+    pow: "pow" of pow::Pow, Causal, 20;
 }

@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use synod_core::Described;
+use synod_core::{Described, ProtocolType};
 use synod_protocols::multipaxos::MultiPaxos;
 use synod_protocols::paxos::Paxos;
 use synod_protocols::raft::Raft;
@@ -26,7 +26,7 @@ fn traces(protocol: &str) -> Vec<(String, String)> {
 }
 
 /// Whether a trace has other effects when a rule is left out.
-fn differs<P: Described>(mutant: &str, trace: &str) -> bool {
+fn differs<P: Described + 'static>(mutant: &str, trace: &str) -> bool {
     let mut script = String::new();
     for line in trace.lines() {
         script += line;
@@ -36,11 +36,12 @@ fn differs<P: Described>(mutant: &str, trace: &str) -> bool {
         script.push('\n');
     }
     // An error means that agreement was violated, and a panic that an assertion failed.
-    let outcome = std::panic::catch_unwind(|| replay::<P>(&script, Order::Total, P::set_option));
+    let outcome =
+        std::panic::catch_unwind(|| replay(&script, ProtocolType::of::<P>(), Order::Total));
     !matches!(outcome, Ok(Ok(text)) if text == script)
 }
 
-fn assert_traces_find_mutants<P: Described>(left_to_the_simulator: &[&str]) {
+fn assert_traces_find_mutants<P: Described + 'static>(left_to_the_simulator: &[&str]) {
     let traces = traces(P::NAME);
     let mutants: Vec<&str> = P::mutants().into_iter().map(|(name, _)| name).collect();
     for name in left_to_the_simulator {

@@ -1,6 +1,6 @@
 //! Applies deliveries to the state machine, in order and a bounded amount in each flush.
 
-use synod_core::{Audience, Batch, Delivery, Index, Machine, Protocol, Time, empty_batch};
+use synod_core::{Audience, Batch, Delivery, Index, Machine, Time, empty_batch};
 
 use super::{Replica, work_in};
 use crate::mutants::Mutant;
@@ -10,8 +10,8 @@ use crate::{Halt, World};
 /// that the prefetched memory is still cached when they are applied.
 const EXPECTED: usize = 64;
 
-impl<P: Protocol, M: Machine> Replica<P, M> {
-    pub(super) fn apply_backlog<W: World<P, M>>(
+impl<M: Machine> Replica<M> {
+    pub(super) fn apply_backlog<W: World<M>>(
         &mut self,
         now: Time,
         world: &mut W,
@@ -19,8 +19,11 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         // Everything from the replica's own disk is applied in the first flush, so that clients
         // never see an older state again.
         let is_new = std::mem::take(&mut self.is_new);
-        let mut budget =
-            if is_new && !P::HAS_ONE_ORDER { usize::MAX } else { self.limits.applies_max };
+        let mut budget = if is_new && !self.properties().has_one_order {
+            usize::MAX
+        } else {
+            self.limits.applies_max
+        };
         while budget > 0
             && self.prefetch_next(now, world)
             && let Some(delivery) = self.backlog.pop_front()
@@ -75,12 +78,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.applied = at;
     }
 
-    fn apply<W: World<P, M>>(
-        &mut self,
-        at: Index,
-        batch: &Batch,
-        world: &mut W,
-    ) -> Result<(), Halt> {
+    fn apply<W: World<M>>(&mut self, at: Index, batch: &Batch, world: &mut W) -> Result<(), Halt> {
         self.count(batch);
         for commands in batch.chunks(EXPECTED) {
             if let Some(tuning) = self.machine.tuning() {
@@ -117,7 +115,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             return Err(Halt::Unreadable { at });
         }
         match M::is_unknown(reply)
-            && P::PEERS_ARE_HONEST
+            && self.properties().peers_are_honest
             && self.history.is_none()
             && !Mutant::SkipsUnknownCommands.is_on()
         {

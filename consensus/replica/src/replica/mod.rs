@@ -11,9 +11,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use synod_core::{
-    Answer, Awaiting, Batch, Change, Command, Config, Delivery, Hint, Index, Input, Lsn, Machine,
-    NodeId, Output, Protocol, ReadId, Recovered, Refusal, Role, SendCondition, SnapshotRef,
-    Special, Status, Time, batch_bytes,
+    Answer, AnyMessage, AnyOptions, AnyProtocol, AnyRecord, Awaiting, Batch, Change, Command,
+    Config, Delivery, Hint, Index, Input, Lsn, Machine, NodeId, Properties, Protocol, ProtocolType,
+    ReadId, Recovered, Refusal, Role, SendCondition, SnapshotRef, Special, Status, Time,
+    batch_bytes,
 };
 
 pub use self::limits::Limits;
@@ -37,15 +38,17 @@ fn work_in(batch: &Batch) -> usize {
 ///
 /// Invariant: deliveries are applied in order and without gaps: `applied` grows by one, jumps to a
 /// restored snapshot, or goes back by a rewind, never below what is settled.
-pub struct Replica<P: Protocol, M: Machine> {
+pub struct Replica<M: Machine> {
     id: NodeId,
-    config: Config<P::Options>,
-    protocol: P,
+    config: Config<AnyOptions>,
+    protocol_type: &'static ProtocolType,
+    /// The running protocol, with the effects that it has not passed on yet.
+    protocol: Box<dyn AnyProtocol>,
     machine: M,
     limits: Limits,
-    out: Output<P>,
+
     /// Messages whose records are not durable yet.
-    awaiting: Awaiting<(NodeId, P::Message)>,
+    awaiting: Awaiting<(NodeId, AnyMessage)>,
     durable: Lsn,
     unsynced: Unsynced,
     pending: Vec<Command>,
@@ -60,7 +63,7 @@ pub struct Replica<P: Protocol, M: Machine> {
     is_new: bool,
     /// The history, if the protocol may undo deliveries.
     history: Option<History<M::Frozen>>,
-    snapshots: Snapshots<P>,
+    snapshots: Snapshots,
     /// The log stands on a snapshot that the machine has not restored yet: until then the machine's
     /// state belongs to no log.
     is_behind: bool,
@@ -77,30 +80,31 @@ pub struct Replica<P: Protocol, M: Machine> {
     accepted_loss: Option<Index>,
 }
 
-impl<P: Protocol, M: Machine> Replica<P, M> {
+impl<M: Machine> Replica<M> {
     /// Opens a replica with the state from its disk. The machine is restored from the snapshot
     /// first, which may take long; `clock` is read after that.
     ///
     /// # Errors
     /// If the machine cannot read the snapshot, and no peer can replace it.
     pub fn open(
-        config: &Config<P::Options>,
+        protocol_type: &'static ProtocolType,
+        config: &Config<AnyOptions>,
         limits: Limits,
-        mut found: Recovered<P::Record>,
+        mut found: Recovered<AnyRecord>,
         mut machine: M,
         clock: impl FnOnce() -> Time,
     ) -> Result<Self, Halt> {
-        let mut out = Output::default();
-        let repairing = repairing::restore::<P>(config, &mut found, &mut machine)?;
+        let repairing = repairing::restore(protocol_type, config, &mut found, &mut machine)?;
         let snapshot = found.snapshot.clone();
         let protocol = match &repairing {
-            None => P::open(config, found, clock(), &mut out),
+            None => protocol_type.open(config, found, clock()),
             Some(repairing) => {
-                out.note(format!(
+                let mut idle = protocol_type.idle(config, clock());
+                idle.note(format!(
                     "{}; this member is repaired from its peers before it takes part",
                     repairing.report
                 ));
-                Self::idle_protocol(config, clock())
+                idle
             }
         };
         let applied = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
@@ -112,10 +116,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             repeats_upto: Index::ZERO,
             has_tried_snapshot_for_repair: false,
             accepted_loss: None,
+            protocol_type,
             protocol,
             machine,
             limits,
-            out,
             awaiting: Awaiting::default(),
             durable: Lsn::ZERO,
             unsynced: Unsynced::default(),
@@ -189,7 +193,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Processes a packet from a peer; the transport has authenticated `from`.
-    pub fn receive(&mut self, now: Time, from: NodeId, packet: Packet<P::Message>) {
+    pub fn receive(&mut self, now: Time, from: NodeId, packet: Packet) {
         match packet {
             // Protocols tolerate loss, and send again what matters.
             Packet::Protocol(_) if self.is_saturated() => {}
@@ -201,7 +205,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Every record up to `upto` is on disk.
     pub fn durable(&mut self, now: Time, upto: Lsn) {
-        assert!(upto <= self.out.written(), "the disk cannot be ahead of what was written");
+        assert!(upto <= self.protocol.written(), "the disk cannot be ahead of what was written");
         if upto > self.durable {
             self.durable = upto;
             self.unsynced.release(upto);
@@ -270,8 +274,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Counts memory that stays in use until everything written so far is durable.
     fn hold(&mut self, bytes: usize) {
-        if self.out.written() > self.durable {
-            self.unsynced.add(self.out.written(), bytes);
+        if self.protocol.written() > self.durable {
+            self.unsynced.add(self.protocol.written(), bytes);
         }
     }
 
@@ -294,7 +298,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     ///
     /// # Errors
     /// If a snapshot cannot be restored or a command is unknown; the replica is then unusable.
-    pub fn flush<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
+    pub fn flush<W: World<M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         if !self.is_paused {
             self.propose_pending(now);
             if self.repairing.is_none() && self.opener.asks(now) {
@@ -307,12 +311,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         if self.repairing.is_some() {
             return self.flush_repair(now, world).map(|()| self.let_out(now, world));
         }
-        self.protocol.flush(now, &mut self.out);
+        self.protocol.flush(now);
         self.let_out(now, world);
         let before = self.applied;
         self.apply_backlog(now, world)?;
         if self.applied > before && self.history.is_none() {
-            world.io().applied(self.applied, self.out.written().max(self.snapshots.adopted_by));
+            world
+                .io()
+                .applied(self.applied, self.protocol.written().max(self.snapshots.adopted_by));
         }
         let upto = if Mutant::ReadsBeforeApplied.is_on() { Index(u64::MAX) } else { self.applied };
         for read in self.reads.readable(upto) {
@@ -350,8 +356,18 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// The protocol, for tests and oracles.
-    pub fn protocol(&self) -> &P {
-        &self.protocol
+    pub fn protocol(&self) -> &dyn AnyProtocol {
+        &*self.protocol
+    }
+
+    /// The type of the protocol, which decodes its messages.
+    pub fn protocol_type(&self) -> &'static ProtocolType {
+        self.protocol_type
+    }
+
+    /// The constants of the protocol.
+    pub fn properties(&self) -> &'static Properties {
+        &self.protocol_type.properties
     }
 
     /// The protocol's status, for operators.
@@ -366,12 +382,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// The last record written and the last one durable, in this incarnation.
     pub fn log_marks(&self) -> (Lsn, Lsn) {
-        (self.out.written(), self.durable)
+        (self.protocol.written(), self.durable)
     }
 
-    fn step(&mut self, now: Time, input: Input<P::Message>) {
+    fn step(&mut self, now: Time, input: Input<AnyMessage>) {
         match self.repairing {
-            None => self.protocol.step(now, input, &mut self.out),
+            None => self.protocol.step(now, input),
             Some(_) => self.step_in_repair(now, input),
         }
     }
@@ -381,7 +397,8 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         if self.is_saturated() {
             pending.append(&mut self.pending_as_leader);
             if !pending.is_empty() {
-                self.out.refuse(pending.into(), Refusal::Busy);
+                self.protocol
+                    .answer(Answer::Refused { batch: pending.into(), reason: Refusal::Busy });
             }
             return;
         }
@@ -393,10 +410,13 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let Status { role, leader, .. } = self.protocol.status();
         if matches!(role, Role::Leader | Role::Primary) {
             self.in_batches(pending, |replica, batch| {
-                replica.protocol.propose_as_leader(now, batch, &mut replica.out);
+                replica.protocol.propose_as_leader(now, batch);
             });
         } else {
-            self.out.refuse(pending.into(), Refusal::NotLeader { leader });
+            self.protocol.answer(Answer::Refused {
+                batch: pending.into(),
+                reason: Refusal::NotLeader { leader },
+            });
         }
     }
 
@@ -422,13 +442,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Drains the lanes: records first, then the messages that wait for nothing, then those whose
     /// records were durable already.
-    fn let_out<W: World<P, M>>(&mut self, now: Time, world: &mut W) {
-        self.hold(self.out.records.len() * Unsynced::RECORD_BYTES);
+    fn let_out<W: World<M>>(&mut self, now: Time, world: &mut W) {
+        self.hold(self.protocol.pending_records() * Unsynced::RECORD_BYTES);
         self.write_records(world);
-        debug_assert!(self.out.records.is_empty(), "the world takes every record");
 
         let mut undeliverable = Vec::new();
-        for outbound in self.out.messages.drain(..) {
+        self.protocol.drain_messages(&mut |outbound| {
             let (to, message) = (outbound.to, outbound.message);
             debug_assert_ne!(to, self.id, "a replica does not talk to itself");
             match outbound.condition {
@@ -453,7 +472,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                     }
                 }
             }
-        }
+        });
         while let Some((to, message)) = self.awaiting.pop(self.durable) {
             world.io().send(to, Packet::Protocol(message));
         }
@@ -473,15 +492,16 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         for peer in undeliverable {
             self.step(now, Input::TransferFailed(peer));
         }
+        let lanes = self.protocol.lanes();
         if let Some(prefetch) = &mut self.prefetch {
-            prefetch.count(&self.out.deliveries);
+            prefetch.count(lanes.deliveries);
         }
-        self.backlog.extend(self.out.deliveries.drain(..));
-        self.snapshots.is_wanted |= std::mem::take(&mut self.out.snapshot_wanted);
-        for note in self.out.notes.drain(..) {
+        self.backlog.extend(lanes.deliveries.drain(..));
+        self.snapshots.is_wanted |= std::mem::take(lanes.snapshot_wanted);
+        for note in lanes.notes.drain(..) {
             world.io().note(note);
         }
-        for answer in self.out.answers.drain(..) {
+        for answer in lanes.answers.drain(..) {
             match answer {
                 Answer::Read { read, at } => self.reads.confirmed(read, at),
                 Answer::ReadRefused { read, reason } => {
@@ -511,7 +531,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 }
 
 /// Reports a refused read barrier to a client's read, or to the opener.
-fn refuse_read<P: Protocol, M: Machine, W: World<P, M>>(
+fn refuse_read<M: Machine, W: World<M>>(
     opener: &mut Opener,
     now: Time,
     read: ReadId,
@@ -525,7 +545,7 @@ fn refuse_read<P: Protocol, M: Machine, W: World<P, M>>(
 }
 
 /// Prints the protocol's own state, for traces.
-impl<P: Protocol, M: Machine> std::fmt::Debug for Replica<P, M> {
+impl<M: Machine> std::fmt::Debug for Replica<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Replica")
             .field("id", &self.id)

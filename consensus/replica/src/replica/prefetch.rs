@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Delivery, Machine, Protocol, Time, batch_bytes};
+use synod_core::{Delivery, Machine, Time, batch_bytes};
 
 use super::Replica;
 use crate::fetch::Fetch;
@@ -35,10 +35,10 @@ impl Prefetch {
     }
 }
 
-impl<P: Protocol, M: Machine> Replica<P, M> {
+impl<M: Machine> Replica<M> {
     /// Starts the read for the next delivery, if it needs one. True if the delivery must be applied
     /// now.
-    pub(super) fn prefetch_next<W: World<P, M>>(&mut self, now: Time, world: &mut W) -> bool {
+    pub(super) fn prefetch_next<W: World<M>>(&mut self, now: Time, world: &mut W) -> bool {
         if self.prefetch.is_none()
             && let Some(Delivery::Batch { batch, .. }) = self.backlog.front()
             && let Some(work) = self.machine.tuning().and_then(|tuning| tuning.prefetch(batch))

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use synod_core::outline::{Base, Entry, Fact, Outline};
-use synod_core::repair::{Condition, Repairable, Rules, Salvage, is_damage};
+use synod_core::repair::{Condition, Rules, Salvage, is_damage};
 use synod_core::{
-    Config, Index, Input, Machine, NodeId, Output, Protocol, Recovered, Refusal, SnapshotRef, Time,
+    Answer, AnyMessage, AnyOptions, AnyRecord, AnyRepairable, Config, Index, Input, Machine,
+    NodeId, Protocol, ProtocolType, Recovered, Refusal, SnapshotRef, Time,
 };
 
 use super::Replica;
@@ -38,11 +39,7 @@ pub(super) struct RepairState {
 }
 
 /// Adds records to an outline, and returns their entries.
-fn replay<P: Protocol>(
-    protocol: &Repairable<P>,
-    outline: &mut Outline,
-    records: &[P::Record],
-) -> Vec<Entry> {
+fn replay(protocol: &AnyRepairable, outline: &mut Outline, records: &[AnyRecord]) -> Vec<Entry> {
     let entry = |record| {
         let fact = (protocol.fact)(record, &outline.promises);
         outline.apply(protocol.rules.layout, &fact);
@@ -52,9 +49,10 @@ fn replay<P: Protocol>(
 }
 
 /// Restores the machine from the snapshot. If anything is damaged, moves the records into a repair.
-pub(super) fn restore<P: Protocol>(
-    config: &Config<P::Options>,
-    found: &mut Recovered<P::Record>,
+pub(super) fn restore(
+    protocol_type: &ProtocolType,
+    config: &Config<AnyOptions>,
+    found: &mut Recovered<AnyRecord>,
     machine: &mut impl Machine,
 ) -> Result<Option<Box<RepairState>>, Halt> {
     let mut condition = std::mem::take(&mut found.condition);
@@ -76,7 +74,8 @@ pub(super) fn restore<P: Protocol>(
     let Condition::Damaged(Salvage { cause, mut outline, is_complete, others }) = condition else {
         return Ok(None);
     };
-    let protocol = P::REPAIR.expect("only a protocol that can be repaired is given damaged files");
+    let protocol =
+        protocol_type.repair.expect("only a protocol that can be repaired is given damaged files");
     let mut entries = replay(&protocol, &mut outline, &std::mem::take(&mut found.records));
     entries.extend(others.iter().filter_map(|record| {
         match (protocol.fact)(record, &outline.promises) {
@@ -113,7 +112,7 @@ impl RepairState {
     }
 }
 
-impl<P: Protocol, M: Machine> Replica<P, M> {
+impl<M: Machine> Replica<M> {
     /// While this replica is repaired: its damage, or what the repair waits for.
     pub fn repair_status(&self) -> Option<&str> {
         self.repairing.as_ref().map(|repairing| repairing.report.as_str())
@@ -135,13 +134,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             self.is_paused,
             "the protocol takes no part from the moment that the loss is known"
         );
-        let protocol = P::REPAIR.expect("only a protocol that can be repaired is asked to");
+        let protocol =
+            self.protocol_type.repair.expect("only a protocol that can be repaired is asked to");
         if let Some(repairing) = &mut self.repairing {
             repairing.repair.distrust_end();
             return repairing.round_at.is_some();
         }
-        let is_idle = self.out.written() == self.durable
-            && self.out.deliveries.is_empty()
+        let is_idle = self.protocol.written() == self.durable
+            && self.protocol.deliveries().is_empty()
             && self.snapshots.is_idle();
         if !is_idle || !self.has_applied_all() {
             return false;
@@ -178,11 +178,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             RepairState::new(&self.config, protocol.rules, salvaged, cause.to_owned());
         repairing.repair.mark_as_older_copy(unapplied);
         self.repairing = Some(repairing);
-        self.protocol = Self::idle_protocol(&self.config, now);
-        self.out.messages.clear();
+        self.protocol.reset(&self.config, now);
         self.snapshots.forget_retry();
         self.opener.ask_again();
-        self.out
+        self.protocol
             .note(format!("{cause}; this member is repaired from its peers before it takes part"));
         true
     }
@@ -201,14 +200,21 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Takes an input in the protocol's place.
-    pub(super) fn step_in_repair(&mut self, now: Time, input: Input<P::Message>) {
-        let (Some(repairing), Some(protocol)) = (&mut self.repairing, P::REPAIR) else { return };
+    pub(super) fn step_in_repair(&mut self, now: Time, input: Input<AnyMessage>) {
+        let (Some(repairing), Some(protocol)) = (&mut self.repairing, self.protocol_type.repair)
+        else {
+            return;
+        };
         match input {
-            Input::Propose(batch) => self.out.refuse(batch, Refusal::NoLeader),
-            Input::Read(read) => self.out.refuse_read(read, Refusal::NoLeader),
-            Input::Reconfigure(_) | Input::Transfer(_) => {
-                self.out.decline(Refusal::NotLeader { leader: None })
+            Input::Propose(batch) => {
+                self.protocol.answer(Answer::Refused { batch, reason: Refusal::NoLeader })
             }
+            Input::Read(read) => {
+                self.protocol.answer(Answer::ReadRefused { read, reason: Refusal::NoLeader })
+            }
+            Input::Reconfigure(_) | Input::Transfer(_) => self
+                .protocol
+                .answer(Answer::Declined { reason: Refusal::NotLeader { leader: None } }),
             Input::Installed { from, message, snapshot } if repairing.round_at.is_some() => {
                 if let Some(base) = (protocol.installed)(message) {
                     repairing.repair.on_snapshot(from, snapshot, base);
@@ -222,8 +228,9 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                     "nothing is written before the repair is complete"
                 );
                 self.repairing = None;
-                self.out.note("the files are repaired; this member takes part again".to_owned());
-                self.protocol.flush(now, &mut self.out);
+                self.protocol
+                    .note("the files are repaired; this member takes part again".to_owned());
+                self.protocol.flush(now);
                 self.step(now, input);
             }
             _ => {}
@@ -238,12 +245,13 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Takes a flush in the protocol's place.
-    pub(super) fn flush_repair<W: World<P, M>>(
+    pub(super) fn flush_repair<W: World<M>>(
         &mut self,
         now: Time,
         world: &mut W,
     ) -> Result<(), Halt> {
-        let (Some(repairing), Some(protocol)) = (&mut self.repairing, P::REPAIR) else {
+        let (Some(repairing), Some(protocol)) = (&mut self.repairing, self.protocol_type.repair)
+        else {
             return Ok(());
         };
         let RepairState { repair, round_at: Some(round_at), report, peers, .. } = &mut **repairing
@@ -256,7 +264,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             if let Some(rounds) = repair.rounds_stalled().checked_sub(ROUNDS_BEFORE_REPORT) {
                 let before = std::mem::replace(report, repair.obstacle());
                 if before != *report || rounds % ROUNDS_BETWEEN_REPORTS == 0 {
-                    self.out.note(format!("the repair is blocked: {report}"));
+                    self.protocol.note(format!("the repair is blocked: {report}"));
                 }
             }
         }
@@ -283,25 +291,18 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         let records = facts.into_iter().flat_map(protocol.records).collect();
         let found =
             Recovered { records, snapshot: snapshot.clone(), applied, ..Recovered::default() };
-        self.protocol = P::open(&self.config, found, now, &mut self.out);
+        self.protocol.reopen(&self.config, found, now);
         // The checkpoint covers what the opening has written.
-        self.out.records.clear();
-        let mut records = Vec::new();
-        self.protocol.checkpoint(&mut records);
+        drop(self.protocol.take_records());
+        let records = self.protocol.checkpoint();
         let none = || SnapshotRef::in_memory(Index::ZERO, bytes::Bytes::new());
-        world.io().checkpoint(&snapshot.unwrap_or_else(none), records, self.out.written());
+        world.io().checkpoint(&snapshot.unwrap_or_else(none), records, self.protocol.written());
         repairing.round_at = None;
         Ok(())
     }
 
-    /// A protocol for the time of a repair. It only gives a status: a follower that knows no
-    /// leader.
-    pub(super) fn idle_protocol(config: &Config<P::Options>, now: Time) -> P {
-        P::open(config, Recovered::default(), now, &mut Output::default())
-    }
-
     pub(super) fn on_repair_message(&mut self, now: Time, from: NodeId, message: RepairMessage) {
-        let Some(protocol) = P::REPAIR.filter(|_| from != self.id) else { return };
+        let Some(protocol) = self.protocol_type.repair.filter(|_| from != self.id) else { return };
         let response = match (message, self.repairing.as_mut().filter(|it| it.round_at.is_some())) {
             (RepairMessage::Inventory { round, inventory }, Some(own)) => {
                 return own.repair.on_inventory(from, round, *inventory);
@@ -335,7 +336,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
                         );
                     }
                     None => {
-                        (protocol.extend)(&mut self.protocol, needed);
+                        (protocol.extend)(&mut *self.protocol, needed);
                         self.snapshots.is_wanted |=
                             self.snapshots.writing.is_none() && self.applied >= needed
                     }
@@ -346,12 +347,12 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         self.snapshots.packets.extend(response.map(|response| (from, Packet::Repair(response))));
     }
 
-    fn repair_source(&self, protocol: &Repairable<P>, peer: NodeId) -> RepairSource {
+    fn repair_source(&self, protocol: &AnyRepairable, peer: NodeId) -> RepairSource {
         if let Some(RepairState { repair, .. }) = self.repairing.as_deref() {
             let (inventory, snapshot) = (repair.inventory(), repair.snapshot.clone());
             return RepairSource { inventory, entries: repair.entries().collect(), snapshot };
         }
-        let (held, mut outline) = ((protocol.holdings)(&self.protocol, peer), Outline::default());
+        let (held, mut outline) = ((protocol.holdings)(&*self.protocol, peer), Outline::default());
         let entries = replay(protocol, &mut outline, &held.records);
         outline.apply(protocol.rules.layout, &Fact::Decided(self.protocol.status().decided));
         let inventory = Inventory {

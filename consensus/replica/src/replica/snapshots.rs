@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use synod_core::repair::LogNeed;
 use synod_core::{
-    Delivery, Index, Input, Lsn, Machine, NodeId, Protocol, SnapshotPlaces, SnapshotRef,
-    SnapshotSource, Special, Time,
+    AnyMessage, AnyRecord, Delivery, Index, Input, Lsn, Machine, NodeId, Properties, Protocol,
+    SnapshotPlaces, SnapshotRef, SnapshotSource, Special, Time, mutant,
 };
 
 use super::{Limits, Replica};
@@ -24,7 +24,7 @@ use crate::world::{Chunk, Io, Packet, Piece, TransferId, World};
 const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The state of a replica's snapshots.
-pub(super) struct Snapshots<P: Protocol> {
+pub(super) struct Snapshots {
     pub(super) growth: Growth,
     /// The newest saved snapshot.
     pub(super) newest: Option<SnapshotRef>,
@@ -44,26 +44,26 @@ pub(super) struct Snapshots<P: Protocol> {
     /// Once this record is durable, so is the checkpoint of the last snapshot from a peer.
     pub(super) adopted_by: Lsn,
     /// The checkpoint that was begun when the snapshot was taken: its position and its records.
-    ahead: Option<(Index, Vec<P::Record>)>,
-    pub(super) transfers: Transfers<P::Message>,
+    ahead: Option<(Index, Vec<AnyRecord>)>,
+    pub(super) transfers: Transfers,
     lagging_peers: LaggingPeers,
-    incoming: Incoming<P::Message>,
+    incoming: Incoming,
     /// The snapshots that peers have sent, which the protocol may have ignored.
     received: Vec<(Index, Weak<dyn SnapshotSource>)>,
     /// The number of pieces that the disk has been given and has not finished.
     pub(super) unstaged: usize,
     /// Packets of transfers that leave with the next flush.
-    pub(super) packets: Vec<(NodeId, Packet<P::Message>)>,
+    pub(super) packets: Vec<(NodeId, Packet)>,
     pub(super) pieces: Vec<Piece>,
 }
 
-impl<P: Protocol> Snapshots<P> {
+impl Snapshots {
     /// `first_transfer` keeps the transfer IDs of two incarnations apart.
     pub(super) fn new(
         limits: &Limits,
         found: Option<SnapshotRef>,
         first_transfer: TransferId,
-    ) -> Snapshots<P> {
+    ) -> Snapshots {
         let mut growth = Growth::new(limits.compaction);
         if let Some(snapshot) = &found {
             growth.restart(snapshot.at);
@@ -97,7 +97,7 @@ impl<P: Protocol> Snapshots<P> {
         &mut self,
         now: Time,
         to: NodeId,
-        message: P::Message,
+        message: AnyMessage,
         machine: &impl Machine,
     ) -> bool {
         let Some(newest) = &self.newest else { return false };
@@ -124,9 +124,9 @@ impl<P: Protocol> Snapshots<P> {
     }
 
     /// Deletes the ignored snapshots of peers, which may take the room that the next one needs.
-    fn discard_ignored<M: Machine>(&mut self, io: &mut impl Io<P, M>) {
+    fn discard_ignored<M: Machine>(&mut self, protocol: &Properties, io: &mut impl Io<M>) {
         let is_writing = self.writing.is_some() || self.unstaged > 0;
-        if is_writing || !P::HAS_ONE_ORDER {
+        if is_writing || !protocol.has_one_order {
             return;
         }
         let in_use: Vec<_> = self
@@ -149,14 +149,9 @@ impl<P: Protocol> Snapshots<P> {
     }
 }
 
-impl<P: Protocol, M: Machine> Replica<P, M> {
+impl<M: Machine> Replica<M> {
     /// Processes a packet of a snapshot transfer.
-    pub(super) fn on_snapshot_packet(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        packet: Packet<P::Message>,
-    ) {
+    pub(super) fn on_snapshot_packet(&mut self, now: Time, from: NodeId, packet: Packet) {
         match packet {
             Packet::Chunk(chunk) if self.is_taken(chunk.at) => {
                 self.snapshots.packets.push((from, Packet::Rejected { transfer: chunk.transfer }));
@@ -172,8 +167,10 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             }
             Packet::Chunk(chunk) => {
                 let transfer = chunk.transfer;
-                let is_leader =
-                    || P::PEERS_ARE_HONEST && self.protocol.status().leader == Some(from);
+                let is_leader = || {
+                    self.protocol_type.properties.peers_are_honest
+                        && self.protocol.status().leader == Some(from)
+                };
                 match self.snapshots.incoming.on_chunk(now, from, chunk, is_leader) {
                     ChunkAction::Stage(piece) => self.snapshots.pieces.push(piece),
                     ChunkAction::Tell { upto } => {
@@ -221,13 +218,15 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// Whether the log stands, or may stand after a crash, on a snapshot at this position that may
     /// hold another state.
     fn is_taken(&self, at: Index) -> bool {
-        if P::HAS_ONE_ORDER && (P::PEERS_ARE_HONEST || Mutant::LiarReplacesSnapshot.is_on()) {
+        if self.properties().has_one_order
+            && (self.properties().peers_are_honest || Mutant::LiarReplacesSnapshot.is_on())
+        {
             return false;
         }
         let own = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
         // A snapshot that the protocol adopted in this turn becomes the newest one with the next
         // flush.
-        let taken_over = self.out.deliveries.iter().any(|delivery| match delivery {
+        let taken_over = self.protocol.deliveries().iter().any(|delivery| match delivery {
             Delivery::Special(Special::Adopt(snapshot))
             | Delivery::Restore(snapshot)
             | Delivery::Special(Special::Replace(snapshot)) => snapshot.at == at,
@@ -243,7 +242,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     /// incoming snapshot with the same position is aborted. The disk already has its earlier pieces
     /// and processes them first, so it cannot replace the new file.
     fn claim_place(&mut self, at: Index) {
-        if !P::PEERS_ARE_HONEST
+        if !self.properties().peers_are_honest
             && !Mutant::LiarReplacesSnapshot.is_on()
             && let Some((from, transfer)) = self.snapshots.incoming.abandon_at(at)
         {
@@ -254,7 +253,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Whether a snapshot at this position, with a possibly different state, is being received.
     pub(super) fn is_arriving(&self, at: Index) -> bool {
-        !P::HAS_ONE_ORDER && self.snapshots.incoming.position() == Some(at)
+        !self.properties().has_one_order && self.snapshots.incoming.position() == Some(at)
     }
 
     /// The checkpoint requested by [`Io::checkpoint`] is durable: the log now stands on the
@@ -332,26 +331,29 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
 
     /// Passes the records to the disk, either as they are or as the checkpoint above a new
     /// snapshot.
-    pub(super) fn write_records<W: World<P, M>>(&mut self, world: &mut W) {
+    pub(super) fn write_records<W: World<M>>(&mut self, world: &mut W) {
         // An adopted snapshot has its checkpoint already; restoring it needs no other.
         let known = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
-        let restored = self.out.deliveries.iter().rev().find_map(|delivery| match delivery {
-            Delivery::Restore(snapshot) | Delivery::Special(Special::Adopt(snapshot)) => Some(
-                Some(snapshot.clone())
-                    .filter(|snapshot| P::HAS_ONE_ORDER || known != Some(snapshot.at)),
-            ),
-            Delivery::Special(Special::Replace(snapshot)) => Some(Some(snapshot.clone())),
-            _ => None,
-        });
+        let restored =
+            self.protocol.deliveries().iter().rev().find_map(|delivery| match delivery {
+                Delivery::Restore(snapshot) | Delivery::Special(Special::Adopt(snapshot)) => {
+                    Some(Some(snapshot.clone()).filter(|snapshot| {
+                        self.properties().has_one_order || known != Some(snapshot.at)
+                    }))
+                }
+                Delivery::Special(Special::Replace(snapshot)) => Some(Some(snapshot.clone())),
+                _ => None,
+            });
         if let Some(snapshot) = restored.flatten() {
             self.claim_place(snapshot.at);
             self.snapshots.stand_on(snapshot);
             self.snapshots.checkpoint_due = true;
             // A checkpoint has no number of its own.
-            let awaits_next = self.out.records.is_empty() && !Mutant::NotesSnapshotEarly.is_on();
-            self.snapshots.adopted_by = Lsn(self.out.written().0 + u64::from(awaits_next));
+            let awaits_next =
+                self.protocol.pending_records() == 0 && !Mutant::NotesSnapshotEarly.is_on();
+            self.snapshots.adopted_by = Lsn(self.protocol.written().0 + u64::from(awaits_next));
         }
-        let upto = self.out.written();
+        let upto = self.protocol.written();
         let due = self
             .snapshots
             .newest
@@ -361,25 +363,24 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
             .and_then(|snapshot| self.snapshots.ahead.take().filter(|(at, _)| *at == snapshot.at));
         match (due, ahead) {
             (Some(snapshot), Some((_, records))) => {
-                if !self.out.records.is_empty() {
-                    world.io().persist(&mut self.out.records, upto);
+                if self.protocol.pending_records() > 0 {
+                    world.io().persist(self.protocol.take_records(), upto);
                 }
                 self.snapshots.bases.begun(snapshot.at);
                 world.io().finish_checkpoint(snapshot, records);
             }
             (Some(snapshot), None) => {
                 // The checkpoint covers records that have not reached the log yet.
-                self.out.records.clear();
-                let mut records = Vec::new();
-                self.protocol.checkpoint(&mut records);
+                drop(self.protocol.take_records());
+                let mut records = self.protocol.checkpoint();
                 if Mutant::CheckpointForgets.is_on() {
                     records.pop();
                 }
                 self.snapshots.bases.begun(snapshot.at);
                 world.io().checkpoint(snapshot, records, upto);
             }
-            (None, _) if !self.out.records.is_empty() => {
-                world.io().persist(&mut self.out.records, upto)
+            (None, _) if self.protocol.pending_records() > 0 => {
+                world.io().persist(self.protocol.take_records(), upto)
             }
             (None, _) => {}
         }
@@ -396,14 +397,14 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Starts a snapshot if one is due or wanted, and none is being written.
-    pub(super) fn consider_snapshot<W: World<P, M>>(&mut self, now: Time, world: &mut W) {
-        if P::SNAPSHOTS == SnapshotPlaces::AsDelivered {
+    pub(super) fn consider_snapshot<W: World<M>>(&mut self, now: Time, world: &mut W) {
+        if self.properties().snapshots == SnapshotPlaces::AsDelivered {
             return;
         }
         let failed = std::mem::take(&mut self.snapshots.write_failed);
         let again = self.snapshots.write_again_at.take_if(|due| *due <= now).is_some();
         if failed || again {
-            self.snapshots.discard_ignored(world.io());
+            self.snapshots.discard_ignored(self.properties(), world.io());
             // Used if this attempt ends without a result.
             self.snapshots.write_again_at = Some(now + SAVE_AGAIN_AFTER);
         }
@@ -455,22 +456,20 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
     }
 
     /// Writes the state after the delivery at `at` in the background.
-    pub(super) fn freeze<W: World<P, M>>(&mut self, at: Index, now: Time, world: &mut W) {
+    pub(super) fn freeze<W: World<M>>(&mut self, at: Index, now: Time, world: &mut W) {
         self.claim_place(at);
         (self.snapshots.writing, self.snapshots.frozen) = (Some(at), Some(at));
         self.snapshots.growth.restart(at);
         let at = if Mutant::SnapshotBehindItself.is_on() && at.0 > 1 { at.previous() } else { at };
         self.step(now, Input::Freezing(at));
-        let mut records = Vec::new();
-        self.snapshots.ahead = (self.protocol.checkpoint_ahead(&mut records)
-            && world.io().begin_checkpoint())
-        .then(|| {
+        self.snapshots.ahead = None;
+        if let Some(mut records) = self.protocol.checkpoint_ahead()
+            && world.io().begin_checkpoint()
+        {
             self.protocol.checkpoint_begun();
-            if Mutant::CheckpointForgets.is_on() {
-                records.pop();
-            }
-            (at, records)
-        });
+            mutant!(CheckpointForgets => records.pop());
+            self.snapshots.ahead = Some((at, records));
+        }
         let frozen = match &mut self.history {
             None => self.machine.freeze(),
             Some(history) => history.forget_before(at),

@@ -3,16 +3,16 @@
 //! positions on every replica.
 
 use synod_core::{
-    Audience, Batch, Delivery, Index, Machine, Protocol, Refusal, Special, Stamp, Stamped, Time,
+    Audience, Batch, Delivery, Index, Machine, Refusal, Special, Stamp, Stamped, Time,
 };
 
 use super::{Replica, refuse_read, work_in};
 use crate::halt::Halt;
 use crate::world::{Io, World};
 
-impl<P: Protocol, M: Machine> Replica<P, M> {
+impl<M: Machine> Replica<M> {
     /// Applies one delivery and returns its cost, or `None` if it must wait and was put back.
-    pub(super) fn apply_special<W: World<P, M>>(
+    pub(super) fn apply_special<W: World<M>>(
         &mut self,
         special: Special,
         now: Time,
@@ -100,7 +100,7 @@ impl<P: Protocol, M: Machine> Replica<P, M> {
         Ok(())
     }
 
-    fn apply_stamped<W: World<P, M>>(
+    fn apply_stamped<W: World<M>>(
         &mut self,
         at: Index,
         stamp: Stamp,

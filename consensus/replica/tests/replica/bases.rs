@@ -5,8 +5,9 @@ use std::io;
 
 use bytes::Bytes;
 use synod_core::{
-    Audience, Command, CommandId, Config, Frozen, Index, Lsn, Machine, Members, NodeId, Protocol,
-    ReadId, Recovered, Refusal, SnapshotRef, Time, Vector,
+    AnyMessage, AnyOptions, AnyRecord, Audience, Command, CommandId, Config, Frozen, Index, Lsn,
+    Machine, Members, NodeId, Protocol, ProtocolType, ReadId, Recovered, Refusal, SnapshotRef,
+    Time, Vector,
 };
 use synod_protocols::causal::{Causal, Membership, Message, Options, Record};
 use synod_replica::{Chunk, CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};
@@ -46,15 +47,14 @@ struct Asked {
     rejected: Vec<u64>,
 }
 
-impl Io<Causal, Nothing> for Asked {
-    fn persist(&mut self, records: &mut Vec<Record>, upto: Lsn) {
-        records.clear();
+impl Io<Nothing> for Asked {
+    fn persist(&mut self, _records: Vec<AnyRecord>, upto: Lsn) {
         self.persisted = Some(upto);
     }
-    fn checkpoint(&mut self, snapshot: &SnapshotRef, _records: Vec<Record>, upto: Lsn) {
+    fn checkpoint(&mut self, snapshot: &SnapshotRef, _records: Vec<AnyRecord>, upto: Lsn) {
         self.checkpoint = Some((snapshot.at, upto));
     }
-    fn send(&mut self, _to: NodeId, packet: Packet<Message>) {
+    fn send(&mut self, _to: NodeId, packet: Packet) {
         if let Packet::Rejected { transfer } = packet {
             self.rejected.push(transfer);
         }
@@ -67,8 +67,8 @@ impl Io<Causal, Nothing> for Asked {
     }
 }
 
-impl World<Causal, Nothing> for Asked {
-    fn io(&mut self) -> &mut impl Io<Causal, Nothing> {
+impl World<Nothing> for Asked {
+    fn io(&mut self) -> &mut impl Io<Nothing> {
         self
     }
 
@@ -85,17 +85,25 @@ impl World<Causal, Nothing> for Asked {
 const NOW: Time = Time(1_000_000);
 
 /// A replica that saves a snapshot after every delivery.
-fn opened() -> Replica<Causal, Nothing> {
+fn opened() -> Replica<Nothing> {
     let members = Members::of([1, 2, 3].map(NodeId));
-    let config = Config { id: NodeId(1), members, seed: 1, options: Options::default() };
+    let config =
+        Config { id: NodeId(1), members, seed: 1, options: AnyOptions::new(Options::default()) };
     let compaction = CompactionPolicy::every(1);
     let limits = Limits { compaction, ..Limits::default() };
-    Replica::open(&config, limits, Recovered::default(), Nothing, || NOW)
-        .expect("nothing to restore")
+    Replica::open(
+        ProtocolType::of::<Causal>(),
+        &config,
+        limits,
+        Recovered::default(),
+        Nothing,
+        || NOW,
+    )
+    .expect("nothing to restore")
 }
 
 /// What one flush asked for.
-fn flushed(replica: &mut Replica<Causal, Nothing>) -> Asked {
+fn flushed(replica: &mut Replica<Nothing>) -> Asked {
     let mut asked = Asked::default();
     replica.flush(NOW, &mut asked).expect("every snapshot can be restored");
     asked
@@ -103,7 +111,7 @@ fn flushed(replica: &mut Replica<Causal, Nothing>) -> Asked {
 
 /// Delivers one more command and saves a snapshot; returns the checkpoint that the disk is to
 /// write.
-fn saves_another(replica: &mut Replica<Causal, Nothing>, number: u64) -> (Index, Lsn) {
+fn saves_another(replica: &mut Replica<Nothing>, number: u64) -> (Index, Lsn) {
     let id = CommandId { origin: NodeId(1), number };
     replica.submit(Command { id, payload: Bytes::from_static(b"x") }).expect("there is room");
     let upto = flushed(replica).persisted.expect("a cast is recorded");
@@ -115,26 +123,19 @@ fn saves_another(replica: &mut Replica<Causal, Nothing>, number: u64) -> (Index,
 }
 
 /// The whole snapshot of a peer that has delivered `at` messages of its own.
-fn snapshot_of(
-    peer: u64,
-    at: u64,
-    transfer: u64,
-) -> (NodeId, Packet<<Causal as Protocol>::Message>) {
+fn snapshot_of(peer: u64, at: u64, transfer: u64) -> (NodeId, Packet) {
     let vector = Vector::from_iter([(NodeId(peer), at)]);
     let data = Bytes::from_static(b"+");
     let end = Some((
         crc32c::crc32c(&data),
-        Message::State { vector, clock: 1, members: Membership::default() },
+        AnyMessage::new(Message::State { vector, clock: 1, members: Membership::default() }),
     ));
     let chunk = Chunk { transfer, at: Index(at), total: 1, offset: 0, data, compressed: None, end };
     (NodeId(peer), Packet::Chunk(chunk))
 }
 
 /// Whether the replica accepts the snapshot for its disk.
-fn takes(
-    replica: &mut Replica<Causal, Nothing>,
-    (from, packet): (NodeId, Packet<Message>),
-) -> bool {
+fn takes(replica: &mut Replica<Nothing>, (from, packet): (NodeId, Packet)) -> bool {
     let Packet::Chunk(Chunk { transfer, .. }) = packet else { unreachable!("it is a chunk") };
     replica.receive(NOW, from, packet);
     let asked = flushed(replica);

@@ -111,16 +111,12 @@ impl Family for Simulated<Pbft> {
 
     /// One heartbeat in fifty carries a state slightly ahead of its receiver, for which no other
     /// replica vouches.
-    fn unasked_state(
-        sealed: &Sealed,
-        lie: Lie<'_, Sealed>,
-        rng: &mut Rng,
-    ) -> Option<(Index, Sealed)> {
+    fn unasked_state(sealed: &Sealed, lie: Lie<'_>, rng: &mut Rng) -> Option<(Index, Sealed)> {
         let Message::Status(_) = &sealed.message else { return None };
         if !rng.chance(0.02) {
             return None;
         }
-        let executed = lie.heard.of(lie.to).find_map(|sealed| match &sealed.message {
+        let executed = lie.heard.of::<Sealed>(lie.to).find_map(|sealed| match &sealed.message {
             Message::Status(progress) => Some(progress.executed),
             _ => None,
         })?;
@@ -132,7 +128,7 @@ impl Family for Simulated<Pbft> {
         Some((at, Sealed::new(Message::InstallSnapshot { base, sum, proof }, lie.to, &keys)))
     }
 
-    fn bend(sealed: &Sealed, lie: Lie<'_, Sealed>, rng: &mut Rng) -> Option<Sealed> {
+    fn bend(sealed: &Sealed, lie: Lie<'_>, rng: &mut Rng) -> Option<Sealed> {
         let keys = keys_of(lie.from);
         let bent = bend(&sealed.message, &lie, &keys, rng)?;
         // Sometimes the MAC is wrong as well.
@@ -155,7 +151,7 @@ fn is_plotted(view: View) -> bool {
 }
 
 /// The message that a Byzantine replica sends instead.
-fn bend(message: &Message, lie: &Lie<'_, Sealed>, keys: &Keys, rng: &mut Rng) -> Option<Message> {
+fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<Message> {
     Some(match message {
         Message::PrePrepare { view, at, proposal } => {
             let proposal = Arc::new(another(proposal, lie.heard, rng)?);
@@ -239,7 +235,7 @@ fn bend(message: &Message, lie: &Lie<'_, Sealed>, keys: &Keys, rng: &mut Rng) ->
 
 /// Another proposal for the same sequence number: fewer requests, or those of another proposal.
 /// They carry valid signatures, so a backup cannot detect it alone.
-fn another(proposal: &Proposal, heard: &SharedInbox<Sealed>, rng: &mut Rng) -> Option<Proposal> {
+fn another(proposal: &Proposal, heard: &SharedInbox, rng: &mut Rng) -> Option<Proposal> {
     if proposal.requests.len() > 1 && rng.chance(0.5) {
         let mut requests = proposal.requests.clone();
         requests.reverse();
@@ -247,7 +243,7 @@ fn another(proposal: &Proposal, heard: &SharedInbox<Sealed>, rng: &mut Rng) -> O
         return Some(Proposal::new(requests));
     }
     let known: Vec<&Arc<Request>> = heard
-        .all()
+        .all::<Sealed>()
         .filter_map(|sealed| match &sealed.message {
             Message::Request(request) => Some(request),
             Message::PrePrepare { proposal, .. } => proposal.requests.first(),
@@ -267,10 +263,10 @@ fn agreed(
     view: View,
     at: Index,
     mine: Digest,
-    lie: &Lie<'_, Sealed>,
+    lie: &Lie<'_>,
     rng: &mut Rng,
 ) -> (View, Index, Digest) {
-    let wanted = lie.heard.of(lie.to).find_map(|sealed| match &sealed.message {
+    let wanted = lie.heard.of::<Sealed>(lie.to).find_map(|sealed| match &sealed.message {
         Message::Prepare { view: said_in, at: said_of, digest }
         | Message::Commit { view: said_in, at: said_of, digest }
             if (*said_in, *said_of) == (view, at) =>
@@ -317,7 +313,7 @@ fn forged(certificate: &Certificate, liar: NodeId, rng: &mut Rng) -> Certificate
     certificate
 }
 
-fn bend_view_change(said: &ViewChange, lie: &Lie<'_, Sealed>, rng: &mut Rng) -> ViewChange {
+fn bend_view_change(said: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> ViewChange {
     let mut bent = said.clone();
     if is_plotted(said.view) {
         // Null requests prepared everywhere, in the latest possible view. The same for all
@@ -360,7 +356,7 @@ fn bend_view_change(said: &ViewChange, lie: &Lie<'_, Sealed>, rng: &mut Rng) -> 
     bent
 }
 
-fn bend_new_view(new_view: &NewView, lie: &Lie<'_, Sealed>) -> NewView {
+fn bend_new_view(new_view: &NewView, lie: &Lie<'_>) -> NewView {
     let mut bent = new_view.clone();
     let null = Proposal::null().digest();
     // The same for all receivers in one view, or no quorum would accept it.

@@ -88,7 +88,7 @@ impl Family for Simulated<Pow> {
         (Role::Miner, protocol.switches())
     }
 
-    fn bend(message: &Message, lie: Lie<'_, Message>, rng: &mut Rng) -> Option<Message> {
+    fn bend(message: &Message, lie: Lie<'_>, rng: &mut Rng) -> Option<Message> {
         match message {
             Message::Block(block) => Some(Message::Block(Arc::new(bend(block, &lie, rng)?))),
             // A block that no replica has.
@@ -112,7 +112,7 @@ impl Family for Simulated<Pow> {
 const FREE_BITS: u32 = 0x2100_ffff;
 
 /// A block that violates one rule, usually with valid work.
-fn bend(block: &Block, lie: &Lie<'_, Message>, rng: &mut Rng) -> Option<Block> {
+fn bend(block: &Block, lie: &Lie<'_>, rng: &mut Rng) -> Option<Block> {
     let mut bent = block.clone();
     match rng.below(8) {
         0 => bent.header.time = bent.header.time.saturating_sub(1_000),
@@ -146,7 +146,7 @@ fn bend(block: &Block, lie: &Lie<'_, Message>, rng: &mut Rng) -> Option<Block> {
 /// Harder targets are not mined.
 const MINED_WITHIN: u32 = 1 << 14;
 
-fn heard<'a>(lie: &'a Lie<'_, Message>) -> impl Iterator<Item = &'a Arc<Block>> {
+fn heard<'a>(lie: &'a Lie<'_>) -> impl Iterator<Item = &'a Arc<Block>> {
     lie.heard.all().filter_map(|message| match message {
         Message::Block(block) => Some(block),
         _ => None,

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
 use synod_core::{
-    CommandId, Config, Frozen, Index, Lsn, Members, NodeId, Protocol, ReadId, Recovered, Refusal,
-    SnapshotRef, Time,
+    AnyOptions, AnyRecord, CommandId, Config, Described, Frozen, Index, Lsn, Members, NodeId,
+    ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time,
 };
 use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, TransferLimits, World};
 
@@ -16,17 +16,19 @@ use crate::packet::{show_members, show_packet};
 use crate::tally::Tally;
 
 /// The cluster of a script.
-pub struct Cluster<P: Protocol> {
+pub struct Cluster {
     /// The replicas, running or not, by ID.
-    pub nodes: BTreeMap<NodeId, Node<P>>,
+    pub nodes: BTreeMap<NodeId, Node>,
     /// The packets in flight, oldest first.
-    pub flights: VecDeque<Flight<P>>,
+    pub flights: VecDeque<Flight>,
     /// Cut links: from, to.
     pub cut: BTreeSet<(NodeId, NodeId)>,
     /// The time, the same for all replicas.
     pub now: Time,
+    /// The protocol that the replicas run.
+    pub protocol: &'static ProtocolType,
     /// The protocol's options.
-    pub options: P::Options,
+    pub options: AnyOptions,
     /// The initial configuration of every replica.
     pub members: Members,
     /// The seed of the replicas' generators.
@@ -38,7 +40,7 @@ pub struct Cluster<P: Protocol> {
     /// The effects so far, one for each line.
     pub effects: String,
     /// The replicas that lie.
-    pub liars: Liars<P::Message>,
+    pub liars: Liars,
     /// The packets that the last command lost, by their numbers.
     pub lost: Vec<u64>,
     /// The packets sent so far; each has its number.
@@ -48,15 +50,15 @@ pub struct Cluster<P: Protocol> {
     /// After so many, loops in scripts end with an error.
     pub inputs_max: u64,
     /// Checks the safety properties. Only the cluster of a [`Runner`](super::Runner) has an oracle.
-    pub(super) oracle: Option<Oracle<P>>,
+    pub(super) oracle: Option<Oracle>,
 }
 
 /// A replica with its disk.
-pub struct Node<P: Protocol> {
+pub struct Node {
     /// The replica; `None` while it is down.
-    pub replica: Option<Replica<P, Tally>>,
+    pub replica: Option<Replica<Tally>>,
     /// Its durable state, and pending writes.
-    pub disk: Disk<P>,
+    pub disk: Disk,
     /// It gets no input, and its clock stands still.
     pub paused: bool,
     incarnation: u64,
@@ -65,32 +67,34 @@ pub struct Node<P: Protocol> {
 }
 
 /// A disk that completes writes only on command.
-pub struct Disk<P: Protocol> {
+#[derive(Default)]
+pub struct Disk {
     /// The durable records since the last checkpoint, its own first.
-    pub records: Vec<P::Record>,
+    pub records: Vec<AnyRecord>,
     snapshot: Option<SnapshotRef>,
-    writes: VecDeque<DiskWrite<P>>,
+    writes: VecDeque<DiskWrite>,
     /// The received part of a peer's snapshot.
     staging: BytesMut,
     /// It completes nothing, even on command.
     pub stuck: bool,
 }
 
-enum DiskWrite<P: Protocol> {
-    Records(Vec<P::Record>, Lsn),
-    Checkpoint(SnapshotRef, Vec<P::Record>, Lsn),
+enum DiskWrite {
+    Records(Vec<AnyRecord>, Lsn),
+    Checkpoint(SnapshotRef, Vec<AnyRecord>, Lsn),
     Save(SnapshotRef),
     Stage(Piece),
 }
 
 /// A packet in flight.
-pub struct Flight<P: Protocol> {
+#[derive(Clone)]
+pub struct Flight {
     /// The sender.
     pub from: NodeId,
     /// The receiver.
     pub to: NodeId,
     /// The packet.
-    pub packet: Packet<P::Message>,
+    pub packet: Packet,
     /// Its place among all packets of the cluster, from 1.
     pub number: u64,
     /// It does not arrive by itself before this time.
@@ -99,27 +103,9 @@ pub struct Flight<P: Protocol> {
     pub truth: Option<String>,
 }
 
-impl<P: Protocol> Clone for Flight<P> {
-    fn clone(&self) -> Self {
-        Flight { packet: self.packet.clone(), truth: self.truth.clone(), ..*self }
-    }
-}
-
-impl<P: Protocol> Default for Disk<P> {
-    fn default() -> Self {
-        Disk {
-            records: Vec::new(),
-            snapshot: None,
-            writes: VecDeque::new(),
-            staging: BytesMut::new(),
-            stuck: false,
-        }
-    }
-}
-
-impl<P: Protocol> Disk<P> {
+impl Disk {
     /// The records of pending writes in their order; a crash loses them.
-    pub fn pending(&self) -> impl Iterator<Item = &P::Record> {
+    pub fn pending(&self) -> impl Iterator<Item = &AnyRecord> {
         self.writes.iter().flat_map(|write| match write {
             DiskWrite::Records(records, _) | DiskWrite::Checkpoint(_, records, _) => {
                 records.as_slice()
@@ -129,10 +115,17 @@ impl<P: Protocol> Disk<P> {
     }
 }
 
-impl<P: Protocol> Cluster<P> {
+impl Cluster {
     /// Creates a cluster without replicas; [`Cluster::start`] adds them.
-    pub fn new(options: P::Options, members: Members, seed: u64, snapshot_every: u64) -> Self {
+    pub fn new(
+        protocol: &'static ProtocolType,
+        options: AnyOptions,
+        members: Members,
+        seed: u64,
+        snapshot_every: u64,
+    ) -> Self {
         Cluster {
+            protocol,
             nodes: BTreeMap::new(),
             flights: VecDeque::new(),
             cut: BTreeSet::new(),
@@ -175,7 +168,8 @@ impl<P: Protocol> Cluster<P> {
         };
         let compaction = CompactionPolicy::every(self.snapshot_every);
         let limits = Limits { compaction, transfer: self.transfer, ..Limits::default() };
-        let replica = Replica::open(&config, limits, found, Tally::default(), || self.now);
+        let replica =
+            Replica::open(self.protocol, &config, limits, found, Tally::default(), || self.now);
         let mut replica =
             replica.expect("a scripted disk gives back the snapshots that it was given");
         replica.open_at_once();
@@ -188,7 +182,7 @@ impl<P: Protocol> Cluster<P> {
 
     /// Passes an input to a running replica and flushes it; a replica that is down or paused gets
     /// nothing.
-    pub fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Replica<P, Tally>, Time)) {
+    pub fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Replica<Tally>, Time)) {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id).filter(|node| !node.paused) else { return };
         let Some(replica) = &mut node.replica else { return };
@@ -246,7 +240,7 @@ impl<P: Protocol> Cluster<P> {
     }
 
     /// Completes the selected pending writes in their order; returns whether there were any.
-    fn complete_writes(&mut self, id: NodeId, is_selected: fn(&DiskWrite<P>) -> bool) -> bool {
+    fn complete_writes(&mut self, id: NodeId, is_selected: fn(&DiskWrite) -> bool) -> bool {
         let now = self.now;
         let Some(node) =
             self.nodes.get_mut(&id).filter(|node| node.replica.is_some() && !node.paused)
@@ -294,9 +288,9 @@ impl<P: Protocol> Cluster<P> {
 
     /// Delivers a packet. It is lost if the link is cut or the receiver is down, and put back if
     /// the receiver is paused.
-    pub fn deliver(&mut self, flight: Flight<P>) {
+    pub fn deliver(&mut self, flight: Flight) {
         let Flight { from, to, packet, number, .. } = flight;
-        let is_up = |node: &Node<P>| node.replica.is_some();
+        let is_up = |node: &Node| node.replica.is_some();
         if self.cut.contains(&(from, to)) || !self.nodes.get(&to).is_some_and(is_up) {
             let _ = writeln!(self.effects, "{from:?} -> {to:?} lost {}", show_packet(&packet));
             self.lost.push(number);
@@ -326,7 +320,7 @@ impl<P: Protocol> Cluster<P> {
     /// Checks the safety properties after a command of the script.
     pub(super) fn check(&mut self) -> Result<(), Violation> {
         let Some(oracle) = &mut self.oracle else { return Ok(()) };
-        let running: Vec<&Replica<P, Tally>> =
+        let running: Vec<&Replica<Tally>> =
             self.nodes.values().filter_map(|node| node.replica.as_ref()).collect();
         oracle.check(&running)?;
         // With too many faults nothing is guaranteed, but a script should still show where they
@@ -365,12 +359,7 @@ impl<P: Protocol> Cluster<P> {
 }
 
 /// Writes a piece of a peer's snapshot, and returns the received length.
-fn stage<P: Protocol>(
-    disk: &mut Disk<P>,
-    piece: Piece,
-    replica: &mut Replica<P, Tally>,
-    now: Time,
-) {
+fn stage(disk: &mut Disk, piece: Piece, replica: &mut Replica<Tally>, now: Time) {
     let staging = &mut disk.staging;
     let Piece { from, transfer, at, offset, data, sum, .. } = piece;
     if offset == 0 {
@@ -393,36 +382,36 @@ fn stage<P: Protocol>(
 }
 
 /// The world of one replica during one flush.
-struct ScriptWorld<'a, P: Protocol> {
+struct ScriptWorld<'a> {
     id: NodeId,
-    disk: &'a mut Disk<P>,
-    flights: &'a mut VecDeque<Flight<P>>,
+    disk: &'a mut Disk,
+    flights: &'a mut VecDeque<Flight>,
     effects: &'a mut String,
-    liars: &'a mut Liars<P::Message>,
+    liars: &'a mut Liars,
     sent: &'a mut u64,
     outputs: FlushOutputs,
 }
 
-impl<P: Protocol> ScriptWorld<'_, P> {
+impl ScriptWorld<'_> {
     fn says(&mut self, what: std::fmt::Arguments<'_>) {
         let _ = writeln!(self.effects, "{:?} {what}", self.id);
     }
 }
 
-impl<P: Protocol> Io<P, Tally> for ScriptWorld<'_, P> {
-    fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
-        for record in &*records {
+impl Io<Tally> for ScriptWorld<'_> {
+    fn persist(&mut self, records: Vec<AnyRecord>, upto: Lsn) {
+        for record in &records {
             self.says(format_args!("records {record:?}"));
         }
-        self.disk.writes.push_back(DiskWrite::Records(std::mem::take(records), upto));
+        self.disk.writes.push_back(DiskWrite::Records(records, upto));
     }
 
-    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn) {
+    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<AnyRecord>, upto: Lsn) {
         self.says(format_args!("checkpoints at {:?} with {} records", snapshot.at, records.len()));
         self.disk.writes.push_back(DiskWrite::Checkpoint(snapshot.clone(), records, upto));
     }
 
-    fn send(&mut self, to: NodeId, packet: Packet<P::Message>) {
+    fn send(&mut self, to: NodeId, packet: Packet) {
         let from = self.id;
         let (packet, truth) = match self.liars.twist(from, to, &packet) {
             Some((lie, truth)) => (lie, Some(truth)),
@@ -449,8 +438,8 @@ impl<P: Protocol> Io<P, Tally> for ScriptWorld<'_, P> {
     }
 }
 
-impl<P: Protocol> World<P, Tally> for ScriptWorld<'_, P> {
-    fn io(&mut self) -> &mut impl Io<P, Tally> {
+impl World<Tally> for ScriptWorld<'_> {
+    fn io(&mut self) -> &mut impl Io<Tally> {
         self
     }
 

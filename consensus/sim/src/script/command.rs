@@ -5,34 +5,27 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, Status, Time,
+    Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, ProtocolType,
+    Status, Time,
 };
 
 use super::cluster::Cluster;
 use super::guarantees::Guarantees;
-use super::lies::{Falsifier, Forger};
+
 use super::line::{CommandLine, ScriptError, parse_node};
 use super::oracle::{Oracle, check_convergence};
 use super::packets::{deliver_due, sync_all};
+use crate::any_family::{AnyFamily, erase};
 use crate::family::Family;
 use crate::packet::show_members;
 
-/// Sets a protocol's option by name; returns false if there is no such option.
-pub type OptionParser<P> = fn(&mut <P as Protocol>::Options, &str, &str) -> bool;
-
-/// Returns a protocol's guarantees for these options and this number of voters.
-type GuaranteesOf<P> = fn(&<P as Protocol>::Options, usize) -> Guarantees<P>;
-
 /// A running script, with its cluster once that was started.
-pub struct Runner<P: Protocol> {
-    cluster: Option<Cluster<P>>,
+pub struct Runner {
+    cluster: Option<Cluster>,
     order: Order,
-    options: OptionParser<P>,
-    bend: Option<Falsifier<P::Message>>,
-    forge: Forger<P::Message>,
+    protocol: &'static ProtocolType,
     /// `None` if only the order of the protocol is known.
-    guarantees: Option<GuaranteesOf<P>>,
-    conflict_of: fn(&P::Options) -> Option<String>,
+    family: Option<&'static dyn AnyFamily>,
     inputs_max: u64,
     hash: u64,
 }
@@ -44,17 +37,14 @@ const FNV_PRIME: u64 = 0x0100_0000_01b3;
 /// The number of rounds of `settle`, after which it fails instead of running for ever.
 const SETTLE_ROUNDS_MAX: usize = 10_000;
 
-impl<P: Protocol> Runner<P> {
+impl Runner {
     /// Creates a runner without a cluster: the script's first command starts it.
-    pub fn new(order: Order, options: OptionParser<P>) -> Self {
+    pub fn new(protocol: &'static ProtocolType, order: Order) -> Self {
         Runner {
             cluster: None,
             order,
-            options,
-            bend: None,
-            forge: |_| None,
-            guarantees: None,
-            conflict_of: |_| None,
+            protocol,
+            family: None,
             inputs_max: u64::MAX,
             hash: FNV_OFFSET,
         }
@@ -62,24 +52,13 @@ impl<P: Protocol> Runner<P> {
 
     /// Creates a runner for a protocol as the simulator knows it; where the protocol tolerates
     /// liars, a script may have some.
-    pub fn of<F: Family<Protocol = P>>() -> Self
-    where
-        P: Described,
-    {
-        let guarantees: GuaranteesOf<P> = Guarantees::<P>::of_family::<F>;
-        let runner = Runner {
-            guarantees: Some(guarantees),
-            conflict_of: P::conflict_of,
-            forge: F::forge,
-            ..Runner::new(F::SCRIPTS, P::set_option)
-        };
-        if P::liars_max(4) > 0 { runner.with_lies(F::bend) } else { runner }
+    pub fn of<F: Family>() -> Self {
+        Runner::of_family(erase::<F>())
     }
 
-    /// Lets scripts have liars, which lie in this way.
-    #[must_use]
-    pub fn with_lies(self, bend: Falsifier<P::Message>) -> Self {
-        Runner { bend: Some(bend), ..self }
+    /// As [`Runner::of`], for a protocol that is chosen at run time.
+    pub fn of_family(family: &'static dyn AnyFamily) -> Self {
+        Runner { family: Some(family), ..Runner::new(family.protocol(), family.script_order()) }
     }
 
     /// Refuses to go on after so many inputs to replicas.
@@ -89,7 +68,7 @@ impl<P: Protocol> Runner<P> {
     }
 
     /// The cluster, once there is one.
-    pub fn cluster(&self) -> Option<&Cluster<P>> {
+    pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_ref()
     }
 
@@ -120,8 +99,7 @@ impl<P: Protocol> Runner<P> {
         }
         if line.words.first().is_some_and(|(_, word)| *word == "cluster") {
             let mut cluster = line.cluster(self)?;
-            cluster.liars.bend = self.bend;
-            cluster.liars.forge = self.forge;
+            cluster.liars.family = self.family;
             cluster.inputs_max = self.inputs_max;
             self.cluster = Some(cluster);
         } else {
@@ -142,13 +120,14 @@ impl<P: Protocol> Runner<P> {
 }
 
 impl CommandLine<'_> {
-    fn cluster<P: Protocol>(&self, runner: &Runner<P>) -> Result<Cluster<P>, ScriptError> {
+    fn cluster(&self, runner: &Runner) -> Result<Cluster, ScriptError> {
         let text = self.word(1, "the number of replicas")?;
         let voters: u64 = text.parse().ok().filter(|n| (1..=9).contains(n)).ok_or_else(|| {
             self.wrong(1, &format!("`{text}` replicas are not possible: 1 to 9 expected"))
         })?;
         let mut members = Members::of((1..=voters).map(NodeId));
-        let (mut options, mut seed, mut snapshot_every) = (P::Options::default(), 1, u64::MAX);
+        let (mut options, mut seed, mut snapshot_every) =
+            (runner.protocol.default_options(), 1, u64::MAX);
         let mut transfer = synod_replica::TransferLimits::default();
         for (word, (_, text)) in self.words.iter().enumerate().skip(2) {
             let (key, value) =
@@ -166,7 +145,7 @@ impl CommandLine<'_> {
                     members.learners =
                         (voters + 1..=voters + number()?.min(9)).map(NodeId).collect()
                 }
-                _ if (runner.options)(&mut options, key, value) => {}
+                _ if runner.protocol.set_option(&mut options, key, value) => {}
                 _ => {
                     return Err(
                         self.wrong(word, &format!("`{text}`: no such option, or not such a value"))
@@ -174,15 +153,17 @@ impl CommandLine<'_> {
                 }
             }
         }
-        if let Some(cause) = (runner.conflict_of)(&options) {
+        if runner.family.is_some()
+            && let Some(cause) = runner.protocol.conflict_of(&options)
+        {
             return Err(self.wrong(0, &cause));
         }
         let everybody: Vec<NodeId> = members.all().collect();
-        let guarantees = match runner.guarantees {
-            Some(guarantees_of) => guarantees_of(&options, members.voters.len()),
+        let guarantees = match runner.family {
+            Some(family) => Guarantees::of_family(family, &options, members.voters.len()),
             None => Guarantees::of_order(runner.order),
         };
-        let mut cluster = Cluster::new(options, members, seed, snapshot_every);
+        let mut cluster = Cluster::new(runner.protocol, options, members, seed, snapshot_every);
         cluster.oracle = Some(Oracle::new(guarantees));
         cluster.transfer = transfer;
         for id in everybody {
@@ -191,7 +172,7 @@ impl CommandLine<'_> {
         Ok(cluster)
     }
 
-    fn run<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    fn run(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         match self.word(0, "a command")? {
             "add" => cluster.start(self.name(1)?),
             "submit" => self.submit(cluster)?,
@@ -237,7 +218,7 @@ impl CommandLine<'_> {
             "step" => self.step(cluster)?,
             "liar" | "honest" => {
                 let id = self.node(1, cluster)?;
-                if cluster.liars.bend.is_none() {
+                if !cluster.liars.are_possible() {
                     return Err(self.wrong(
                         0,
                         "this protocol tolerates no liars: its replicas trust one another",
@@ -334,7 +315,7 @@ impl CommandLine<'_> {
         Ok(())
     }
 
-    fn submit<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    fn submit(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let id = self.node(1, cluster)?;
         self.word(2, "what to submit")?;
         let mut commands = Vec::new();
@@ -353,14 +334,14 @@ impl CommandLine<'_> {
     }
 
     /// Fails unless the named replicas that are running have applied the same commands.
-    fn converged<P: Protocol>(&self, cluster: &Cluster<P>) -> Result<(), ScriptError> {
+    fn converged(&self, cluster: &Cluster) -> Result<(), ScriptError> {
         let ids = self.nodes(1, cluster)?;
         let running: Vec<_> =
             ids.iter().filter_map(|id| cluster.nodes[id].replica.as_ref()).collect();
         check_convergence(&running).map_err(|violation| self.wrong(0, &violation.to_string()))
     }
 
-    fn settle<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    fn settle(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         for _ in 0..SETTLE_ROUNDS_MAX {
             let written = sync_all(cluster);
             if !deliver_due(cluster) && !written {
@@ -371,7 +352,7 @@ impl CommandLine<'_> {
         Err(self.wrong(0, "the cluster does not settle: messages never stop"))
     }
 
-    fn run_for<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    fn run_for(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let end = cluster.now + self.duration(1)?;
         self.settle(cluster)?;
         while let Some(next) = next_event(cluster).filter(|next| *next < end) {
@@ -385,7 +366,7 @@ impl CommandLine<'_> {
 
     /// One round: disks complete their writes and what is in flight arrives; if there is nothing of
     /// either, time passes until something happens.
-    fn step<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    fn step(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let count = match self.words.get(1) {
             None => 1,
             Some((_, text)) => {
@@ -407,7 +388,7 @@ impl CommandLine<'_> {
     }
 
     /// Fails once the script has cost more than it may.
-    fn spend<P: Protocol>(&self, cluster: &Cluster<P>) -> Result<(), ScriptError> {
+    fn spend(&self, cluster: &Cluster) -> Result<(), ScriptError> {
         if cluster.inputs <= cluster.inputs_max {
             return Ok(());
         }
@@ -415,7 +396,7 @@ impl CommandLine<'_> {
         Err(self.wrong(0, &format!("the script is too long: more than {most} inputs to replicas")))
     }
 
-    fn partition<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    fn partition(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let mut group = 0;
         let mut groups = Vec::new();
         for (word, (_, text)) in self.words.iter().enumerate().skip(1) {
@@ -435,7 +416,7 @@ impl CommandLine<'_> {
         Ok(())
     }
 
-    fn reconfigure<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    fn reconfigure(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let id = self.node(1, cluster)?;
         let mut changes = Vec::new();
         for (word, (_, text)) in self.words.iter().enumerate().skip(2) {
@@ -458,7 +439,7 @@ impl CommandLine<'_> {
 }
 
 /// When the next replica acts or the next delayed packet is due.
-fn next_event<P: Protocol>(cluster: &Cluster<P>) -> Option<Time> {
+fn next_event(cluster: &Cluster) -> Option<Time> {
     let awake = cluster.nodes.values().filter(|node| !node.paused);
     let deadlines = awake.filter_map(|node| node.replica.as_ref()?.deadline());
     let delayed =
@@ -467,12 +448,12 @@ fn next_event<P: Protocol>(cluster: &Cluster<P>) -> Option<Time> {
 }
 
 /// Time must advance, or a deadline in the past would cause an endless loop.
-fn later<P: Protocol>(cluster: &Cluster<P>, next: Time) -> Time {
+fn later(cluster: &Cluster, next: Time) -> Time {
     next.max(cluster.now + Duration::from_micros(1))
 }
 
 /// Advances the time of all replicas that are not paused, and runs those with an expired deadline.
-fn pass<P: Protocol>(cluster: &mut Cluster<P>, until: Time) {
+fn pass(cluster: &mut Cluster, until: Time) {
     cluster.now = cluster.now.max(until);
     let ids: Vec<NodeId> = cluster.nodes.keys().copied().collect();
     for id in ids {
@@ -480,7 +461,7 @@ fn pass<P: Protocol>(cluster: &mut Cluster<P>, until: Time) {
     }
 }
 
-fn show_status<P: Protocol>(cluster: &mut Cluster<P>, id: NodeId) {
+fn show_status(cluster: &mut Cluster, id: NodeId) {
     let Some(replica) = &cluster.nodes[&id].replica else {
         let _ = writeln!(cluster.effects, "{id:?} is down");
         return;
@@ -499,7 +480,7 @@ fn show_status<P: Protocol>(cluster: &mut Cluster<P>, id: NodeId) {
     );
 }
 
-fn show_state<P: Protocol>(cluster: &mut Cluster<P>, id: NodeId) {
+fn show_state(cluster: &mut Cluster, id: NodeId) {
     let Some(replica) = &cluster.nodes[&id].replica else {
         let _ = writeln!(cluster.effects, "{id:?} is down");
         return;

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use synod_core::{Order, Protocol};
+use synod_core::{Order, Protocol, ProtocolType};
 
-use super::command::{OptionParser, Runner};
+use super::command::Runner;
 use super::line::ScriptError;
 
 /// Replays a script and returns its text with the actual effects.
@@ -13,22 +13,19 @@ use super::line::ScriptError;
 /// # Errors
 /// [`ScriptError`] with line and column if the script is malformed or refers to something that does
 /// not exist.
-pub fn replay<P: Protocol>(
+pub fn replay(
     text: &str,
+    protocol: &'static ProtocolType,
     order: Order,
-    options: OptionParser<P>,
 ) -> Result<String, ScriptError> {
-    replay_with_hash(text, Runner::<P>::new(order, options)).map(|(result, _)| result)
+    replay_with_hash(text, Runner::new(protocol, order)).map(|(result, _)| result)
 }
 
 /// The same with a runner of one's own, and with the digest of all effects.
 ///
 /// # Errors
 /// As [`replay`].
-pub fn replay_with_hash<P: Protocol>(
-    text: &str,
-    mut runner: Runner<P>,
-) -> Result<(String, u64), ScriptError> {
+pub fn replay_with_hash(text: &str, mut runner: Runner) -> Result<(String, u64), ScriptError> {
     let mut result = String::new();
     let mut effects = String::new();
     let mut in_effects = false;
@@ -87,11 +84,11 @@ fn finish(result: &mut String, effects: &mut String, commands: &mut usize) {
 /// # Panics
 /// If the file cannot be read, is malformed, or the effects differ: this is a test.
 #[expect(clippy::disallowed_methods, reason = "golden files are read and written by tests alone")]
-pub fn check_file<P: Protocol>(path: &Path, order: Order, options: OptionParser<P>) {
+pub fn check_file(path: &Path, protocol: &'static ProtocolType, order: Order) {
     let text =
         std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let really = replay::<P>(&text, order, options)
-        .unwrap_or_else(|error| panic!("{}:{error}", path.display()));
+    let really =
+        replay(&text, protocol, order).unwrap_or_else(|error| panic!("{}:{error}", path.display()));
     if really == text {
         return;
     }
@@ -114,7 +111,7 @@ pub fn check_file<P: Protocol>(path: &Path, order: Order, options: OptionParser<
 ///
 /// # Panics
 /// As [`check_file`], and if the directory contains none.
-pub fn check_folder<P: Protocol>(folder: &Path, order: Order, options: OptionParser<P>) -> usize {
+pub fn check_folder(folder: &Path, protocol: &'static ProtocolType, order: Order) -> usize {
     let entries =
         std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut paths: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
@@ -122,7 +119,7 @@ pub fn check_folder<P: Protocol>(folder: &Path, order: Order, options: OptionPar
     paths.sort();
     assert!(!paths.is_empty(), "{}: no traces", folder.display());
     for path in &paths {
-        check_file::<P>(path, order, options);
+        check_file(path, protocol, order);
     }
     paths.len()
 }

@@ -5,26 +5,20 @@ use std::collections::{BTreeSet, VecDeque};
 use synod_core::{NodeId, Rng};
 use synod_replica::Packet;
 
+use crate::any_family::AnyFamily;
 use crate::byzantine::{Lie, SharedInbox};
 use crate::packet::show_packet;
 
-/// Returns the false message that a liar sends instead of this one, if there is one.
-pub type Falsifier<M> = fn(&M, Lie<'_, M>, &mut Rng) -> Option<M>;
-
-/// Returns the message that the command `forge` puts in the place of this one, if there is one.
-pub(super) type Forger<M> = fn(&M) -> Option<M>;
-
 /// The liars of a cluster, and what they know.
-pub struct Liars<M> {
+pub struct Liars {
     /// The replicas that lie at present.
     pub nodes: BTreeSet<NodeId>,
-    /// How they lie; `None` for protocols that tolerate no liars.
-    pub bend: Option<Falsifier<M>>,
+    /// Describes the protocol's lies and forgeries. Without it, a script has neither.
+    pub(super) family: Option<&'static dyn AnyFamily>,
     /// The latest lies.
     pub told: VecDeque<ToldLie>,
-    /// How the command `forge` changes a message in flight.
-    pub(super) forge: Forger<M>,
-    heard: SharedInbox<M>,
+
+    heard: SharedInbox,
     rng: Rng,
 }
 
@@ -44,21 +38,19 @@ pub struct ToldLie {
     pub truth: String,
 }
 
-impl<M: Clone + std::fmt::Debug> Liars<M> {
+impl Liars {
     pub(super) fn new(seed: u64) -> Self {
         let (nodes, heard) = (BTreeSet::new(), SharedInbox::default());
-        Liars {
-            nodes,
-            bend: None,
-            forge: |_| None,
-            told: VecDeque::new(),
-            heard,
-            rng: Rng::new(seed),
-        }
+        Liars { nodes, family: None, told: VecDeque::new(), heard, rng: Rng::new(seed) }
+    }
+
+    /// Returns whether the protocol tolerates liars at all. Four replicas are the fewest that can.
+    pub fn are_possible(&self) -> bool {
+        self.family.is_some_and(|family| family.protocol().properties.liars_max(4) > 0)
     }
 
     /// Remembers a message if a liar receives it.
-    pub(super) fn hear(&mut self, from: NodeId, to: NodeId, packet: &Packet<M>) {
+    pub(super) fn hear(&mut self, from: NodeId, to: NodeId, packet: &Packet) {
         if let (Packet::Protocol(message), true) = (packet, self.nodes.contains(&to)) {
             self.heard.hear(from, message.clone());
         }
@@ -69,15 +61,19 @@ impl<M: Clone + std::fmt::Debug> Liars<M> {
         &mut self,
         from: NodeId,
         to: NodeId,
-        packet: &Packet<M>,
-    ) -> Option<(Packet<M>, String)> {
+        packet: &Packet,
+    ) -> Option<(Packet, String)> {
         let Packet::Protocol(message) = packet else { return None };
-        let bend = self.bend.filter(|_| self.nodes.contains(&from))?;
+        if !self.nodes.contains(&from) {
+            return None;
+        }
+        let family = self.family?;
         // Telling some the truth and others a lie is what confuses them.
         if self.rng.chance(0.5) {
             return None;
         }
-        let lie = bend(message, Lie { from, to, heard: &self.heard }, &mut self.rng)
+        let lie = family
+            .bend(message, Lie { from, to, heard: &self.heard }, &mut self.rng)
             .map(Packet::Protocol);
         // What a liar hears of itself it can tell others in another place.
         self.heard.hear(from, message.clone());

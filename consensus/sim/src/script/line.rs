@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_core::{NodeId, Protocol};
+use synod_core::NodeId;
 
 use super::cluster::Cluster;
 use super::oracle::PROPERTIES;
@@ -62,11 +62,7 @@ impl<'a> CommandLine<'a> {
         })
     }
 
-    pub(super) fn node<P: Protocol>(
-        &self,
-        word: usize,
-        cluster: &Cluster<P>,
-    ) -> Result<NodeId, ScriptError> {
+    pub(super) fn node(&self, word: usize, cluster: &Cluster) -> Result<NodeId, ScriptError> {
         let id = self.name(word)?;
         if cluster.nodes.contains_key(&id) {
             Ok(id)
@@ -76,11 +72,7 @@ impl<'a> CommandLine<'a> {
     }
 
     /// The replicas named from `word` on; all of them for `all` or nothing.
-    pub(super) fn nodes<P: Protocol>(
-        &self,
-        word: usize,
-        cluster: &Cluster<P>,
-    ) -> Result<Vec<NodeId>, ScriptError> {
+    pub(super) fn nodes(&self, word: usize, cluster: &Cluster) -> Result<Vec<NodeId>, ScriptError> {
         if self.words.len() <= word || self.words[word].1 == "all" {
             return Ok(cluster.nodes.keys().copied().collect());
         }

@@ -84,8 +84,8 @@ mod oracle;
 mod packets;
 
 pub use cluster::{Cluster, Flight};
-pub use command::{OptionParser, Runner};
+pub use command::Runner;
 pub use file::{check_file, check_folder, plain, replay, replay_with_hash};
-pub use lies::{Falsifier, Liars, ToldLie};
+pub use lies::{Liars, ToldLie};
 pub use line::ScriptError;
 pub use synod_core::Order;

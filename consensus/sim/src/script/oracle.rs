@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use synod_core::{Command, CommandId, Index, Members, NodeId, Protocol, ReadId};
+use synod_core::{Command, CommandId, Index, Members, NodeId, ReadId};
 use synod_replica::Replica;
 
 use super::guarantees::Guarantees;
@@ -71,8 +71,8 @@ struct Progress {
 }
 
 /// The history of a script's cluster, as far as the properties need it.
-pub(super) struct Oracle<P: Protocol> {
-    guarantees: Guarantees<P>,
+pub(super) struct Oracle {
+    guarantees: Guarantees,
     /// The replicas that have ever lied or lost their disk. No property covers them.
     faulty: BTreeSet<NodeId>,
     progress: BTreeMap<NodeId, Progress>,
@@ -91,8 +91,8 @@ pub(super) struct Oracle<P: Protocol> {
     violation: Option<Violation>,
 }
 
-impl<P: Protocol> Oracle<P> {
-    pub(super) fn new(guarantees: Guarantees<P>) -> Self {
+impl Oracle {
+    pub(super) fn new(guarantees: Guarantees) -> Self {
         Oracle {
             guarantees,
             faulty: BTreeSet::new(),
@@ -137,21 +137,21 @@ impl<P: Protocol> Oracle<P> {
 
     /// Checks a replica after a flush. One command such as `run` has many flushes, and a stale read
     /// or a second leader may be visible in only one of them.
-    pub(super) fn observe(&mut self, replica: &Replica<P, Tally>, outputs: &FlushOutputs) {
+    pub(super) fn observe(&mut self, replica: &Replica<Tally>, outputs: &FlushOutputs) {
         if self.violation.is_none() && self.covers(replica.id()) {
             self.violation = self.check_flush(replica, outputs).err();
         }
     }
 
     /// Checks the running replicas after a command of the script.
-    pub(super) fn check(&mut self, running: &[&Replica<P, Tally>]) -> Result<(), Violation> {
+    pub(super) fn check(&mut self, running: &[&Replica<Tally>]) -> Result<(), Violation> {
         if let Some(violation) = &self.violation {
             return Err(violation.clone());
         }
         for replica in running {
             if self.covers(replica.id()) {
                 self.check_commands(replica)?;
-                if let Err(problem) = (self.guarantees.examine)(replica.protocol()) {
+                if let Err(problem) = self.guarantees.examine(replica.protocol()) {
                     let evidence = format!("at {:?}, {problem}", replica.id());
                     return Err(Violation { property: REPLICA_INVARIANT, evidence });
                 }
@@ -162,13 +162,13 @@ impl<P: Protocol> Oracle<P> {
 
     fn check_flush(
         &mut self,
-        replica: &Replica<P, Tally>,
+        replica: &Replica<Tally>,
         outputs: &FlushOutputs,
     ) -> Result<(), Violation> {
         let now =
             Progress { position: replica.applied(), commands: replica.machine().applied.len() };
         let before = self.progress.insert(replica.id(), now).unwrap_or_default();
-        if let Some(term) = (self.guarantees.leader_term)(replica.protocol()) {
+        if let Some(term) = self.guarantees.leader_term(replica.protocol()) {
             self.check_election(replica.id(), term)?;
             if self.guarantees.fencing && now.commands > before.commands {
                 self.check_fencing(replica.id(), term)?;
@@ -192,7 +192,7 @@ impl<P: Protocol> Oracle<P> {
         if first == id {
             return Ok(());
         }
-        let term = (self.guarantees.term_name)(term);
+        let term = self.guarantees.term_name(term);
         let evidence = format!("{first:?} and {id:?} were both elected in {term}");
         Err(Violation { property: ELECTION_SAFETY, evidence })
     }
@@ -203,8 +203,8 @@ impl<P: Protocol> Oracle<P> {
         if *newest == term {
             return Ok(());
         }
-        let old = (self.guarantees.term_name)(term);
-        let new = (self.guarantees.term_name)(*newest);
+        let old = self.guarantees.term_name(term);
+        let new = self.guarantees.term_name(*newest);
         let evidence =
             format!("{id:?} decided a command in {old}, after {successor:?} took over in {new}");
         Err(Violation { property: FENCING, evidence })
@@ -213,7 +213,7 @@ impl<P: Protocol> Oracle<P> {
     /// Compares a position that a replica has just passed with what was first applied there.
     fn check_agreement(
         &mut self,
-        replica: &Replica<P, Tally>,
+        replica: &Replica<Tally>,
         at: Index,
         outputs: &FlushOutputs,
     ) -> Result<(), Violation> {
@@ -244,7 +244,7 @@ impl<P: Protocol> Oracle<P> {
         Ok(())
     }
 
-    fn check_read(&mut self, replica: &Replica<P, Tally>, read: ReadId) -> Result<(), Violation> {
+    fn check_read(&mut self, replica: &Replica<Tally>, read: ReadId) -> Result<(), Violation> {
         let id = replica.id();
         let Some(required) = self.reads.remove(&(id, read)) else { return Ok(()) };
         let visible = command_ids(replica.machine());
@@ -261,7 +261,7 @@ impl<P: Protocol> Oracle<P> {
     }
 
     /// Records a replica's commands, and checks that it has applied none twice and lost none.
-    fn check_commands(&mut self, replica: &Replica<P, Tally>) -> Result<(), Violation> {
+    fn check_commands(&mut self, replica: &Replica<Tally>) -> Result<(), Violation> {
         let id = replica.id();
         let mut positions = BTreeMap::new();
         for (at, command_id, payload) in &replica.machine().applied {
@@ -293,9 +293,7 @@ impl<P: Protocol> Oracle<P> {
 }
 
 /// Checks that these replicas have applied the same commands, in any order.
-pub(super) fn check_convergence<P: Protocol>(
-    replicas: &[&Replica<P, Tally>],
-) -> Result<(), Violation> {
+pub(super) fn check_convergence(replicas: &[&Replica<Tally>]) -> Result<(), Violation> {
     for replica in replicas {
         let visible = command_ids(replica.machine());
         for other in replicas {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
-use synod_core::{NodeId, Protocol};
+use synod_core::NodeId;
 use synod_replica::Packet;
 
 use super::cluster::{Cluster, Flight};
@@ -16,7 +16,7 @@ const DOUBLED_MAX: usize = 10_000;
 
 impl CommandLine<'_> {
     /// Runs `deliver`, `drop`, `double`, `delay` or `flights`.
-    pub(super) fn packets<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    pub(super) fn packets(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         match self.words[0].1 {
             "deliver" => {
                 for flight in self.take_flights(cluster, self.words.len())? {
@@ -61,11 +61,12 @@ impl CommandLine<'_> {
 
     /// Runs `forge`. The sender does not count as faulty, so the oracle reports the harm that the
     /// forgery does.
-    pub(super) fn forge<P: Protocol>(&self, cluster: &mut Cluster<P>) -> Result<(), ScriptError> {
+    pub(super) fn forge(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let mut has_forged = false;
         for mut flight in self.take_flights(cluster, self.words.len())? {
             if let Packet::Protocol(message) = &flight.packet
-                && let Some(forged) = (cluster.liars.forge)(message)
+                && let Some(family) = cluster.liars.family
+                && let Some(forged) = family.forge(message)
             {
                 flight.truth = Some(show_packet(&flight.packet));
                 flight.packet = Packet::Protocol(forged);
@@ -83,11 +84,7 @@ impl CommandLine<'_> {
 
     /// Removes the packets that the line describes from those in flight:
     /// `[FROM -> TO] [KIND] [#N] [max=N]`, from the second word to `end`.
-    fn take_flights<P: Protocol>(
-        &self,
-        cluster: &mut Cluster<P>,
-        end: usize,
-    ) -> Result<Vec<Flight<P>>, ScriptError> {
+    fn take_flights(&self, cluster: &mut Cluster, end: usize) -> Result<Vec<Flight>, ScriptError> {
         let (mut from, mut to, mut kind, mut number, mut left) =
             (None, None, None, None, usize::MAX);
         let mut word = 1;
@@ -133,14 +130,14 @@ impl CommandLine<'_> {
     }
 }
 
-fn tell<P: Protocol>(cluster: &mut Cluster<P>, flight: &Flight<P>, what: &str) {
+fn tell(cluster: &mut Cluster, flight: &Flight, what: &str) {
     let Flight { from, to, packet, .. } = flight;
     let _ = writeln!(cluster.effects, "{from:?} -> {to:?} {what}{}", show_packet(packet));
 }
 
 /// Delivers a packet. For a paused receiver, or before its time, it stays in flight. Returns
 /// whether it was delivered or lost.
-pub(super) fn deliver_or_keep<P: Protocol>(cluster: &mut Cluster<P>, flight: Flight<P>) -> bool {
+pub(super) fn deliver_or_keep(cluster: &mut Cluster, flight: Flight) -> bool {
     if cluster.nodes.get(&flight.to).is_some_and(|node| node.paused) {
         cluster.flights.push_back(flight);
         return false;
@@ -150,7 +147,7 @@ pub(super) fn deliver_or_keep<P: Protocol>(cluster: &mut Cluster<P>, flight: Fli
 }
 
 /// Delivers everything in flight that is due, but not what results. Returns whether anything moved.
-pub(super) fn deliver_due<P: Protocol>(cluster: &mut Cluster<P>) -> bool {
+pub(super) fn deliver_due(cluster: &mut Cluster) -> bool {
     let mut moved = false;
     for flight in std::mem::take(&mut cluster.flights) {
         if flight.not_before > cluster.now {
@@ -163,7 +160,7 @@ pub(super) fn deliver_due<P: Protocol>(cluster: &mut Cluster<P>) -> bool {
 }
 
 /// Completes the writes of all disks. Returns whether there were any.
-pub(super) fn sync_all<P: Protocol>(cluster: &mut Cluster<P>) -> bool {
+pub(super) fn sync_all(cluster: &mut Cluster) -> bool {
     let ids: Vec<NodeId> = cluster.nodes.keys().copied().collect();
     ids.into_iter().fold(false, |moved, id| cluster.sync(id) | moved)
 }

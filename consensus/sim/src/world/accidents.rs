@@ -36,12 +36,12 @@ pub(super) enum Step {
     Mount(NodeId),
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     pub(super) fn accident(&mut self, id: NodeId, kind: FaultKind, lasts: Duration, draw: u64) {
         match kind {
             FaultKind::Clone => _ = self.start_clone(id),
             // Where peers may lie, one witness is not enough.
-            FaultKind::Rollback if F::Protocol::liars_max(self.voters().len()) == 0 => {
+            FaultKind::Rollback if self.plan.properties().liars_max(self.voters().len()) == 0 => {
                 let Some(copy) = self.copy_volume(id) else { return };
                 self.events
                     .push(self.now + lasts, Event::Accident(Step::PutBack(id, Box::new(copy))));
@@ -139,17 +139,19 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Puts an older copy of a directory back, if all other voters have seen more; returns whether
     /// they have.
     pub(super) fn put_back(&mut self, id: NodeId, copy: VolumeCopy) -> bool {
+        let family = self.plan.family;
         let is_later =
             |seen: &Witnessed| seen.run.process != copy.process || seen.promise > copy.end;
         let protocol = self.node(id).running.as_ref().map(|running| running.replica().protocol());
-        let has_spare_copies = protocol.is_some_and(F::copies_on_majority) && copy.voters.len() > 2;
+        let has_spare_copies = protocol.is_some_and(|protocol| family.copies_on_majority(protocol))
+            && copy.voters.len() > 2;
         if !has_spare_copies || copy.voters != self.voters() || !self.is_witnessed(id, is_later) {
             return false;
         }
         self.fault(Some(id), FaultKind::Rollback, FaultDuration::AMoment, || {
             "an older copy of its directory is put back".to_owned()
         });
-        if F::Protocol::REPAIR.is_none() {
+        if !self.plan.properties().is_repairable {
             self.mount_stray(id, copy.volume, copy.end.index, self.plan.election * 3);
             return true;
         }

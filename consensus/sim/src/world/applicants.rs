@@ -27,7 +27,7 @@ pub(super) enum Step {
     Scale(Vec<String>, u32),
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// The machine that now stands where this one stood.
     pub(super) fn occupant(&self, id: NodeId) -> NodeId {
         self.occupants.get(&self.nodes[id.0 as usize - 1].address).copied().unwrap_or(id)

@@ -43,7 +43,7 @@ impl ElectionClients {
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Activates them after an election.
     pub(super) fn let_pass(&mut self) {
         let Some((writer, reader)) = self.passers.places.filter(|_| self.deposed.is_some()) else {
@@ -129,7 +129,9 @@ impl<F: Family, S: Subject> World<F, S> {
             let at = self.now + self.pause(client);
             return self.events.push(at, Event::Call { client });
         }
-        if F::sessions(&self.plan.options) == Sessions::Carried && self.calling == Calling::Yes {
+        if self.plan.family.sessions(&self.plan.options) == Sessions::Carried
+            && self.calling == Calling::Yes
+        {
             // The replica holds the request until it has applied everything in the token; or the
             // client changes to another one.
             let token = &self.clients.clients[client].token;
@@ -186,7 +188,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         match S::route(&ask) {
-            Route::Read if F::READS == Reads::Fenced => {
+            Route::Read if self.plan.family.reads() == Reads::Fenced => {
                 self.with(id, |member, _| member.read(Some(ticket)))
             }
             Route::Read => self.serve(id, ticket),

@@ -65,7 +65,7 @@ enum Stage {
     },
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     fn connection(&mut self, from: NodeId, to: NodeId) -> Option<&mut Connection> {
         self.nodes.get_mut(from.0 as usize - 1)?.running.as_mut()?.connections.get_mut(&to)
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::outline::{Epoch, Fact, Layout};
 use synod_core::repair::Condition;
-use synod_core::{Index, NodeId, Protocol, Rng, Wire};
+use synod_core::{Index, NodeId, Protocol, Rng};
 use synod_wal::{Identity, Log, LogOptions, OnDamage};
 
 use super::node::Mounted;
@@ -59,13 +59,13 @@ fn spoil(disk: &SimDisk, (name, length): &(String, usize), rng: &mut Rng) {
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// The valid batches of a replica's log.
     #[must_use]
     pub fn stored_batches(&self, id: NodeId) -> Vec<StoredBatch> {
         let entry = |bytes: &Bytes| {
-            let record = Wire::decode_all(bytes.clone()).ok()?;
-            match (F::Protocol::REPAIR?.fact)(&record, &Bytes::new()) {
+            let record = (self.plan.family.protocol().decode_record)(bytes.clone()).ok()?;
+            match (self.plan.family.protocol().repair?.fact)(&record, &Bytes::new()) {
                 Fact::Entry(entry) => Some((entry.at, entry.epoch)),
                 _ => None,
             }
@@ -113,7 +113,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let is_stable = self.nodes.iter().filter(|node| voters.contains(&node.id)).all(|node| {
             let protocol = node.running.as_ref().map(|running| running.replica().protocol());
             let latest = protocol
-                .filter(|protocol| F::copies_on_majority(protocol))
+                .filter(|protocol| self.plan.family.copies_on_majority(*protocol))
                 .map(|protocol| protocol.status().members);
             !self.plan.changes_members()
                 || latest.is_some_and(|it| !it.is_joint() && it.voters.iter().eq(voters))
@@ -211,7 +211,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         };
         // Where decisions may be lost, that snapshot may be of another history.
-        if F::finality(&self.plan.options) != Finality::Certain {
+        if self.plan.finality() != Finality::Certain {
             covered = Index::ZERO;
         }
         // For each entry that a log still has, the batches that hold it.
@@ -221,7 +221,13 @@ impl<F: Family, S: Subject> World<F, S> {
             for (number, (at, epoch)) in
                 (0..).zip(batches).flat_map(|(n, it)| it.entries.iter().map(move |e| (n, *e)))
             {
-                if F::Protocol::REPAIR.is_some_and(|repair| repair.rules.layout == Layout::Chain) {
+                if self
+                    .plan
+                    .family
+                    .protocol()
+                    .repair
+                    .is_some_and(|repair| repair.rules.layout == Layout::Chain)
+                {
                     log.split_off(&at);
                 }
                 log.insert(at, (epoch, number));
@@ -307,6 +313,7 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// After a checkpoint: a replica that is whole again must have every promise that it had made.
     pub(super) fn judge_repair(&mut self, id: NodeId, was_repairing: bool) {
+        let family = self.plan.family;
         // A checkpoint from before a rollback was found may end during its repair.
         if self.repair_status(id).is_some() {
             return;
@@ -328,7 +335,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if let Some(what) = node
             .promised
             .iter()
-            .find_map(|promised| F::forgot(promised, running.replica().protocol()))
+            .find_map(|promised| family.forgot(promised, running.replica().protocol()))
         {
             self.broken((
                 "durability",

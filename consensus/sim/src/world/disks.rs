@@ -16,7 +16,7 @@ use crate::trace::TraceKind;
 /// The idle time after which the log writes a mark.
 const MARK_AFTER: Duration = Duration::from_millis(20);
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     pub(super) fn start_workers(&mut self, id: NodeId) {
         let (disk_min, disk_max) = self.plan.disk;
         let now = self.now;

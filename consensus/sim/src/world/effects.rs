@@ -24,7 +24,7 @@ const WRITE_BYTES_MIN: usize = 256;
 /// A member that asks for more flushes than this, while no time passes, would never stop.
 const ENDLESS_FLUSHES: u32 = 100_000;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     pub(super) fn flush(&mut self, id: NodeId) {
         self.flush_and_judge(id, false);
     }
@@ -113,7 +113,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
         std::mem::swap(&mut self.trail, &mut running.member.machine_mut().trail);
-        let (role, term) = F::role_and_term(running.replica().protocol());
+        let (role, term) = self.plan.family.role_and_term(running.replica().protocol());
         let changed = (role, term) != (running.role, running.term);
         (running.role, running.term) = (role, term);
         self.judge_mounted(id);
@@ -124,7 +124,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if role == Role::Primary
             && term < newest
             && !self.trail.is_empty()
-            && F::finality(&self.plan.options) == Finality::Revocable
+            && self.plan.finality() == Finality::Revocable
         {
             self.broken((
                 "fencing",
@@ -173,7 +173,7 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         if (changed || applied)
             && let Some(running) = &self.nodes[id.0 as usize - 1].running
-            && let Err(what) = F::examine(running.replica().protocol())
+            && let Err(what) = self.plan.family.examine(running.replica().protocol())
         {
             self.broken(("what a replica says of itself", format!("{id:?}: {what}")));
         }
@@ -251,7 +251,7 @@ impl<F: Family, S: Subject> World<F, S> {
         for node in self.nodes.iter().filter(|node| node.has_own_volume()) {
             let Some(running) = &node.running else { continue };
             let mut log = Vec::new();
-            F::log(running.replica().protocol(), &mut log);
+            self.plan.family.log(running.replica().protocol(), &mut log);
             logs.push((node.id, running.term, log, running.replica().applied()));
         }
         let mut result = Ok(());
@@ -277,7 +277,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         let mut log = Vec::new();
-        F::log(running.replica().protocol(), &mut log);
+        self.plan.family.log(running.replica().protocol(), &mut log);
         let (term, applied) = (running.term, running.replica().applied());
         if let Err(broken) = self.leaders.note_committed(id, term, &log, applied) {
             self.broken(broken);

@@ -1,6 +1,6 @@
-//! A [`World`] as a trait object, for experiments that are the same for every protocol.
+//! A [`World`] as a trait object, for experiments in other crates.
 //!
-//! A caller of `World<F, S>` compiles the whole member once more for each protocol. A caller of
+//! A caller of `World<S>` compiles the whole member again. A caller of
 //! [`Experiment`] does not.
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ macro_rules! experiment {
         &self { $(fn $query:ident($($query_arg:ident: $query_type:ty),*) -> $answer:ty;)* }
         &mut self { $(fn $action:ident($($action_arg:ident: $action_type:ty),*) $(-> $result:ty)?;)* }
     ) => {
-        /// The manual controls of a [`World`] of any protocol.
+        /// The manual controls of a [`World`] .
         pub trait Experiment<S: Subject> {
             $(
                 #[doc = concat!("See [`World::", stringify!($query), "`].")]
@@ -36,7 +36,7 @@ macro_rules! experiment {
             fn judge(self: Box<Self>) -> Outcome<S>;
         }
 
-        impl<F: Family, S: Subject> Experiment<S> for World<F, S> {
+        impl<S: Subject> Experiment<S> for World<S> {
             $(
                 fn $query(&self, $($query_arg: $query_type),*) -> $answer {
                     World::$query(self, $($query_arg),*)

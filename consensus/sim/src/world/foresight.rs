@@ -66,13 +66,17 @@ impl Candidacy {
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Runs the check if this replica leads and has decided more since the last one.
     pub(super) fn look_ahead(&mut self, leader: NodeId) {
         let (seen, left) = self.looked;
         let Some(running) = &self.nodes[leader.0 as usize - 1].running else { return };
         let decided = running.replica().applied();
-        if !F::ELECTS_BY_LOG || left == 0 || running.role != Role::Leader || decided <= seen {
+        if !self.plan.family.elects_by_log()
+            || left == 0
+            || running.role != Role::Leader
+            || decided <= seen
+        {
             return;
         }
         self.looked = (decided, left - 1);
@@ -110,9 +114,10 @@ impl<F: Family, S: Subject> World<F, S> {
         let protocol =
             Some(running.replica()).filter(|replica| replica.repair_status().is_none())?.protocol();
         let mut log = Vec::new();
-        F::log(protocol, &mut log);
+        self.plan.family.log(protocol, &mut log);
         let members = running.replica().status().members;
-        let durable = F::durable(protocol).map_or(Index::ZERO, |(durable, _)| durable);
+        let durable =
+            self.plan.family.durable(protocol).map_or(Index::ZERO, |(durable, _)| durable);
         let is_new = log.is_empty() && running.replica().applied() == Index::ZERO;
         Some(Candidacy { id, log, durable, members, is_new })
     }
@@ -120,7 +125,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Records the durable log of a replica that goes away.
     pub(super) fn remember_candidacy(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        let durable = F::durable(running.replica().protocol());
+        let durable = self.plan.family.durable(running.replica().protocol());
         self.node(id).left =
             self.foreseen(id).zip(durable).map(|(mut candidacy, (durable, members))| {
                 candidacy.log.retain(|entry| entry.at <= durable);

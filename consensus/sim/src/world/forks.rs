@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Described, NodeId, Protocol};
+use synod_core::{Described, NodeId};
 
 use super::node::Health;
 use super::{LIVENESS_ELECTIONS_MAX, World};
@@ -16,7 +16,7 @@ use crate::oracle::ledger::Judging;
 use crate::subject::Subject;
 use crate::trace::FaultDuration;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Runs the trial of one of the run's accidents, if all voters serve.
     pub(super) fn run_fork_trial(&mut self) {
         let kinds: Vec<FaultKind> =
@@ -63,7 +63,7 @@ impl<F: Family, S: Subject> World<F, S> {
             (FaultKind::Rollback, &[dead, back, writer, _, _]) if self.plan.is_automatic => {
                 self.block_a_repair(dead, back, writer);
             }
-            (FaultKind::Rollback, _) if F::Protocol::REPAIR.is_none() => {
+            (FaultKind::Rollback, _) if !self.plan.properties().is_repairable => {
                 self.roll_back_without_repair(&voters)
             }
             _ => {}
@@ -106,10 +106,12 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         let is_redundant = |id: &NodeId| {
             let running = self.nodes[id.0 as usize - 1].running.as_ref();
-            running.is_some_and(|running| F::copies_on_majority(running.replica().protocol()))
+            running.is_some_and(|running| {
+                self.plan.family.copies_on_majority(running.replica().protocol())
+            })
         };
         let tolerates_loss =
-            F::Protocol::losses_max(voters.len()) > 0 && others.iter().all(is_redundant);
+            self.plan.properties().losses_max(voters.len()) > 0 && others.iter().all(is_redundant);
         if tolerates_loss && !self.passes(others[0], self.stands_behind(others[0])) {
             self.broken((
                 "termination",
@@ -191,7 +193,7 @@ impl<F: Family, S: Subject> World<F, S> {
 
     /// The backup is that of the empty state.
     fn restore_all_but_one(&mut self, voters: &[NodeId]) {
-        if F::Protocol::losses_max(voters.len()) == 0 {
+        if self.plan.properties().losses_max(voters.len()) == 0 {
             return;
         }
         self.begin_fork(

@@ -12,7 +12,7 @@ use crate::oracle::Violation;
 use crate::partition::Shape;
 use crate::subject::{Route, Subject};
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// The simulated time.
     #[must_use]
     pub fn now(&self) -> Time {

@@ -5,27 +5,32 @@ use synod_core::{NodeId, Rng};
 use synod_node::Envelope;
 use synod_replica::Packet;
 
-use super::{MessageOf, World};
+use super::World;
 use crate::byzantine::{Lie, LieFrequency};
 use crate::family::Family;
 use crate::subject::Subject;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Sends the packets that a liar makes of a packet.
-    pub(super) fn send_lies(&mut self, from: NodeId, to: NodeId, packet: Packet<MessageOf<F>>) {
+    pub(super) fn send_lies(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let memory = self.memories.entry(from).or_default();
         let heard = &self.heard_by_liars;
         let (lie_frequency, unasked) = match &packet {
             Packet::Protocol(message) => {
                 let lie = Lie { from, to, heard };
-                (F::lie_frequency(message), F::unasked_state(message, lie, &mut self.byzantine_rng))
+                (
+                    self.plan.family.lie_frequency(message),
+                    self.plan.family.unasked_state(message, lie, &mut self.byzantine_rng),
+                )
             }
             _ => (LieFrequency::Sometimes, None),
         };
-        let bend = |message: &_, rng: &mut Rng| F::bend(message, Lie { from, to, heard }, rng);
+        let bend = |message: &_, rng: &mut Rng| {
+            self.plan.family.bend(message, Lie { from, to, heard }, rng)
+        };
         let rng = &mut self.byzantine_rng;
         let unasked = unasked.map(|(at, message)| memory.false_state(at, message, rng));
-        let lies = memory.twist(to, packet, rng, F::STATES, lie_frequency, bend);
+        let lies = memory.twist(to, packet, rng, self.plan.family.states(), lie_frequency, bend);
         for (to, packet) in lies.into_iter().chain(unasked.map(|chunk| (to, Packet::Chunk(chunk))))
         {
             self.post(from, to, Envelope::Packet(packet));

@@ -34,13 +34,13 @@ const NARROW_CHUNK_BYTES: usize = 2 << 10;
 /// The number of versions that lagging watchers catch up with in each flush.
 const BACKGROUND_BUDGET: usize = 8;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// The server's settings, in proportion to the run's timing and with limits that runs often
     /// reach.
     fn settings(&self, id: NodeId) -> Settings {
         let (plan, node) = (&self.plan, &self.nodes[id.0 as usize - 1]);
         let (heartbeat, election_timeout) =
-            F::timing(&plan.options).unwrap_or((plan.election / 20, plan.election));
+            plan.timing().unwrap_or((plan.election / 20, plan.election));
         let mut transfer = TransferLimits { patience: plan.election, ..TransferLimits::default() };
         if plan.faults.has(FaultKind::Bandwidth) {
             transfer.chunk_bytes = NARROW_CHUNK_BYTES;
@@ -101,12 +101,12 @@ impl<F: Family, S: Subject> World<F, S> {
         node.life += 1;
         // A wiped disk has lost the member's identity, too.
         let has_identity = node.has_run && (node.is_decayed || !node.disk.files().is_empty());
-        let on_damage = synod_wal::OnDamage::among::<F::Protocol>(if has_identity {
-            node.known.addresses.len()
-        } else {
-            0
-        });
-        let found = match Storage::<F::Protocol, FrozenOf<S>>::open(
+        let on_damage = synod_wal::OnDamage::among(
+            if has_identity { node.known.addresses.len() } else { 0 },
+            self.plan.properties(),
+        );
+        let found = match Storage::<FrozenOf<S>>::open(
+            self.plan.family.protocol(),
             &node.disk,
             id,
             SEGMENT_BYTES,
@@ -206,7 +206,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if let Err(error) = S::attach(
             &mut machine.inner,
             Arc::new(node.disk.clone()),
-            F::Protocol::PEERS_ARE_HONEST,
+            self.plan.properties().peers_are_honest,
         ) {
             return self.disk_failed_with(id, &error.to_string());
         }
@@ -217,7 +217,8 @@ impl<F: Family, S: Subject> World<F, S> {
         machine.ballast = ballast;
         machine.seen = (judging == Judging::Sets).then(BTreeSet::new);
         let (peers, host) = (node.known.clone(), Effects::default());
-        let member = match Member::<F, S>::open(
+        let member = match Member::<S>::open(
+            self.plan.family.protocol(),
             config,
             settings,
             peers,
@@ -230,14 +231,16 @@ impl<F: Family, S: Subject> World<F, S> {
             Err(halt) => return self.halted(id, &halt),
         };
         let replica = member.replica();
-        let forgot =
-            node.promised.iter().find_map(|promised| F::forgot(promised, replica.protocol()));
+        let forgot = node
+            .promised
+            .iter()
+            .find_map(|promised| self.plan.family.forgot(promised, replica.protocol()));
         let is_repairing = replica.repair_status().is_some();
         node.is_decayed &= is_repairing;
         if let Some(what) = forgot.filter(|_| !node.harmed && !is_repairing) {
             return self.broken(("durability", format!("{id:?} has forgotten a promise: {what}")));
         }
-        let (role, term) = F::role_and_term(replica.protocol());
+        let (role, term) = self.plan.family.role_and_term(replica.protocol());
         node.left = None;
         node.running = Some(Running {
             member,

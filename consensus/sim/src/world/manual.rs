@@ -50,7 +50,7 @@ impl<S: Subject> ManualClients<S> {
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Adds a manual client; returns its index among the clients.
     pub fn invite(&mut self) -> usize {
         let client = self.clients.hire(NodeId(1));

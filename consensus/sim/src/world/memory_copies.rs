@@ -11,20 +11,20 @@ use super::node::Running;
 use crate::disk::SimDisk;
 use crate::family::Family;
 use crate::faults::FaultKind;
-use crate::plan::PlanOf;
+use crate::plan::Plan;
 use crate::subject::Subject;
 use crate::trace::Recorder;
 
 /// What is needed to repeat a run.
-pub(super) struct Copier<F: Family, S: Subject> {
+pub(super) struct Copier<S: Subject> {
     config: S::Config,
     seed: u64,
-    plan: PlanOf<F>,
+    plan: Plan,
     /// The number of moments that were noted so far.
     moments: u64,
     /// In the second world: the moment at which it ends, and the process that was taken then.
     wanted: Option<Moment>,
-    taken: Option<ProcessCopy<F, S>>,
+    taken: Option<ProcessCopy<S>>,
 }
 
 /// The moment of a snapshot.
@@ -36,14 +36,14 @@ pub(super) struct Moment {
 }
 
 /// A process, and the disk on which it has its files open.
-pub(super) struct ProcessCopy<F: Family, S: Subject> {
-    pub(super) running: Running<F, S>,
+pub(super) struct ProcessCopy<S: Subject> {
+    pub(super) running: Running<S>,
     pub(super) disk: SimDisk,
 }
 
-impl<F: Family, S: Subject> Copier<F, S> {
+impl<S: Subject> Copier<S> {
     /// Returns a copier if the run may revert a machine.
-    pub(super) fn for_run(config: &S::Config, seed: u64, plan: &PlanOf<F>) -> Option<Self> {
+    pub(super) fn for_run(config: &S::Config, seed: u64, plan: &Plan) -> Option<Self> {
         if !plan.faults.has(FaultKind::Revert) {
             return None;
         }
@@ -58,7 +58,7 @@ impl<F: Family, S: Subject> Copier<F, S> {
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Notes this moment, so that the process of a running member can be copied later.
     ///
     /// Returns `None` in a second world that has reached its end.
@@ -80,9 +80,9 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Returns a copy of the process as it was at this moment.
-    pub(super) fn copy_process(&self, moment: Moment) -> ProcessCopy<F, S> {
+    pub(super) fn copy_process(&self, moment: Moment) -> ProcessCopy<S> {
         let copier = self.copier.as_ref().expect("a moment was noted");
-        let mut second = World::<F, S>::with_config(
+        let mut second = World::<S>::with_config(
             &copier.config,
             copier.seed,
             copier.plan.clone(),

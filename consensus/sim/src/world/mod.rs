@@ -64,7 +64,7 @@ use crate::machine::{Applied, mix};
 use crate::network::Network;
 use crate::oracle::ledger::{Broken, Judging};
 use crate::oracle::{Leaders, Ledger, Violation};
-pub use crate::plan::PlanOf;
+pub use crate::plan::Plan;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, Links, Recorder, TraceKind};
 pub use decay::StoredBatch;
@@ -81,10 +81,9 @@ pub use storage::CLUSTER;
 use storage::{DurableLog, Noted};
 
 type FrozenOf<S> = <<S as Subject>::Machine as synod_core::Machine>::Frozen;
-type MessageOf<F> = <<F as Family>::Protocol as Protocol>::Message;
 
-enum Event<F: Family, S: Subject> {
-    Arrive { flight: u64, from: NodeId, to: NodeId, body: Body<MessageOf<F>> },
+enum Event<S: Subject> {
+    Arrive { flight: u64, from: NodeId, to: NodeId, body: Body },
     Wake { node: NodeId, life: u64 },
     LogDone { node: NodeId, life: u64 },
     LogRetry { node: NodeId, life: u64 },
@@ -107,8 +106,8 @@ enum Event<F: Family, S: Subject> {
     Heal(nemesis::PendingHeal),
 }
 
-enum Body<M> {
-    Value(Envelope<M>),
+enum Body {
+    Value(Envelope),
     /// Encoded, with the CRC-32C of its frame.
     Frame(Bytes, u32),
 }
@@ -157,11 +156,11 @@ pub struct Counts {
 }
 
 /// A simulated cluster.
-pub struct World<F: Family, S: Subject> {
-    plan: PlanOf<F>,
+pub struct World<S: Subject> {
+    plan: Plan,
     now: Time,
-    events: Events<Event<F, S>>,
-    nodes: Vec<Node<F, S>>,
+    events: Events<Event<S>>,
+    nodes: Vec<Node<S>>,
     network: Network,
     /// The time that a byte takes to leave, of messages and of snapshot chunks.
     byte_takes: [Duration; 2],
@@ -183,14 +182,14 @@ pub struct World<F: Family, S: Subject> {
     /// Whether restored members have another cluster ID than the rest.
     restore_changes_id: bool,
     /// Set in runs that copy the memory of a process.
-    copier: Option<memory_copies::Copier<F, S>>,
+    copier: Option<memory_copies::Copier<S>>,
     leaders: Leaders,
     rng: Rng,
     disk_rng: Rng,
     byzantine_rng: Rng,
-    memories: BTreeMap<NodeId, Memory<MessageOf<F>>>,
-    heard_by_liars: SharedInbox<MessageOf<F>>,
-    effects: Effects<F::Protocol, S::Machine>,
+    memories: BTreeMap<NodeId, Memory>,
+    heard_by_liars: SharedInbox,
+    effects: Effects<S::Machine>,
     trail: Vec<Applied>,
     recorder: Recorder,
     hash: u64,
@@ -226,7 +225,7 @@ pub struct World<F: Family, S: Subject> {
     kinds_sent: sending::Kinds,
     manual: manual::ManualClients<S>,
     /// Sees every event, and changes none.
-    observer: Option<Observer<F, S>>,
+    observer: Option<Observer<S>>,
 }
 
 /// Whether clients begin new operations.
@@ -238,26 +237,28 @@ enum Calling {
     Probing,
 }
 
-impl<F: Family, S: Subject<Config = ()>> World<F, S> {
+impl<S: Subject<Config = ()>> World<S> {
     /// Creates a simulation at time zero.
     #[must_use]
-    pub fn new(seed: u64, plan: PlanOf<F>, recorder: Recorder) -> Self {
+    pub fn new(seed: u64, plan: Plan, recorder: Recorder) -> Self {
         World::with_config(&(), seed, plan, recorder)
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Creates a simulation at time zero, of a subject that needs a configuration.
     #[must_use]
-    pub fn with_config(config: &S::Config, seed: u64, plan: PlanOf<F>, recorder: Recorder) -> Self {
+    pub fn with_config(config: &S::Config, seed: u64, plan: Plan, recorder: Recorder) -> Self {
         let mut rng = Rng::new(seed);
         let network = Network::new(plan.rates, rng.fork());
-        let judging = match (F::ORDER, F::finality(&plan.options)) {
+        let judging = match (plan.family.order(), plan.finality()) {
             (Order::Total, Finality::Certain) => Judging::Places,
             _ => Judging::Sets,
         };
         let mut clients = Clients::new(plan.clients, rng.fork());
-        if F::ORDER == Order::Causal && F::sessions(&plan.options) == Sessions::Forgotten {
+        if plan.family.order() == Order::Causal
+            && plan.family.sessions(&plan.options) == Sessions::Forgotten
+        {
             clients.roaming = Roaming::AsSomebodyElse;
         }
         let chunk_byte_takes = match plan.faults.has(FaultKind::Bandwidth) {
@@ -275,7 +276,7 @@ impl<F: Family, S: Subject> World<F, S> {
             occupants: BTreeMap::new(),
             clients,
             watchers: Vec::new(),
-            subject: S::new::<F>(config, &plan),
+            subject: S::new(config, &plan),
             ledger: Ledger::new(judging),
             compares_histories: false,
             is_forked: false,
@@ -353,7 +354,7 @@ impl<F: Family, S: Subject> World<F, S> {
             0 => 0,
             most => self.rng.below(u64::from(most) + 1) as u32,
         };
-        let origin = Time(self.rng.below(F::CLOCKS_APART.as_nanos() as u64));
+        let origin = Time(self.rng.below(self.plan.family.clocks_apart().as_nanos() as u64));
         self.nodes.push(Node {
             id,
             running: None,
@@ -395,7 +396,7 @@ impl<F: Family, S: Subject> World<F, S> {
         });
     }
 
-    fn node(&mut self, id: NodeId) -> &mut Node<F, S> {
+    fn node(&mut self, id: NodeId) -> &mut Node<S> {
         &mut self.nodes[id.0 as usize - 1]
     }
 
@@ -441,7 +442,7 @@ impl<F: Family, S: Subject> World<F, S> {
         self.now = self.now.max(end);
     }
 
-    fn happen(&mut self, event: Event<F, S>) {
+    fn happen(&mut self, event: Event<S>) {
         match event {
             Event::Arrive { flight, from, to, body } => self.arrive(flight, from, to, body),
             Event::Wake { node, life } => self.wake(node, life),
@@ -470,7 +471,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Passes an input to a running member and flushes it.
-    fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Member<F, S>, Time)) {
+    fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Member<S>, Time)) {
         let now = self.now;
         let node = self.node(id);
         let own = node.clock.shows(now);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Change, Described as _, Members, NodeId, Order, Time};
+use synod_core::{Change, Members, NodeId, Order, Time};
 
 use super::node::Sends;
 use super::words;
@@ -48,7 +48,7 @@ const STRIKES_MAX: usize = 2;
 /// The largest number of voters.
 pub(super) const VOTERS_MAX: usize = 7;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     fn resolve(&self, target: Target) -> Option<NodeId> {
         let draw = match target {
             Target::Node(node) => return Some(self.occupant(node)),
@@ -166,7 +166,11 @@ impl<F: Family, S: Subject> World<F, S> {
             }
             Fault::Members { draw } => {
                 match self.has_requests() {
-                    _ if !F::Protocol::CHANGES_MEMBERS || F::ORDER != Order::Total => return,
+                    _ if !self.plan.properties().changes_members
+                        || self.plan.family.order() != Order::Total =>
+                    {
+                        return;
+                    }
                     true => self.request_changes(draw),
                     false => self.change_members(draw),
                 }

@@ -13,15 +13,15 @@ use super::foresight::Candidacy;
 use super::outside::Effects;
 use super::storage::{DurableLog, Noted, Storage};
 use crate::disk::{Loss, SimDisk};
-use crate::family::{Family, Promise};
+use crate::family::Promise;
 use crate::faults::{Packets, Side};
 use crate::machine::Audited;
 use crate::subject::Subject;
 
 /// A simulated machine.
-pub(crate) struct Node<F: Family, S: Subject> {
+pub(crate) struct Node<S: Subject> {
     pub(crate) id: NodeId,
-    pub(crate) running: Option<Running<F, S>>,
+    pub(crate) running: Option<Running<S>>,
     pub(crate) disk: SimDisk,
     /// The incarnation: events of earlier ones are ignored.
     pub(crate) life: u64,
@@ -84,7 +84,7 @@ pub(crate) struct Node<F: Family, S: Subject> {
     pub(crate) promised: VecDeque<Promise>,
 }
 
-impl<F: Family, S: Subject> Node<F, S> {
+impl<S: Subject> Node<S> {
     pub(crate) fn has_own_volume(&self) -> bool {
         matches!(self.mounted, Mounted::Own)
     }
@@ -108,17 +108,14 @@ pub(crate) enum Joined {
 }
 
 /// The code under test: the node that a server runs.
-pub(crate) type Member<F, S> = synod_node::Node<
-    <F as Family>::Protocol,
-    Audited<<S as Subject>::Machine>,
-    Effects<<F as Family>::Protocol, <S as Subject>::Machine>,
->;
+pub(crate) type Member<S> =
+    synod_node::Node<Audited<<S as Subject>::Machine>, Effects<<S as Subject>::Machine>>;
 
 /// A running member.
-pub(crate) struct Running<F: Family, S: Subject> {
-    pub(crate) member: Member<F, S>,
+pub(crate) struct Running<S: Subject> {
+    pub(crate) member: Member<S>,
     pub(crate) connections: BTreeMap<NodeId, Connection>,
-    pub(crate) storage: Storage<F::Protocol, FrozenOf<S>>,
+    pub(crate) storage: Storage<FrozenOf<S>>,
     /// The scheduled wake-up, if any.
     pub(crate) wake_at: Option<Time>,
     /// The number of wake-ups in a row that were due at once.
@@ -135,8 +132,8 @@ pub(crate) struct Running<F: Family, S: Subject> {
     pub(crate) is_open: bool,
 }
 
-impl<F: Family, S: Subject> Running<F, S> {
-    pub(crate) fn replica(&self) -> &Replica<F::Protocol, Audited<S::Machine>> {
+impl<S: Subject> Running<S> {
+    pub(crate) fn replica(&self) -> &Replica<Audited<S::Machine>> {
         self.member.replica()
     }
 }

@@ -45,7 +45,7 @@ pub struct Operator {
     decided_at: Time,
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Adds an operator to the cluster.
     pub fn employ(&mut self) {
         self.compares_histories = true;
@@ -99,7 +99,7 @@ impl<F: Family, S: Subject> World<F, S> {
             && self.voters().iter().all(|id| {
                 let node = &self.nodes[id.0 as usize - 1];
                 let is_near =
-                    |running: &Running<F, S>| running.replica().machine().count + 100 > decided;
+                    |running: &Running<S>| running.replica().machine().count + 100 > decided;
                 !node.disk.is_to_fail() && node.running.as_ref().is_some_and(is_near)
             });
         if let Some(operator) = self.operator.as_mut().filter(|_| !is_whole) {
@@ -146,8 +146,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Switches off non-members with a failing disk, which would restart for ever.
     fn switch_off_what_fails(&mut self, operator: &mut Operator) {
         let voters = self.voters();
-        let fails =
-            |node: &&super::Node<F, S>| node.health == Health::Fine && node.disk.is_failing();
+        let fails = |node: &&super::Node<S>| node.health == Health::Fine && node.disk.is_failing();
         let failing: Vec<NodeId> = self.nodes.iter().filter(fails).map(|node| node.id).collect();
         for id in failing.into_iter().filter(|id| !voters.contains(id)) {
             operator.retired += 1;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_core::{CommandId, Index, Lsn, Members, NodeId, Protocol, Refusal, SnapshotRef};
+use synod_core::{AnyRecord, CommandId, Index, Lsn, Members, NodeId, Refusal, SnapshotRef};
 use synod_node::workers::{LogJob, SnapshotJob};
 use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite};
 use synod_replica::{Io, Packet, Piece};
@@ -35,10 +35,10 @@ pub(crate) enum Reported {
 }
 
 /// The effects of a flush, by lane.
-pub(crate) struct Effects<P: Protocol, M: Auditable> {
-    pub(crate) log: Vec<LogJob<P::Record>>,
+pub(crate) struct Effects<M: Auditable> {
+    pub(crate) log: Vec<LogJob<AnyRecord>>,
     pub(crate) snapshots: Vec<SnapshotJob<FrozenAudited<M::Frozen>>>,
-    pub(crate) envelopes: Vec<(NodeId, Envelope<P::Message>)>,
+    pub(crate) envelopes: Vec<(NodeId, Envelope)>,
     pub(crate) answers: Vec<Answered<M::Reply>>,
     pub(crate) reports: Vec<Reported>,
     /// The peers and the barred ones among them, if they have changed.
@@ -49,14 +49,14 @@ pub(crate) struct Effects<P: Protocol, M: Auditable> {
     pub(crate) applied: Option<(Index, Lsn)>,
 }
 
-impl<P: Protocol, M: Auditable> Effects<P, M> {
+impl<M: Auditable> Effects<M> {
     /// Whether there is any effect: a record, a message, a reply.
     pub(super) fn is_something(&self) -> bool {
         self.log.len() + self.envelopes.len() + self.answers.len() > 0
     }
 }
 
-impl<P: Protocol, M: Auditable> Default for Effects<P, M> {
+impl<M: Auditable> Default for Effects<M> {
     fn default() -> Self {
         Effects {
             log: Vec::new(),
@@ -72,8 +72,8 @@ impl<P: Protocol, M: Auditable> Default for Effects<P, M> {
     }
 }
 
-impl<P: Protocol, M: Auditable> Host<P, Audited<M>> for Effects<P, M> {
-    fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>) {
+impl<M: Auditable> Host<Audited<M>> for Effects<M> {
+    fn post(&mut self, to: NodeId, envelope: Envelope) {
         self.envelopes.push((to, envelope));
     }
 
@@ -106,7 +106,7 @@ impl<P: Protocol, M: Auditable> Host<P, Audited<M>> for Effects<P, M> {
     }
 }
 
-impl<P: Protocol, M: Auditable> Callers for Effects<P, M> {
+impl<M: Auditable> Callers for Effects<M> {
     type Reply = M::Reply;
     type Writer = (Ticket, Option<CommandId>);
     type Waiter = Ticket;
@@ -130,12 +130,12 @@ impl<P: Protocol, M: Auditable> Callers for Effects<P, M> {
     }
 }
 
-impl<P: Protocol, M: Auditable> Io<P, Audited<M>> for Effects<P, M> {
-    fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
-        self.log.push(LogJob::Append(std::mem::take(records), upto));
+impl<M: Auditable> Io<Audited<M>> for Effects<M> {
+    fn persist(&mut self, records: Vec<AnyRecord>, upto: Lsn) {
+        self.log.push(LogJob::Append(records, upto));
     }
 
-    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn) {
+    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<AnyRecord>, upto: Lsn) {
         self.log.push(LogJob::Checkpoint(snapshot.at, records, upto));
     }
 
@@ -144,11 +144,11 @@ impl<P: Protocol, M: Auditable> Io<P, Audited<M>> for Effects<P, M> {
         true
     }
 
-    fn finish_checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>) {
+    fn finish_checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<AnyRecord>) {
         self.log.push(LogJob::FinishCheckpoint(snapshot.at, records));
     }
 
-    fn send(&mut self, to: NodeId, packet: Packet<P::Message>) {
+    fn send(&mut self, to: NodeId, packet: Packet) {
         self.envelopes.push((to, Envelope::Packet(packet)));
     }
 

@@ -73,7 +73,7 @@ pub enum Recovery {
     After(Duration),
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Runs both phases and all checks.
     pub fn run(mut self) -> Outcome<S> {
         self.run_safety_phase();
@@ -100,9 +100,13 @@ impl<F: Family, S: Subject> World<F, S> {
         let mut judged = None;
         // Without final decisions no read is wrong: the comparison of the idle replicas has covered
         // the rest.
-        let judges = F::finality(&self.plan.options) != Finality::Probable;
+        let judges = self.plan.finality() != Finality::Probable;
         if self.violation.is_none() && judges {
-            match self.subject.judge(F::NAME, F::level(&self.plan.options), &self.clients.records) {
+            match self.subject.judge(
+                self.plan.family.name(),
+                self.plan.level(),
+                &self.clients.records,
+            ) {
                 Ok(verdict) => judged = Some(verdict),
                 Err(broken) => self.broken(broken),
             }
@@ -153,7 +157,7 @@ impl<F: Family, S: Subject> World<F, S> {
             judged,
             happenings: self.recorder.into_happenings(),
             records: self.clients.records,
-            level: F::level(&self.plan.options),
+            level: self.plan.level(),
         }
     }
 
@@ -245,7 +249,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Whether a machine can be part of the core: neither it nor its disk is lost.
-    pub(super) fn is_sound(&self, node: &super::Node<F, S>) -> bool {
+    pub(super) fn is_sound(&self, node: &super::Node<S>) -> bool {
         node.health == Health::Fine && !node.harmed
     }
 
@@ -261,7 +265,7 @@ impl<F: Family, S: Subject> World<F, S> {
             return Some(healthy);
         }
         let nodes = self.plan.nodes as usize;
-        let needed = nodes - F::Protocol::losses_max(nodes);
+        let needed = nodes - self.plan.properties().losses_max(nodes);
         if healthy.len() < needed {
             return None;
         }
@@ -285,7 +289,7 @@ impl<F: Family, S: Subject> World<F, S> {
             // The last way needs more than three replicas: with three, a leader that reaches one
             // other has a majority, and correctly keeps leading out of the third one's reach (the
             // chain of the Omni-Paxos paper).
-            let ways = match F::disruption(&self.plan.options) {
+            let ways = match self.plan.family.disruption(&self.plan.options) {
                 Disruption::Harmful => 2,
                 Disruption::Harmless if self.plan.nodes > 3 => 5,
                 Disruption::Harmless => 4,
@@ -338,14 +342,14 @@ impl<F: Family, S: Subject> World<F, S> {
     fn promised(&self, core: &[NodeId]) -> impl Iterator<Item = CommandId> {
         let acknowledged = self.ledger.acknowledged();
         let by_core =
-            F::ORDER != Order::Total || F::finality(&self.plan.options) == Finality::Probable;
+            self.plan.family.order() != Order::Total || self.plan.finality() == Finality::Probable;
         acknowledged.filter(move |id| !by_core || core.contains(&id.origin))
     }
 
     fn holds_everything(&self, id: NodeId, core: &[NodeId]) -> bool {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return false };
         let machine = running.replica().machine();
-        match (&machine.seen, F::finality(&self.plan.options)) {
+        match (&machine.seen, self.plan.finality()) {
             (None, _) => machine.count as usize >= self.ledger.len(),
             (Some(seen), Finality::Certain) => self.promised(core).all(|id| seen.contains(&id)),
             (Some(_), Finality::Revocable | Finality::Probable) => true,
@@ -413,7 +417,7 @@ impl<F: Family, S: Subject> World<F, S> {
                     Some(seen) => self.promised(&core).filter(|id| !seen.contains(id)).collect(),
                     None => Vec::new(),
                 };
-                let finality = F::finality(&self.plan.options);
+                let finality = self.plan.finality();
                 if finality == Finality::Probable && !lost.is_empty() && tried < QUIET_TRIES_MAX {
                     // It is being mined again.
                     self.run_until(self.now + self.plan.answer / 2);
@@ -421,10 +425,10 @@ impl<F: Family, S: Subject> World<F, S> {
                 }
                 self.counts.revoked += lost.len() as u64;
                 self.counts.estranged += estranged;
-                let admits = |node: &super::Node<F, S>| {
-                    node.running
-                        .as_ref()
-                        .is_some_and(|running| F::admits_loss(running.replica().protocol()))
+                let admits = |node: &super::Node<S>| {
+                    node.running.as_ref().is_some_and(|running| {
+                        self.plan.family.admits_loss(running.replica().protocol())
+                    })
                 };
                 let admitted = match finality {
                     Finality::Certain => false,
@@ -456,7 +460,8 @@ impl<F: Family, S: Subject> World<F, S> {
     fn split(&self, core: &[NodeId]) -> (Vec<NodeId>, u64) {
         let estranged = |id: &NodeId| {
             let running = self.nodes[id.0 as usize - 1].running.as_ref();
-            running.is_some_and(|running| F::is_estranged(running.replica().protocol()))
+            running
+                .is_some_and(|running| self.plan.family.is_estranged(running.replica().protocol()))
         };
         let (apart, along): (Vec<NodeId>, Vec<NodeId>) = core.iter().copied().partition(estranged);
         (along, apart.len() as u64)

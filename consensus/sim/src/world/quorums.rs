@@ -15,7 +15,7 @@ use crate::family::Family;
 use crate::machine::mix;
 use crate::subject::Subject;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Whether an operator may request these changes from this member.
     pub(super) fn may_have(
         &mut self,

@@ -29,14 +29,14 @@ enum Copies {
     InOwnLog,
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     pub(super) fn read_error(&mut self, draw: u64, down: Duration) {
         let (mut rng, voters) = (Rng::new(draw), self.voters());
-        let has_peers = F::Protocol::REPAIR.is_some()
+        let has_peers = self.plan.properties().is_repairable
             && voters.len() > 2
             && self.can_repair_from_peers(&voters);
         // Where a failover may lose decisions, the peers may never have had a value.
-        let is_final = F::finality(&self.plan.options) == Finality::Certain;
+        let is_final = self.plan.finality() == Finality::Certain;
         let one = voters[rng.below(voters.len() as u64) as usize];
         match rng.below(5) {
             0 if has_peers => self.unreadable_at_start(one, down, &mut rng),
@@ -180,8 +180,10 @@ impl<F: Family, S: Subject> World<F, S> {
         else {
             return;
         };
-        let peers: Vec<NodeId> =
-            members.all().filter(|peer| *peer != id && F::Protocol::REPAIR.is_some()).collect();
+        let peers: Vec<NodeId> = members
+            .all()
+            .filter(|peer| *peer != id && self.plan.properties().is_repairable)
+            .collect();
         let now = node.clock.shows(self.now);
         let Some(effects) = self.own_files(id).map(|own| own.step(now, interval, &peers)) else {
             return;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Level, NodeId, Protocol as _};
+use synod_core::{Level, NodeId};
 
 use super::World;
 use crate::family::Family;
@@ -14,13 +14,14 @@ use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Restarts a member with the other release.
     pub(super) fn change_release(&mut self, id: NodeId, may_roll_back: bool, down: Duration) {
+        let protocol = self.plan.properties();
         let node = self.node(id);
         let is_older = node.level < Level::CURRENT;
         // Where members may lie, an unknown command cannot stop one.
-        if !(is_older || may_roll_back && F::Protocol::PEERS_ARE_HONEST) {
+        if !(is_older || may_roll_back && protocol.peers_are_honest) {
             return;
         }
         node.level = if is_older { Level::CURRENT } else { Level::UNANNOUNCED };

@@ -26,7 +26,7 @@ use crate::subject::Subject;
 
 const FOUNDER: NodeId = NodeId(1);
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Runs the trial, if the founder is one of these voters and can be replaced.
     pub(super) fn restart_replaced_founder(&mut self, voters: &[NodeId]) {
         if !self.has_requests() || !voters.contains(&FOUNDER) {

@@ -36,7 +36,7 @@ impl Membership {
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Whether operators send membership requests in this run.
     pub(super) fn has_requests(&self) -> bool {
         self.plan.changes_members() && self.plan.changes == Changes::Requested
@@ -178,7 +178,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if !self.has_requests() || self.ledger.judging() != Judging::Places || !is_current {
             return;
         }
-        let members = synod_core::Protocol::members_in_force(running.replica().protocol());
+        let members = running.replica().protocol().members_in_force();
         let Some(running) = &mut self.node(id).running else { return };
         let stored = running.member.machine_mut().with_state(|state| state.shared_member_table());
         let lacks = |member: &NodeId| {

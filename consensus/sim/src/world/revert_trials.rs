@@ -10,12 +10,11 @@ use synod_node::Greeting;
 use super::World;
 use super::node::Connections;
 use super::reverts::MachineSnapshot;
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::FaultDuration;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Takes a snapshot of the leader or of another voter, lets it work, and then uses the
     /// snapshot.
     pub(super) fn run_revert_trial(&mut self, voters: &[NodeId]) {
@@ -102,7 +101,7 @@ impl<F: Family, S: Subject> World<F, S> {
         let applied = self.stands_behind(others[0]).max(Some(0));
         // Under PBFT the others may have to change the view several times, each with a longer
         // timeout.
-        let attempts = 1 + F::Protocol::liars_max(others.len() + 1);
+        let attempts = 1 + self.plan.properties().liars_max(others.len() + 1);
         if !(0..attempts).any(|_| self.passes(id, applied)) {
             self.broken(("termination", format!("{id:?} commits nothing after its revert")));
         }

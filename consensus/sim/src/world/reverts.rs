@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_core::{Described, Index, NodeId, Protocol, Time};
+use synod_core::{Described, Index, NodeId, Time};
 use synod_node::{Stop, Witnessed};
 
 use super::accidents::VolumeCopy;
@@ -43,7 +43,7 @@ pub(super) struct MachineSnapshot {
     exchanges: Vec<(NodeId, u64)>,
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Takes a snapshot of a machine now, and reverts to it after `lasts`. In between, the member
     /// may restart.
     pub(super) fn plan_revert(&mut self, id: NodeId, lasts: Duration, draw: u64) {
@@ -67,7 +67,7 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Takes the snapshot of a machine, if its member runs and its disk is idle.
     pub(super) fn snapshot_machine(&mut self, id: NodeId) -> Option<MachineSnapshot> {
         // Where peers may lie, one witness is not enough, and the others may be down.
-        if F::Protocol::liars_max(self.voters().len()) > 0 && self.epoch == 0 {
+        if self.plan.properties().liars_max(self.voters().len()) > 0 && self.epoch == 0 {
             return None;
         }
         let files = self.copy_volume(id)?;
@@ -86,12 +86,13 @@ impl<F: Family, S: Subject> World<F, S> {
     /// Whether every other voter has seen the member after its snapshot, and would remember that
     /// after a restart.
     pub(super) fn is_outlived(&mut self, snapshot: &MachineSnapshot) -> bool {
+        let family = self.plan.family;
         let MachineSnapshot { id, files, .. } = snapshot;
         let is_later =
             |seen: &Witnessed| seen.run.process != files.process || seen.promise > files.end;
         let running = self.node(*id).running.as_ref();
         let copies_on_majority =
-            running.is_some_and(|running| F::copies_on_majority(running.replica().protocol()));
+            running.is_some_and(|running| family.copies_on_majority(running.replica().protocol()));
         let has_spare_copies = copies_on_majority && files.voters.len() > 2;
         if !has_spare_copies || files.voters != self.voters() || !self.is_witnessed(*id, is_later) {
             return false;
@@ -153,7 +154,7 @@ impl<F: Family, S: Subject> World<F, S> {
                 let ticket = Some((PROBE, digest(&payload)));
                 self.with(id, |member, now| member.propose(now, payload, (ticket, None)));
             }
-            if F::READS == Reads::Fenced {
+            if self.plan.family.reads() == Reads::Fenced {
                 self.with(id, |member, _| member.read(Some((PROBE, 0))));
             }
         }
@@ -174,7 +175,8 @@ impl<F: Family, S: Subject> World<F, S> {
             return;
         }
         // A read lease relies on the clock, which was reverted too.
-        let checks_reads = !has_connections && F::clocks(&self.plan.options) == Clocks::Free;
+        let checks_reads =
+            !has_connections && self.plan.family.clocks(&self.plan.options) == Clocks::Free;
         let mut false_answer = None;
         for answer in &self.effects.answers {
             match answer {
@@ -211,7 +213,7 @@ impl<F: Family, S: Subject> World<F, S> {
         }
         self.is_forked |= !is_final;
         assert!(
-            F::Protocol::REPAIR.is_some(),
+            self.plan.properties().is_repairable,
             "only a member that can be repaired is asked to start again"
         );
         self.crash(id, None, self.plan.election / 10);

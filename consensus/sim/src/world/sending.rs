@@ -8,7 +8,7 @@ use synod_core::{NodeId, Wire};
 use synod_node::Envelope;
 use synod_replica::Packet;
 
-use super::{Body, Event, MessageOf, Waits, World, turn_after_pause};
+use super::{Body, Event, Waits, World, turn_after_pause};
 use crate::family::Family;
 use crate::faults::{FaultKind, Packets, Side};
 use crate::network::{Form, Load, NODES_MAX, PacketOutcome};
@@ -53,7 +53,7 @@ impl fmt::Write for KindOf {
 
 impl Kinds {
     /// Counts a packet, and returns whether its kind is rare.
-    fn count<M: fmt::Debug>(&mut self, envelope: &Envelope<M>) -> Rarity {
+    fn count(&mut self, envelope: &Envelope) -> Rarity {
         let mut kind = KindOf([0; KIND_BYTES], 0);
         let _ = match envelope {
             Envelope::Packet(Packet::Protocol(message)) => write!(kind, "{message:?}"),
@@ -84,14 +84,8 @@ impl Kinds {
     }
 }
 
-impl<F: Family, S: Subject> World<F, S> {
-    pub(super) fn arrive(
-        &mut self,
-        flight: u64,
-        from: NodeId,
-        to: NodeId,
-        body: Body<MessageOf<F>>,
-    ) {
+impl<S: Subject> World<S> {
+    pub(super) fn arrive(&mut self, flight: u64, from: NodeId, to: NodeId, body: Body) {
         if let Some(until) = self.paused(to) {
             let turn = turn_after_pause(until, Waits::Packets);
             return self.events.push(turn, Event::Arrive { flight, from, to, body });
@@ -129,15 +123,17 @@ impl<F: Family, S: Subject> World<F, S> {
                 });
                 return;
             }
-            Body::Frame(bytes, _) => match Envelope::decode_all(bytes) {
-                Ok(packet) => packet,
-                Err(error) => {
-                    return self.broken((
-                        "messages survive encoding",
-                        format!("{from:?} to {to:?}: {error}"),
-                    ));
+            Body::Frame(bytes, _) => {
+                match Envelope::decode_all(bytes, self.plan.family.protocol().decode_message) {
+                    Ok(packet) => packet,
+                    Err(error) => {
+                        return self.broken((
+                            "messages survive encoding",
+                            format!("{from:?} to {to:?}: {error}"),
+                        ));
+                    }
                 }
-            },
+            }
         };
         self.stir(from.0 << 32 | to.0);
         if self.recorder.is_on() {
@@ -162,11 +158,7 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// Whether the process ends at this packet, and whether before or after sending it.
-    pub(super) fn ends_at_this_send(
-        &mut self,
-        id: NodeId,
-        packet: &Envelope<MessageOf<F>>,
-    ) -> Option<Side> {
+    pub(super) fn ends_at_this_send(&mut self, id: NodeId, packet: &Envelope) -> Option<Side> {
         if !self.plan.faults.has(FaultKind::CrashPoint) {
             return None;
         }
@@ -189,7 +181,8 @@ impl<F: Family, S: Subject> World<F, S> {
         Some(side)
     }
 
-    pub(super) fn send(&mut self, from: NodeId, to: NodeId, packet: Envelope<MessageOf<F>>) {
+    pub(super) fn send(&mut self, from: NodeId, to: NodeId, packet: Envelope) {
+        let family = self.plan.family;
         let packet = match packet {
             Envelope::Packet(packet) if self.plan.liars.contains(&from) => {
                 return self.send_lies(from, to, packet);
@@ -202,13 +195,14 @@ impl<F: Family, S: Subject> World<F, S> {
             && node.has_own_volume()
             && let Envelope::Packet(Packet::Protocol(message)) = &packet
             && let Some(running) = &node.running
-            && let Some(promise) = F::promise(message, running.replica().protocol())
+            && let Some(promise) = family.promise(message, running.replica().protocol())
             && node.promised.back() != Some(&promise)
         {
             // A promise can be lost without a crash: check earlier ones whenever a replica makes
             // another.
             let protocol = running.replica().protocol();
-            let forgot = node.promised.iter().find_map(|promised| F::forgot(promised, protocol));
+            let forgot =
+                node.promised.iter().find_map(|promised| family.forgot(promised, protocol));
             node.promised.push_back(promise);
             if node.promised.len() > PROMISES_MAX {
                 node.promised.pop_front();
@@ -223,7 +217,7 @@ impl<F: Family, S: Subject> World<F, S> {
         self.post(from, to, packet);
     }
 
-    pub(super) fn post(&mut self, from: NodeId, to: NodeId, packet: Envelope<MessageOf<F>>) {
+    pub(super) fn post(&mut self, from: NodeId, to: NodeId, packet: Envelope) {
         self.flights += 1;
         self.counts.packets += 1;
         let flight = self.flights;
@@ -273,11 +267,7 @@ impl<F: Family, S: Subject> World<F, S> {
         }
     }
 
-    pub(super) fn frame(
-        &mut self,
-        packet: &Envelope<MessageOf<F>>,
-        form: Form,
-    ) -> Body<MessageOf<F>> {
+    pub(super) fn frame(&mut self, packet: &Envelope, form: Form) -> Body {
         let bytes = packet.to_bytes();
         let sum = crc32c::crc32c(&bytes);
         self.stir(u64::from(sum));
@@ -292,7 +282,7 @@ impl<F: Family, S: Subject> World<F, S> {
             damaged[bit / 8] ^= 1 << (bit % 8);
         }
         let damaged = Bytes::from(damaged);
-        let _ = Envelope::<MessageOf<F>>::decode_all(damaged.clone());
+        let _ = Envelope::decode_all(damaged.clone(), self.plan.family.protocol().decode_message);
         Body::Frame(damaged, sum)
     }
 }

@@ -12,10 +12,10 @@ use super::World;
 use crate::family::{Family, Finality, Reads};
 use crate::subject::Subject;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Compares what clients can see now with what they could see before.
     pub(super) fn judge_shown(&mut self, id: NodeId) {
-        let finality = F::finality(&self.plan.options);
+        let finality = self.plan.finality();
         let has_repairs = self.plan.has_accidents() || self.has_repairs();
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
@@ -39,7 +39,7 @@ impl<F: Family, S: Subject> World<F, S> {
             // A repair may have replaced a history that a failover has lost.
             _ if finality == Finality::Revocable && has_repairs => Index::ZERO,
             // Such a protocol shows only durable state, so it needs no other member at the start.
-            _ if F::READS == Reads::Local => before,
+            _ if self.plan.family.reads() == Reads::Local => before,
             // A failover may have lost visible state.
             Opening::UpToDate if finality == Finality::Certain => before,
             _ => running.known,

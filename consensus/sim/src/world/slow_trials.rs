@@ -13,7 +13,7 @@ use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::TraceKind;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     pub(super) fn run_slow_trial(&mut self) {
         let kinds = [FaultKind::SlowDisk, FaultKind::Delay, FaultKind::Reset, FaultKind::Kill];
         let kind = kinds[self.rng.below(kinds.len() as u64) as usize];
@@ -26,8 +26,7 @@ impl<F: Family, S: Subject> World<F, S> {
         if !is_plain || !self.plan.faults.has(kind) || self.violation.is_some() {
             return;
         }
-        let timeout =
-            F::timing(&self.plan.options).map_or(self.plan.election, |(_, timeout)| timeout);
+        let timeout = self.plan.timing().map_or(self.plan.election, |(_, timeout)| timeout);
         match kind {
             FaultKind::SlowDisk => self.slow_down_disks(timeout),
             FaultKind::Delay => self.slow_down_links(timeout),
@@ -85,15 +84,17 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn may_lose(&self, id: NodeId) -> bool {
         let running = self.nodes[id.0 as usize - 1].running.as_ref();
-        F::Protocol::losses_max(self.voters().len()) > 0
-            && running.is_some_and(|running| F::copies_on_majority(running.replica().protocol()))
+        self.plan.properties().losses_max(self.voters().len()) > 0
+            && running.is_some_and(|running| {
+                self.plan.family.copies_on_majority(running.replica().protocol())
+            })
     }
 
     fn commits(&mut self, at: NodeId, step: Duration) -> bool {
         let before = self.ledger.len() as u64;
         // Without a leader, proposers must first back off for longer than a round takes, in each
         // slot.
-        let steps = if F::Protocol::COORDINATOR == Coordinator::Leader { 1 } else { 8 };
+        let steps = if self.plan.properties().coordinator == Coordinator::Leader { 1 } else { 8 };
         (0..LIVENESS_ELECTIONS_MAX).any(|_| {
             self.submit(at);
             self.run_for(self.plan.answer + step * steps);
@@ -109,8 +110,7 @@ impl<F: Family, S: Subject> World<F, S> {
             .nodes
             .iter()
             .all(|node| node.running.as_ref().is_some_and(|it| it.storage.is_idle()));
-        (self.leader() == Some(leader) && is_idle && F::timing(&self.plan.options).is_some())
-            .then_some(leader)
+        (self.leader() == Some(leader) && is_idle && self.plan.timing().is_some()).then_some(leader)
     }
 
     fn reset_the_leader(&mut self, timeout: Duration) -> Option<()> {
@@ -131,7 +131,7 @@ impl<F: Family, S: Subject> World<F, S> {
     fn kill_a_busy_leader(&mut self, timeout: Duration) -> Option<()> {
         let leader = self.steady_leader(timeout).filter(|it| self.may_lose(*it))?;
         let uses_leases = self.node(leader).running.as_ref()?.replica().protocol().uses_leases();
-        let (heartbeat, _) = F::timing(&self.plan.options)?;
+        let (heartbeat, _) = self.plan.timing()?;
         let has_margin = self.plan.disk.1 * 50 < timeout && heartbeat * 10 <= timeout;
         (has_margin && !uses_leases && !self.plan.faults.has(FaultKind::MissingHint))
             .then_some(())?;

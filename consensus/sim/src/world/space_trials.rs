@@ -20,7 +20,7 @@ const KEYS: u64 = 120;
 /// What a key takes in a snapshot, generously.
 const KEY_BYTES: u64 = 64;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Returns `None` at the first trial that fails, or that this run does not suit.
     pub(super) fn run_space_trials(&mut self) -> Option<()> {
         let (mut voters, leader) = (self.voters(), self.leader());
@@ -38,7 +38,7 @@ impl<F: Family, S: Subject> World<F, S> {
         self.fill(writer, 0..KEYS)?;
         self.reclaim_with_little_room(member, writer)?;
         self.overfill(member, writer)?;
-        (member != writer && F::Protocol::losses_max(voters.len()) > 0).then_some(())?;
+        (member != writer && self.plan.properties().losses_max(voters.len()) > 0).then_some(())?;
         self.catch_up_with_little_room(member, writer)
     }
 

@@ -5,28 +5,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_core::{NodeId, Protocol, Wire};
+use synod_core::{AnyRecord, NodeId, ProtocolType, Wire};
 use synod_node::Envelope;
 use synod_replica::Replica;
 use synod_wal::{Identity, Log};
 
-use super::{Body, CLUSTER, Event, MessageOf, World};
+use super::{Body, CLUSTER, Event, World};
 use crate::disk::SimDisk;
 use crate::family::Family;
 use crate::machine::Audited;
 use crate::subject::Subject;
 
-type RecordOf<F> = <<F as Family>::Protocol as Protocol>::Record;
-
 /// Called after every event.
-pub type Observer<F, S> = Box<dyn FnMut(&World<F, S>)>;
+pub type Observer<S> = Box<dyn FnMut(&World<S>)>;
 
 /// A machine at one moment.
-pub struct MachineView<'a, F: Family, S: Subject> {
+pub struct MachineView<'a, S: Subject> {
     /// Its ID.
     pub id: NodeId,
     /// `None` while it is down.
-    pub replica: Option<&'a Replica<F::Protocol, Audited<S::Machine>>>,
+    pub replica: Option<&'a Replica<Audited<S::Machine>>>,
     /// Whether its process is paused.
     pub paused: bool,
     /// Whether its disk is stuck.
@@ -34,19 +32,19 @@ pub struct MachineView<'a, F: Family, S: Subject> {
     /// Whether it is Byzantine.
     pub lies: bool,
     /// The records of its log, as far as they can be read.
-    pub records: &'a [RecordOf<F>],
+    pub records: &'a [AnyRecord],
     /// The number of these that a loss of power would spare.
     pub durable: usize,
     /// The records that wait for the disk.
-    pub waiting: Vec<&'a RecordOf<F>>,
+    pub waiting: Vec<&'a AnyRecord>,
 }
 
 /// The logs that were read, each with the life of its machine and the number of changes of its
 /// disk: a log is read again when one of these is another.
-pub type Logs<F> = BTreeMap<NodeId, ((u64, u64), Vec<RecordOf<F>>)>;
+pub type Logs = BTreeMap<NodeId, ((u64, u64), Vec<AnyRecord>)>;
 
 /// A packet in progress.
-pub struct PacketInFlight<M> {
+pub struct PacketInFlight {
     /// Its number.
     pub flight: u64,
     /// The sender.
@@ -54,12 +52,12 @@ pub struct PacketInFlight<M> {
     /// The receiver.
     pub to: NodeId,
     /// `None` if its bytes were damaged on the way.
-    pub packet: Option<Envelope<M>>,
+    pub packet: Option<Envelope>,
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Calls `observer` after every event. It cannot change the run.
-    pub fn observe_with(&mut self, observer: impl FnMut(&World<F, S>) + 'static) {
+    pub fn observe_with(&mut self, observer: impl FnMut(&World<S>) + 'static) {
         self.observer = Some(Box::new(observer));
     }
 
@@ -71,15 +69,15 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// All machines. `logs` caches what was read from their disks.
-    pub fn stills<'a>(
-        &'a self,
-        logs: &'a mut Logs<F>,
-    ) -> impl Iterator<Item = MachineView<'a, F, S>> {
+    pub fn stills<'a>(&'a self, logs: &'a mut Logs) -> impl Iterator<Item = MachineView<'a, S>> {
         for node in &self.nodes {
             let changes = node.disk.coverage().sites.iter().map(|(_, passed, _)| passed).sum();
             let now = (node.life, changes);
             if logs.get(&node.id).is_none_or(|(then, _)| *then != now) {
-                logs.insert(node.id, (now, records::<F>(&node.disk, node.id)));
+                logs.insert(
+                    node.id,
+                    (now, records(self.plan.family.protocol(), &node.disk, node.id)),
+                );
             }
         }
         self.nodes.iter().map(|node| {
@@ -101,13 +99,17 @@ impl<F: Family, S: Subject> World<F, S> {
     }
 
     /// The packets in progress, oldest first.
-    pub fn under_way(&self) -> Vec<PacketInFlight<MessageOf<F>>> {
-        let packet = |event: &Event<F, S>| match event {
+    pub fn under_way(&self) -> Vec<PacketInFlight> {
+        let packet = |event: &Event<S>| match event {
             Event::Arrive { flight, from, to, body } => {
                 let packet = match body {
                     Body::Value(packet) => Some(packet.clone()),
                     Body::Frame(bytes, sum) if crc32c::crc32c(bytes) == *sum => {
-                        Envelope::decode_all(bytes.clone()).ok()
+                        Envelope::decode_all(
+                            bytes.clone(),
+                            self.plan.family.protocol().decode_message,
+                        )
+                        .ok()
                     }
                     Body::Frame(..) => None,
                 };
@@ -129,8 +131,8 @@ impl<F: Family, S: Subject> World<F, S> {
 }
 
 /// The records of a log; none if it cannot be read.
-fn records<F: Family>(disk: &SimDisk, node: NodeId) -> Vec<RecordOf<F>> {
+fn records(protocol: &ProtocolType, disk: &SimDisk, node: NodeId) -> Vec<AnyRecord> {
     let identity = Identity { cluster: CLUSTER, node };
     let Ok((found, _)) = Log::examine(Arc::new(disk.copy(0)), identity) else { return Vec::new() };
-    found.records.into_iter().map_while(|bytes| RecordOf::<F>::decode_all(bytes).ok()).collect()
+    found.records.into_iter().map_while(|bytes| (protocol.decode_record)(bytes).ok()).collect()
 }

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use synod_core::{Index, Lsn, NodeId, Protocol, Recovered, SnapshotRef};
+use synod_core::{AnyRecord, Index, Lsn, NodeId, Protocol, ProtocolType, Recovered, SnapshotRef};
 use synod_node::DiskEvent;
 pub(crate) use synod_node::workers::AppliedNote as Noted;
 use synod_node::workers::{
@@ -19,8 +19,8 @@ use crate::disk::SimDisk;
 use crate::machine::{Auditable, BufferedIntake, FrozenAudited};
 
 /// The log and snapshots of one running replica.
-pub(crate) struct Storage<P: Protocol, Z> {
-    pub(crate) log: LogWorker<P::Record>,
+pub(crate) struct Storage<Z> {
+    pub(crate) log: LogWorker<AnyRecord>,
     host: SimulatedLogHost,
     snapshots: SnapshotWorker,
     snapshot_jobs: VecDeque<SnapshotJob<FrozenAudited<Z>>>,
@@ -91,9 +91,9 @@ pub(crate) struct DurableLog {
 }
 
 /// The contents of a disk.
-pub(crate) struct DiskContents<P: Protocol, Z> {
-    pub(crate) storage: Storage<P, Z>,
-    pub(crate) recovered: Recovered<P::Record>,
+pub(crate) struct DiskContents<Z> {
+    pub(crate) storage: Storage<Z>,
+    pub(crate) recovered: Recovered<AnyRecord>,
     pub(crate) fresh: bool,
     pub(crate) torn: bool,
 }
@@ -101,16 +101,17 @@ pub(crate) struct DiskContents<P: Protocol, Z> {
 /// The cluster ID in every simulated file.
 pub const CLUSTER: u64 = 0x5170;
 
-impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
+impl<Z: synod_core::Frozen> Storage<Z> {
     /// Opens the disk. `noted` is the position that the previous process had noted, unless its
     /// machine lost power since.
     pub(crate) fn open(
+        protocol: &ProtocolType,
         disk: &SimDisk,
         node: NodeId,
         segment_bytes: u64,
         noted: Noted,
         on_damage: OnDamage,
-    ) -> Result<DiskContents<P, Z>, LogError> {
+    ) -> Result<DiskContents<Z>, LogError> {
         let identity = Identity { cluster: CLUSTER, node };
         let options = LogOptions {
             segment_bytes_first: segment_bytes,
@@ -121,9 +122,9 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
         let (log, recovery) = Log::open(Arc::new(disk.clone()), identity, options)?;
         let (fresh, torn) = (recovery.fresh, recovery.torn.is_some());
         let recovered = recovery
-            .decode(noted.at)
+            .decode(protocol, noted.at)
             .expect("the log's checksums hold, so what it gives back is what it was given");
-        let log = OutlinedLog::new::<P>(log, &recovered.records);
+        let log = OutlinedLog::new(protocol, log, &recovered.records);
         let is_whole = !matches!(recovered.condition, synod_core::repair::Condition::Damaged(_));
         let kept = DurableLog {
             snapshot: recovered
@@ -181,7 +182,7 @@ impl<P: Protocol, Z: synod_core::Frozen> Storage<P, Z> {
     }
 
     /// The records that the log has not been given yet.
-    pub(crate) fn waiting(&self) -> impl Iterator<Item = &P::Record> {
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &AnyRecord> {
         self.log.queued().iter().flat_map(|job| match job {
             LogJob::Append(records, _) | LogJob::Checkpoint(_, records, _) => records.as_slice(),
             LogJob::BeginCheckpoint | LogJob::FinishCheckpoint(..) | LogJob::Then(_) => &[],

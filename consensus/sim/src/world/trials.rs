@@ -21,7 +21,7 @@ pub(super) const SNAPSHOT_ELECTIONS: u32 = 6;
 /// The number of writes in each election timeout.
 const WRITES: u32 = 4;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Runs the trials that suit this run.
     pub(super) fn run_trials(&mut self, core: &[NodeId]) {
         let voters = self.voters();
@@ -37,7 +37,9 @@ impl<F: Family, S: Subject> World<F, S> {
             self.pause_the_leader();
         }
         self.run_slow_trial();
-        if self.plan.faults.has(FaultKind::Bandwidth) && F::Protocol::losses_max(voters.len()) > 0 {
+        if self.plan.faults.has(FaultKind::Bandwidth)
+            && self.plan.properties().losses_max(voters.len()) > 0
+        {
             self.catch_up_under_load();
         }
         // The state machine reserves no room for the ballast of a narrow link's snapshots.
@@ -51,7 +53,7 @@ impl<F: Family, S: Subject> World<F, S> {
 
     fn pause_the_leader(&mut self) {
         let (Some((heartbeat, timeout)), Some((since, leader, _))) =
-            (F::timing(&self.plan.options), self.elected)
+            (self.plan.timing(), self.elected)
         else {
             return;
         };

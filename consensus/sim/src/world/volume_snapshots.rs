@@ -4,24 +4,23 @@
 //! The writes after the newest copy are lost, so the ledger ends. All members must continue from
 //! the newest copy by themselves, and the loss must be reported.
 
-use synod_core::{Head, Managed, NodeId, Protocol};
+use synod_core::{Head, Managed, NodeId};
 use synod_node::Application;
 
 use super::World;
 use super::node::Volume;
 use super::storage::Noted;
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 
 /// The number of writes between copies that are taken almost at once.
 const CLOSE_WRITES: usize = 3;
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Copies the volumes one after the other while a client writes, and starts all members on the
     /// copies.
     pub(super) fn put_all_volumes_back(&mut self, voters: &[NodeId]) {
-        if F::Protocol::REPAIR.is_none() {
+        if !self.plan.properties().is_repairable {
             return;
         }
         if self.rng.chance(0.4) {

@@ -18,7 +18,7 @@ fn is_slow(watcher: usize) -> bool {
     watcher % 2 == 1
 }
 
-impl<F: Family, S: Subject> World<F, S> {
+impl<S: Subject> World<S> {
     /// Calls `work` if the subject has watchers and the replica runs.
     fn with_watchers<R>(
         &mut self,

@@ -1,11 +1,11 @@
 //! The script language: what its commands do to packets, links and time.
 
-use synod_core::{Described as _, Order};
+use synod_core::{Described as _, Order, ProtocolType};
 use synod_protocols::raft::Raft;
 use synod_sim::script::{plain, replay, replay_with_hash};
 
 fn play(script: &str) -> Result<String, String> {
-    replay::<Raft>(script, Order::Total, Raft::set_option).map_err(|error| error.to_string())
+    replay(script, ProtocolType::of::<Raft>(), Order::Total).map_err(|error| error.to_string())
 }
 
 /// The effects of the last block.
@@ -51,7 +51,7 @@ fn conflicting_options_are_refused() {
 #[test]
 fn steps_can_be_counted() {
     let hash = |script: &str| {
-        let runner = synod_sim::script::Runner::<Raft>::new(Order::Total, Raft::set_option);
+        let runner = synod_sim::script::Runner::new(ProtocolType::of::<Raft>(), Order::Total);
         replay_with_hash(script, runner).expect("a sound script").1
     };
     let one_by_one = format!("cluster 3\n{}", "step\n".repeat(30));

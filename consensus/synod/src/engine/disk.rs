@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use synod_core::{Frozen, Index, Lsn, Wire};
+use synod_core::{Encode, Frozen, Index, Lsn};
 use synod_net::{Histogram, priority};
 use synod_node::DiskEvent;
 use synod_node::workers::{
@@ -49,7 +49,7 @@ pub(crate) struct DiskThreads<R, F> {
     threads: Vec<JoinHandle<()>>,
 }
 
-impl<R: Wire + Send + 'static, F: Frozen> DiskThreads<R, F> {
+impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
     /// Starts the threads of the member `name` for the files in `dirs`: those of the state and of
     /// the log.
     ///
@@ -241,7 +241,7 @@ struct LogKeeper<F, W> {
 }
 
 impl<F, W> LogKeeper<F, W> {
-    fn run<R: Wire>(&mut self, mut worker: LogWorker<R>, queue: &Queue<LogJob<R>>) {
+    fn run<R: Encode>(&mut self, mut worker: LogWorker<R>, queue: &Queue<LogJob<R>>) {
         if let Err(error) = self.drive(&mut worker, queue) {
             return report_failure(&self.inbox, &error);
         }
@@ -252,7 +252,7 @@ impl<F, W> LogKeeper<F, W> {
     }
 
     /// Runs until the queue is closed.
-    fn drive<R: Wire>(
+    fn drive<R: Encode>(
         &mut self,
         worker: &mut LogWorker<R>,
         queue: &Queue<LogJob<R>>,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use send_wrapper::SendWrapper;
 use synod_core::{Described, Members, NodeId, Peer, Time};
 use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
 use synod_node::{Caller, Credentials, Greeting, LinkEvent, Node, Rejection};
@@ -54,22 +55,23 @@ impl<W: Send + 'static> Engine<W> {
     }
 
     /// Restores the state machine, starts the disk threads and the connections, and returns the
-    /// event loop. That should be spawned as a task, and runs until [`Engine::stop`] or a failure.
+    /// event loop. It must be spawned as a task on the calling thread, and runs until
+    /// [`Engine::stop`] or a failure.
     ///
     /// # Errors
     /// If a thread cannot be started, or the state machine cannot read its snapshot.
-    pub fn start<P: Described + Send + 'static, S: Service<Writer = W>>(
+    pub fn start<S: Service<Writer = W>>(
         &self,
-        parts: Parts<P, S>,
-    ) -> Result<impl Future<Output = Result<(), Error>> + Send + use<W, P, S>, Error> {
-        let Parts { config, settings, peers, found, machine, service, .. } = parts;
+        parts: Parts<S>,
+    ) -> Result<impl Future<Output = Result<(), Error>> + Send + use<W, S>, Error> {
+        let Parts { protocol, config, settings, peers, found, machine, service, .. } = parts;
         let port = PeerPort { inbox: self.0.inbox.clone(), pages: parts.pages };
         let transport = Transport::start(parts.identity, parts.listeners, Arc::new(port))
             .with_heartbeat(settings.heartbeat);
         transport.repeat_beats(settings.heartbeat, settings.election_timeout * 2);
         let (inbox, numbers) = (self.0.inbox.clone(), self.0.disk.clone());
         let files = parts.log.disk();
-        let log = synod_wal::OutlinedLog::new::<P>(parts.log, &found.records);
+        let log = synod_wal::OutlinedLog::new(protocol, parts.log, &found.records);
         let disk =
             DiskThreads::start(&parts.name, parts.directories, log, parts.applied, inbox, numbers);
         let host = EngineHost {
@@ -81,8 +83,12 @@ impl<W: Send + 'static> Engine<W> {
             files,
         };
         let node =
-            Node::<P, _, _>::open(config, settings, peers, found, machine, host, || self.now());
-        Ok(Turn::new(node.map_err(Stop::from)?, parts.slow_apply).run())
+            Node::open(protocol, config, settings, peers, found, machine, host, || self.now());
+        let event_loop = Turn::new(node.map_err(Stop::from)?, parts.slow_apply).run();
+        // Tokio only spawns futures that are `Send`, even on a single thread. A node is not `Send`,
+        // because the simulator accepts protocols that are not. The wrapper checks that the event
+        // loop stays on this thread.
+        Ok(SendWrapper::new(event_loop))
     }
 
     /// Proposes a command; its outcome goes to [`Service::written`].

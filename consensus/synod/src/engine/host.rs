@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use synod_core::{Index, Lsn, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Wire};
+use synod_core::{
+    AnyMessage, AnyRecord, Index, Lsn, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Wire,
+};
 use synod_net::{Address, Channel, Transport};
 use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite};
 use synod_replica::{Io, Packet, Piece};
@@ -19,9 +21,9 @@ use super::shared::Shared;
 type Frozen<S> = <<S as Service>::Machine as Machine>::Frozen;
 
 /// The environment of one node.
-pub(super) struct EngineHost<P: Protocol, S: Service> {
+pub(super) struct EngineHost<S: Service> {
     pub(super) transport: Transport,
-    pub(super) disk: DiskThreads<P::Record, Frozen<S>>,
+    pub(super) disk: DiskThreads<AnyRecord, Frozen<S>>,
     pub(super) shared: Arc<Shared<S::Writer>>,
     pub(super) service: S,
     /// The data directory.
@@ -30,8 +32,8 @@ pub(super) struct EngineHost<P: Protocol, S: Service> {
     pub(super) low_priority_since: Option<Instant>,
 }
 
-impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
-    fn post(&mut self, to: NodeId, envelope: Envelope<P::Message>) {
+impl<S: Service> Host<S::Machine> for EngineHost<S> {
+    fn post(&mut self, to: NodeId, envelope: Envelope) {
         let channel = match envelope {
             Envelope::Beat(_) => Channel::Beats,
             Envelope::Service(_) => Channel::Bulk,
@@ -93,7 +95,7 @@ impl<P: Protocol, S: Service> Host<P, S::Machine> for EngineHost<P, S> {
 }
 
 /// A receiver may be gone, which needs no action.
-impl<P: Protocol, S: Service> Callers for EngineHost<P, S> {
+impl<S: Service> Callers for EngineHost<S> {
     type Reply = <S::Machine as Machine>::Reply;
     type Writer = S::Writer;
     type Waiter = Answer<()>;
@@ -121,12 +123,12 @@ impl<P: Protocol, S: Service> Callers for EngineHost<P, S> {
     }
 }
 
-impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
-    fn persist(&mut self, records: &mut Vec<P::Record>, upto: Lsn) {
-        self.disk.append(std::mem::take(records), upto);
+impl<S: Service> Io<S::Machine> for EngineHost<S> {
+    fn persist(&mut self, records: Vec<AnyRecord>, upto: Lsn) {
+        self.disk.append(records, upto);
     }
 
-    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>, upto: Lsn) {
+    fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<AnyRecord>, upto: Lsn) {
         self.disk.checkpoint(snapshot.at, records, upto);
     }
 
@@ -135,11 +137,11 @@ impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
         true
     }
 
-    fn finish_checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<P::Record>) {
+    fn finish_checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<AnyRecord>) {
         self.disk.finish_checkpoint(snapshot.at, records);
     }
 
-    fn send(&mut self, to: NodeId, packet: Packet<P::Message>) {
+    fn send(&mut self, to: NodeId, packet: Packet) {
         // Snapshot chunks must not delay heartbeats.
         let is_bulk = matches!(packet, Packet::Chunk(_));
         let envelope = Envelope::Packet(packet);
@@ -158,13 +160,13 @@ impl<P: Protocol, S: Service> Io<P, S::Machine> for EngineHost<P, S> {
         self.disk.begin();
     }
 
-    fn send_low_priority(&mut self, to: NodeId, packet: Packet<P::Message>) {
+    fn send_low_priority(&mut self, to: NodeId, packet: Packet) {
         self.low_priority_since.get_or_insert_with(Instant::now);
         let envelope = Envelope::Packet(packet);
         self.transport.send_low_priority(to, |out| envelope.encode(out));
     }
 
-    fn send_when_durable(&mut self, to: NodeId, message: P::Message) -> Result<(), P::Message> {
+    fn send_when_durable(&mut self, to: NodeId, message: AnyMessage) -> Result<(), AnyMessage> {
         let envelope = Envelope::Packet(Packet::Protocol(message));
         if let Some(prepared) = self.transport.prepare(to, |out| envelope.encode(out)) {
             self.disk.then(move || prepared.send());

@@ -26,7 +26,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use synod_core::{Frozen, LeaseKeeper, Machine, Managed, Merging, ReadJob, Tuning};
+pub use synod_core::{
+    AnyOptions, AnyRecord, Frozen, LeaseKeeper, Machine, Managed, Merging, ProtocolType, ReadJob,
+    Tuning,
+};
 use synod_core::{Index, Protocol, Recovered, Time, WireError};
 use synod_net::{FRAME_BYTES_MAX, Identity, PageFuture, PeerListener};
 pub use synod_node::workers::{FileGuard, Intake};
@@ -105,7 +108,7 @@ pub trait Service: Send + 'static {
 }
 
 /// Everything that an engine starts with.
-pub struct Parts<P: Protocol, S: Service> {
+pub struct Parts<S: Service> {
     /// The node's name in the names of its threads.
     pub name: String,
     /// Its identity towards its peers.
@@ -114,8 +117,10 @@ pub struct Parts<P: Protocol, S: Service> {
     pub listeners: Vec<PeerListener>,
     /// The HTTP pages of those ports.
     pub pages: Pages,
+    /// The protocol that the node runs.
+    pub protocol: &'static ProtocolType,
     /// The protocol's configuration.
-    pub config: synod_core::Config<P::Options>,
+    pub config: synod_core::Config<AnyOptions>,
     /// The node's settings.
     pub settings: Settings,
     /// The peers as [saved](Service::save_peers) last, or the founders.
@@ -127,7 +132,7 @@ pub struct Parts<P: Protocol, S: Service> {
     /// The directories whose size is reported.
     pub directories: Vec<PathBuf>,
     /// The content of the log: see [`recovered`].
-    pub found: Recovered<P::Record>,
+    pub found: Recovered<AnyRecord>,
     /// The state machine in its initial state.
     pub machine: S::Machine,
     /// The program around the engine.
@@ -164,9 +169,10 @@ pub enum Error {
 ///
 /// # Errors
 /// If a record cannot be decoded.
-pub fn recovered<P: Protocol>(
+pub fn recovered(
+    protocol: &ProtocolType,
     recovery: Recovery,
     noted: Index,
-) -> Result<Recovered<P::Record>, Error> {
-    recovery.decode(noted).map_err(|(number, error)| Error::Record { number, error })
+) -> Result<Recovered<AnyRecord>, Error> {
+    recovery.decode(protocol, noted).map_err(|(number, error)| Error::Record { number, error })
 }

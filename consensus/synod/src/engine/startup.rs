@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use synod_core::{Protocol, Recovered};
+use synod_core::{AnyRecord, Protocol, ProtocolType, Recovered};
 use synod_node::{DirectoryState, Run, RunError};
 use synod_wal::{Disk, Identity, Log, LogError, LogOptions, OnDamage, SnapshotFile};
 
@@ -27,13 +27,13 @@ pub struct Directory<'a> {
 }
 
 /// The content of a data directory, for the [`Parts`](super::Parts) of an engine.
-pub struct OpenedDirectory<P: Protocol> {
+pub struct OpenedDirectory {
     /// The open log.
     pub log: Log,
     /// The file with the last applied index.
     pub applied: AppliedFile,
     /// The content of the log.
-    pub found: Recovered<P::Record>,
+    pub found: Recovered<AnyRecord>,
     /// For [`Settings::run`](super::Settings::run).
     pub run: Run,
 }
@@ -63,15 +63,18 @@ impl Directory<'_> {
     ///
     /// # Errors
     /// If it cannot or must not be used.
-    pub fn open<P: Protocol>(
+    pub fn open(
         self,
+        protocol: &ProtocolType,
         ahead: impl FnOnce(&SnapshotFile),
-    ) -> Result<OpenedDirectory<P>, DirectoryError> {
+    ) -> Result<OpenedDirectory, DirectoryError> {
         let Directory { disk, path, identity, state, members } = self;
         // A restored member that has not run, and one that is to continue alone, have nobody to
         // ask.
-        let on_damage =
-            OnDamage::among::<P>(if state == DirectoryState::Used { members } else { 0 });
+        let on_damage = OnDamage::among(
+            if state == DirectoryState::Used { members } else { 0 },
+            &protocol.properties,
+        );
         let inaccessible = |error| DirectoryError::Io(path.to_owned(), error);
         let needs_log = state != DirectoryState::New;
         // Opening would create an empty log, which a later start would accept.
@@ -102,7 +105,7 @@ impl Directory<'_> {
             if needs_log || recovery.records.is_empty() { state } else { DirectoryState::Used };
         let (applied, noted) =
             AppliedFile::open(path, log.next_sequence()).map_err(inaccessible)?;
-        let found = recovered::<P>(recovery, noted)?;
+        let found = recovered(protocol, recovery, noted)?;
         let run = Run::begin(&*disk, state, &found.condition, entropy())?;
         Ok(OpenedDirectory { log, applied, found, run })
     }

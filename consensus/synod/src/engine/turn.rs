@@ -34,8 +34,8 @@ const SOON: Duration = Duration::from_micros(300);
 const LOW_PRIORITY_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The state of the event loop.
-pub(super) struct Turn<P: Described, S: Service> {
-    node: Node<P, S::Machine, EngineHost<P, S>>,
+pub(super) struct Turn<S: Service> {
+    node: Node<S::Machine, EngineHost<S>>,
     shared: Arc<Shared<S::Writer>>,
     /// A flush that takes longer is logged.
     slow_apply: Duration,
@@ -74,11 +74,8 @@ impl<W> Drop for Closing<W> {
     }
 }
 
-impl<P: Described + 'static, S: Service> Turn<P, S> {
-    pub(super) fn new(
-        node: Node<P, S::Machine, EngineHost<P, S>>,
-        slow_apply: Duration,
-    ) -> Turn<P, S> {
+impl<S: Service> Turn<S> {
+    pub(super) fn new(node: Node<S::Machine, EngineHost<S>>, slow_apply: Duration) -> Turn<S> {
         Turn {
             shared: node.host().shared.clone(),
             node,
@@ -211,6 +208,7 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
 
     fn take_events(&mut self, now: Time) -> Result<(), Error> {
         let (node, events) = (&mut self.node, &mut self.events);
+        let decode_message = node.replica().protocol_type().decode_message;
         self.shared.inbox.drain(events);
         for event in events.drain(..) {
             match event {
@@ -218,7 +216,7 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
                 Event::Barrier(answer) => node.read(answer),
                 Event::Peer(from, messages) => {
                     for message in messages {
-                        match Envelope::decode_all(message) {
+                        match Envelope::decode_all(message, decode_message) {
                             Ok(envelope @ Envelope::Service(_))
                                 if !node.accepts(from, &envelope) => {}
                             Ok(Envelope::Service(message)) => {
@@ -246,7 +244,7 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
                 Event::HandOver(answer) => node.hand_over(now, answer),
                 Event::Peers(answer) => _ = answer.send(Ok(node.replica().status().peers)),
                 Event::Run(work) => work(),
-                Event::Inspect(look) => look(node.replica().protocol()),
+                Event::Inspect(look) => look(node.replica().protocol().as_any()),
                 Event::Send(to, message) => {
                     synod_node::Host::post(node.host_mut(), to, Envelope::Service(message))
                 }
@@ -273,7 +271,7 @@ impl<P: Described + 'static, S: Service> Turn<P, S> {
         if before.coordinator != status.coordinator {
             // A leader that was suspected by mistake is not a new one.
             let leader = status.coordinator.map(|leader| (leader, status.term));
-            if P::COORDINATOR == Coordinator::Leader
+            if self.node.replica().properties().coordinator == Coordinator::Leader
                 && leader.is_some()
                 && leader != self.past.leader
             {

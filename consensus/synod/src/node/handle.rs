@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_core::Described;
+use synod_core::{Described, ProtocolType};
 
 use super::threads::Threads;
 use crate::encoding::Format;
@@ -58,7 +58,7 @@ impl<S: DiskStateMachine> Node<S> {
         machine: S,
     ) -> Result<Node<S>, Error> {
         let machine = Arc::new(MachineLock::new(machine));
-        let threads = Threads::start::<P, S>(config, machine.clone()).await?;
+        let threads = Threads::start(ProtocolType::of::<P>(), config, machine.clone()).await?;
         Ok(Node(Arc::new(Running { threads, machine })))
     }
 

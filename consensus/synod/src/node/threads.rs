@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use synod_core::Described;
+use synod_core::{Described, ProtocolType};
 
 use crate::engine::{self, Stop};
 use crate::error::panic_message;
@@ -34,7 +34,8 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    pub(super) async fn start<P: Described + Send + 'static, S: DiskStateMachine>(
+    pub(super) async fn start<S: DiskStateMachine>(
+        protocol: &'static ProtocolType,
         config: Config,
         machine: Arc<MachineLock<S>>,
     ) -> Result<Threads, Error> {
@@ -42,7 +43,7 @@ impl Threads {
         let theirs = shared.clone();
         let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));
         thread
-            .spawn(move || theirs.end(guarded(|| run::<P, S>(&theirs, machine))))
+            .spawn(move || theirs.end(guarded(|| run(protocol, &theirs, machine))))
             .map_err(Error::start)?;
         let threads = Threads { shared };
         match threads.shared.replayed().await {
@@ -63,7 +64,8 @@ impl Drop for Threads {
 }
 
 /// Returns when all threads have ended, and the files are closed.
-fn run<P: Described + Send + 'static, S: DiskStateMachine>(
+fn run<S: DiskStateMachine>(
+    protocol: &'static ProtocolType,
     shared: &Arc<Shared>,
     machine: Arc<MachineLock<S>>,
 ) -> Result<(), BoxError> {
@@ -75,12 +77,11 @@ fn run<P: Described + Send + 'static, S: DiskStateMachine>(
         Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     shared.runtime.get_or_init(|| runtime.handle().clone());
-    let event_loop =
-        runtime.block_on(start::open::<P>(shared, replicated, position)).map_err(|error| {
-            match error {
-                Error::Start(why) => why,
-                other => other.to_string(),
-            }
+    let event_loop = runtime
+        .block_on(start::open(protocol, shared, replicated, position))
+        .map_err(|error| match error {
+            Error::Start(why) => why,
+            other => other.to_string(),
         })?;
 
     let (applier, theirs) = (starting.lock().take().expect("it is taken once"), shared.clone());

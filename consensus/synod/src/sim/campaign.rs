@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
+use synod_sim::any_family::AnyFamily;
 use synod_sim::family::Family;
 use synod_sim::oracle::Violation;
 use synod_sim::swarm::{self, RunOptions};
@@ -37,7 +38,8 @@ pub struct Campaign {
 }
 
 /// Runs all seeds, with these options of the protocol.
-pub(super) fn run<F: Family>(
+pub(super) fn run(
+    family: &'static dyn AnyFamily,
     campaign: &Campaign,
     options: &[(&str, &str)],
 ) -> Result<Summary, Failure> {
@@ -53,9 +55,9 @@ pub(super) fn run<F: Family>(
     for seed in seeds(campaign) {
         let (setup, faults) = campaign.setup.for_seed(seed);
         let options = RunOptions { faults, ..options.clone() };
-        let outcome = run_seed::<F>(&setup, seed, &options, Recorder::default());
+        let outcome = run_seed(family, &setup, seed, &options, Recorder::default());
         if let Some(violation) = outcome.violation {
-            return Err(investigate::<F>(&setup, seed, &options, violation));
+            return Err(investigate(family, &setup, seed, &options, violation));
         }
         summary.seeds += 1;
         summary.simulated += outcome.simulated;
@@ -76,13 +78,15 @@ fn seeds(campaign: &Campaign) -> RangeInclusive<u64> {
     seed..=seed
 }
 
-fn run_seed<F: Family>(
+fn run_seed(
+    family: &'static dyn AnyFamily,
     setup: &Setup,
     seed: u64,
     options: &RunOptions,
     recorder: Recorder,
 ) -> Outcome<MachineSubject> {
-    let (outcome, location) = panics::capture(|| seed::run::<F, _>(setup, seed, options, recorder));
+    let (outcome, location) =
+        panics::capture(|| seed::run::<_>(family, setup, seed, options, recorder));
     let mut outcome = outcome.expect(VALID);
     if let (Some(violation), Some(location)) = (&mut outcome.violation, location)
         && FailureKind::of(violation.property) == FailureKind::Panic
@@ -93,7 +97,8 @@ fn run_seed<F: Family>(
 }
 
 /// Shrinks a failed run, and records it.
-fn investigate<F: Family>(
+fn investigate(
+    family: &'static dyn AnyFamily,
     setup: &Setup,
     seed: u64,
     options: &RunOptions,
@@ -103,10 +108,10 @@ fn investigate<F: Family>(
     let has_time =
         || start.elapsed() < SHRINK_TIME_MAX && !Mutant::ALL.iter().any(|mutant| mutant.is_on());
     let (shrunk, _) = panics::capture(|| {
-        shrink::shrink::<F, MachineSubject>(setup, seed, options, &found, has_time)
+        shrink::shrink::<MachineSubject>(family, setup, seed, options, &found, has_time)
     });
     let smallest = shrunk.expect(VALID).wishes;
-    let record = |options| run_seed::<F>(setup, seed, options, Recorder::recording());
+    let record = |options| run_seed(family, setup, seed, options, Recorder::recording());
     let failed_at = |outcome: &Outcome<_>| {
         outcome.violation.as_ref().filter(|it| it.property == found.property).map(|it| it.at)
     };
@@ -128,7 +133,7 @@ fn investigate<F: Family>(
                 (options, found, events)
             }
         };
-    let plan = swarm::draw::<F, MachineSubject>(seed, options).expect(VALID);
+    let plan = swarm::draw::<MachineSubject>(family, seed, options).expect(VALID);
     let cluster = format!(
         "nodes: {}; kinds of faults: {}; fails at {:?}",
         plan.nodes, plan.faults, violation.at
@@ -138,13 +143,21 @@ fn investigate<F: Family>(
         FailureKind::Protocol => format!("{} is violated: {}", violation.property, violation.what),
         _ => violation.what.clone(),
     };
-    let page = write_page::<F>(seed, &violation, &events);
+    let page = write_page(family, seed, &violation, &events);
     if let Err(error) = &page {
         message += &format!("\n(cannot write the run's page: {error})");
     }
     let kinds = plan.faults.kinds().map(|kind| format!("{}: {}", kind.name(), kind.story()));
     let schedule = [cluster].into_iter().chain(kinds).chain(faults(&events)).collect();
-    Failure { kind, message, protocol: F::NAME, seed, schedule, page: page.ok(), is_reproducible }
+    Failure {
+        kind,
+        message,
+        protocol: family.name(),
+        seed,
+        schedule,
+        page: page.ok(),
+        is_reproducible,
+    }
 }
 
 /// One line for each fault of a run.
@@ -167,7 +180,8 @@ fn faults(events: &[TraceEvent]) -> Vec<String> {
     lines
 }
 
-fn write_page<F: Family>(
+fn write_page(
+    family: &'static dyn AnyFamily,
     seed: u64,
     violation: &Violation,
     events: &[TraceEvent],
@@ -177,16 +191,16 @@ fn write_page<F: Family>(
         thread::current().name().filter(|name| *name != "main").unwrap_or_default().to_owned();
     let command = format!("{SEED_VARIABLE}={seed} cargo test {test}");
     let run = diagram::Run {
-        protocol: F::NAME,
+        protocol: family.name(),
         command: command.trim_end(),
-        term: F::term,
+        term: family.term_names(),
         violation: Some(violation),
         happenings: events,
     };
     let directory = page_directory();
     fs::create_dir_all(&directory)?;
-    let name =
-        format!("{}-{seed}-{test}", F::NAME).replace(|letter: char| !letter.is_alphanumeric(), "-");
+    let name = format!("{}-{seed}-{test}", family.name())
+        .replace(|letter: char| !letter.is_alphanumeric(), "-");
     let path = directory.join(format!("{}.html", name.trim_end_matches('-')));
     fs::write(&path, diagram::page(&run, &Filter::default()))?;
     Ok(path)

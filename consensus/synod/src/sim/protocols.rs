@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use synod_core::{Described, Order, Rng};
+use synod_sim::any_family::erase;
 use synod_sim::families::Simulated;
 use synod_sim::family::{Consistency, Disruption, Family};
 
@@ -32,7 +33,7 @@ pub trait Simulate: Described + 'static {
     #[doc(hidden)]
     fn simulate(campaign: &Campaign) -> Result<Summary, Failure> {
         const { assert!(matches!(Self::ORDER, Order::Total), "a state machine needs a total order") };
-        campaign::run::<Custom<Self>>(campaign, &[])
+        campaign::run(erase::<Custom<Self>>(), campaign, &[])
     }
 }
 
@@ -62,7 +63,7 @@ impl<P: Simulate> Family for Custom<P> {
 }
 
 macro_rules! built_in {
-    ($($(#[$attribute:meta])? $protocol:ident $options:expr;)*) => { $(
+    ($($protocol:ident $options:expr;)*) => { $(
         impl Simulate for $protocol {
             fn options(rng: &mut Rng) -> Self::Options {
                 Simulated::<Self>::options(rng)
@@ -72,18 +73,16 @@ macro_rules! built_in {
                 Simulated::<Self>::answer_within(options)
             }
 
-            $(#[$attribute])?
             fn simulate(campaign: &Campaign) -> Result<Summary, Failure> {
-                campaign::run::<Simulated<Self>>(campaign, &$options)
+                campaign::run(erase::<Simulated<Self>>(), campaign, &$options)
             }
         }
     )* };
 }
 
-// With `inline`, only a program that uses the protocol compiles its simulator.
 built_in! {
     Raft [];
-    #[inline] MultiPaxos [];
-    #[inline] Paxos [];
-    #[inline] PrimaryBackup [("replication", "sync")];
+    MultiPaxos [];
+    Paxos [];
+    PrimaryBackup [("replication", "sync")];
 }

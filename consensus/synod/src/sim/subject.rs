@@ -12,7 +12,7 @@ use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
 use synod_sim::subject::{RecordOf, Route, Start, Subject};
 use synod_sim::swarm::WORKLOADS;
-use synod_sim::world::PlanOf;
+use synod_sim::world::Plan;
 
 use super::program::{Generator, Program};
 use super::reference::{Reference, describe};
@@ -102,7 +102,7 @@ impl Subject for MachineSubject {
     type Machine = CheckedMachine;
     type Ask = Request;
 
-    fn new<F: Family>(setup: &Setup, plan: &PlanOf<F>) -> Self {
+    fn new(setup: &Setup, plan: &Plan) -> Self {
         let reference = RefCell::new(Reference::new(setup.clone()));
         MachineSubject {
             run: Rc::new(Run {

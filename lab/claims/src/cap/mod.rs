@@ -229,7 +229,7 @@ struct Client {
 ///
 /// # Errors
 /// When the protocol cannot run on so many members.
-pub fn run(simulator: &dyn Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
+pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
     let plan = lab::plan(simulator, trial.seed, trial.nodes, trial.set)?;
     let (unit, patience) = (plan.answer, plan.patience);
     let mut world = simulator.world(trial.seed, plan, Default::default());

@@ -50,12 +50,12 @@ pub struct Options {
 struct Contestant {
     name: &'static str,
     set: &'static [(&'static str, &'static str)],
-    simulator: &'static dyn Simulator,
+    simulator: &'static Simulator,
     readings: &'static [Reading],
 }
 
 fn contestant(
-    simulator: &'static dyn Simulator,
+    simulator: &'static Simulator,
     name: &'static str,
     set: &'static [(&'static str, &'static str)],
 ) -> Contestant {

@@ -87,12 +87,12 @@ type Flags = &'static [(&'static str, &'static str)];
 /// A protocol with its settings.
 struct Subject {
     name: &'static str,
-    simulator: &'static dyn Simulator,
+    simulator: &'static Simulator,
     flags: Flags,
 }
 
 impl Subject {
-    fn new(simulator: &'static dyn Simulator, name: &'static str, flags: Flags) -> Subject {
+    fn new(simulator: &'static Simulator, name: &'static str, flags: Flags) -> Subject {
         Subject { name, simulator, flags }
     }
 

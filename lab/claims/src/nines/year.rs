@@ -244,7 +244,7 @@ impl Year {
 /// # Errors
 /// When the protocol cannot run on so many members.
 pub fn live(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     seed: u64,
     nodes: u64,
     rates: &Rates,

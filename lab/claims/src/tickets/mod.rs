@@ -91,7 +91,7 @@ pub struct Sold {
 ///
 /// # Errors
 /// When the protocol cannot run on so many replicas.
-pub fn run(simulator: &dyn Simulator, show: &Show) -> Result<Sold, RunOptionsError> {
+pub fn run(simulator: &Simulator, show: &Show) -> Result<Sold, RunOptionsError> {
     let nodes = show.way.replicas();
     let mut plan = match show.weather {
         Weather::Quiet => lab::plan(simulator, show.seed, nodes, &[])?,

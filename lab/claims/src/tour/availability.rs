@@ -14,7 +14,7 @@ use crate::nines::year::{self, LongRunResult};
 use crate::nines::{self, YEAR};
 
 pub(super) fn partition(seed: u64) -> Result<[Row; 2]> {
-    let run = |simulator: &dyn Simulator, reading| {
+    let run = |simulator: &Simulator, reading| {
         cap::run(
             simulator,
             &Trial {

@@ -100,8 +100,8 @@ fn mine(seed: u64, confirmations: u32, miners: &[Side]) -> Result<Fork> {
     Ok(Fork { tree: draw(&recording)?, is_undone })
 }
 
-fn draw(recording: &Recording<Pow>) -> Result<Tree> {
-    let chain = recording.replica(HONEST)?.protocol();
+fn draw(recording: &Recording) -> Result<Tree> {
+    let chain = recording.replica(HONEST)?.protocol().typed::<Pow>();
     let mut tree = Tree::new("last common block");
     let mut nodes = BTreeMap::from([(chain.options().genesis().hash(), 0)]);
     for record in &recording.cluster()?.nodes[&HONEST].disk.records {

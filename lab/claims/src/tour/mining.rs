@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use bytes::Bytes;
-use synod_core::{Command, Members, NodeId, Time};
+use synod_core::{AnyOptions, Command, Members, NodeId, ProtocolType, Time};
 use synod_protocols::pow::{Options, Pow};
 use synod_sim::script::Cluster;
 
@@ -44,7 +44,13 @@ fn mine(seed: u64, spacing: Duration) -> Result<Capacity> {
         retarget_blocks: 2016,
         ..Options::drawn(spacing, spacing)
     };
-    let mut cluster = Cluster::<Pow>::new(options, Members::of([miner]), seed, u64::MAX);
+    let mut cluster = Cluster::new(
+        ProtocolType::of::<Pow>(),
+        AnyOptions::new(options),
+        Members::of([miner]),
+        seed,
+        u64::MAX,
+    );
     cluster.start(miner);
     for _ in 0..BLOCK_BYTES / PAYLOAD.len() {
         let id = cluster.command_id(miner).context("the miner is missing")?;
@@ -56,10 +62,11 @@ fn mine(seed: u64, spacing: Duration) -> Result<Capacity> {
     }
     loop {
         let replica = cluster.nodes[&miner].replica.as_ref().context("the miner is down")?;
-        let (height, ..) = replica.protocol().tip();
+        let (height, ..) = replica.protocol().typed::<Pow>().tip();
         if height >= BLOCKS {
             let fullest = replica
                 .protocol()
+                .typed::<Pow>()
                 .blocks_down_from(height)
                 .max_by_key(|block| block.bytes())
                 .context("no block is kept")?;

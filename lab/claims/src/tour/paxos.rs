@@ -133,7 +133,7 @@ fn interrupt_a_proposer(seed: u64, before_accept: &str) -> Result<Drawn<SecondPr
 }
 
 /// Shows one instance of Paxos. A proposer whose value lost tries the next slot, which is left out.
-fn label_first_slot(event: &Event<paxos::Message>) -> Label {
+fn label_first_slot(event: &Event) -> Label {
     use paxos::Message::{Accept, Accepted, Prepare, Promise};
     const FIRST: Index = Index(1);
     if let Event::Applied { replica: NodeId(1), at: FIRST, command } = event {
@@ -195,9 +195,9 @@ pub(super) fn decide_twice(seed: u64) -> Result<[Drawn<DecisionCost>; 2]> {
     ])
 }
 
-fn count_messages<P: Described>(
-    mut recording: Recording<P>,
-    label: fn(&Event<P::Message>) -> Label,
+fn count_messages(
+    mut recording: Recording,
+    label: fn(&Event) -> Label,
 ) -> Result<Drawn<DecisionCost>> {
     let mut messages = 0;
     for value in PROPOSALS {
@@ -206,12 +206,12 @@ fn count_messages<P: Described>(
         recording.run_and_settle(&format!("submit n1 {value}"))?;
         messages = recording.events[before..].iter().filter_map(Event::message).count();
     }
-    let syncs =
-        one_at_a_time(P::NAME, 3).with_context(|| format!("{} did not commit", P::NAME))?.syncs;
+    let name = recording.cluster()?.protocol.properties.name;
+    let syncs = one_at_a_time(name, 3).with_context(|| format!("{} did not commit", name))?.syncs;
     Ok(Drawn { outcome: DecisionCost { messages, syncs }, diagram: recording.diagram(label)? })
 }
 
-fn label_paxos(event: &Event<paxos::Message>) -> Label {
+fn label_paxos(event: &Event) -> Label {
     use paxos::Message::{Accept, Accepted, Chosen, Prepare, Promise};
     Some(match event.message()? {
         Prepare { slot, .. } => (Color::Blue, format!("Prepare slot {}", slot.0)),
@@ -225,7 +225,7 @@ fn label_paxos(event: &Event<paxos::Message>) -> Label {
     })
 }
 
-fn label_multipaxos(event: &Event<multipaxos::Message>) -> Label {
+fn label_multipaxos(event: &Event) -> Label {
     use multipaxos::Message::{Accept, Accepted, Decided, Prepare, Promise};
     Some(match event.message()? {
         Prepare { from, .. } => (Color::Blue, format!("Prepare all slots from {} on", from.0)),

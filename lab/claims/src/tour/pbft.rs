@@ -35,20 +35,20 @@ pub(super) fn let_the_primary_lie(seed: u64) -> Result<[Drawn<Outcome>; 3]> {
     Ok([finish(equivocate(seed)?)?, finish(honest)?, finish(too_few)?])
 }
 
-fn start(seed: u64) -> Result<Recording<Pbft>> {
+fn start(seed: u64) -> Result<Recording> {
     Recording::after::<PbftFamily>(&format!(
         "cluster 4 seed={seed} view_timeout=400ms heartbeat=100ms; run 50ms"
     ))
 }
 
-fn request(mut recording: Recording<Pbft>) -> Result<Recording<Pbft>> {
+fn request(mut recording: Recording) -> Result<Recording> {
     recording.run_and_settle("submit n2 north; submit n3 south")?;
     Ok(recording)
 }
 
 /// The first run, from this seed on, in which the primary gives the first sequence number to
 /// different requests.
-fn equivocate(seed: u64) -> Result<Recording<Pbft>> {
+fn equivocate(seed: u64) -> Result<Recording> {
     for attempt in 0..SEEDS_TO_TRY {
         let mut recording = start(seed.wrapping_add(attempt))?;
         recording.run("liar n1")?;
@@ -61,7 +61,7 @@ fn equivocate(seed: u64) -> Result<Recording<Pbft>> {
 }
 
 /// The different proposals that the first primary has sent for the first sequence number.
-fn first_proposals(recording: &Recording<Pbft>) -> Vec<(Digest, String)> {
+fn first_proposals(recording: &Recording) -> Vec<(Digest, String)> {
     let mut proposals = Vec::new();
     for sealed in recording.events.iter().filter_map(Event::message) {
         if let Message::PrePrepare { view: FIRST_VIEW, at: FIRST, proposal } = &sealed.message {
@@ -81,7 +81,7 @@ fn proposal_words(proposal: &Proposal) -> String {
 }
 
 /// Lets five seconds pass, which is enough for a view change, and draws the run.
-fn finish(mut recording: Recording<Pbft>) -> Result<Drawn<Outcome>> {
+fn finish(mut recording: Recording) -> Result<Drawn<Outcome>> {
     let proposals = first_proposals(&recording);
     let first_exchange = recording.events.len();
     for _ in 0..100 {
@@ -112,12 +112,12 @@ fn finish(mut recording: Recording<Pbft>) -> Result<Drawn<Outcome>> {
     Ok(Drawn { outcome: Outcome { ending, has_equivocated: proposals.len() > 1 }, diagram })
 }
 
-fn label_phases(event: &Event<Sealed>, proposals: &[(Digest, String)]) -> Label {
+fn label_phases(event: &Event, proposals: &[(Digest, String)]) -> Label {
     let name = |digest: &Digest| match proposals.iter().find(|(known, _)| known == digest) {
         Some((_, name)) => name.as_str(),
         None => "something else",
     };
-    Some(match &event.message()?.message {
+    Some(match &event.message::<Sealed>()?.message {
         Message::PrePrepare { view: FIRST_VIEW, at: FIRST, proposal } => {
             (Color::Amber, format!("PrePrepare {}", proposal_words(proposal)))
         }
@@ -132,11 +132,11 @@ fn label_phases(event: &Event<Sealed>, proposals: &[(Digest, String)]) -> Label 
 }
 
 /// Shows how the honest replicas replace the first primary, and what the next primary proposes.
-fn label_view_change(event: &Event<Sealed>) -> Label {
+fn label_view_change(event: &Event) -> Label {
     if matches!(event, Event::Packet { from: NodeId(1), .. }) {
         return None;
     }
-    Some(match &event.message()?.message {
+    Some(match &event.message::<Sealed>()?.message {
         Message::ViewChange(change) if change.view == View(1) => {
             (Color::Gray, "ViewChange: replace n1".to_owned())
         }

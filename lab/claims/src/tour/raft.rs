@@ -18,7 +18,7 @@ const EXPIRE_TIMEOUTS: &str = "heal; pause n2; pause n3; tick 3s; resume n2; res
 
 /// A Raft cluster that n1 leads. It runs without pre-votes, as in the paper, which halves the
 /// arrows of an election.
-fn raft_cluster(seed: u64, options: &str) -> Result<Recording<Raft>> {
+fn raft_cluster(seed: u64, options: &str) -> Result<Recording> {
     Recording::after::<RaftFamily>(&format!(
         "cluster 3 seed={seed} pre_vote=off {options}; timeout n1; settle"
     ))
@@ -31,10 +31,7 @@ pub(super) fn elect_a_lagging_replica(seed: u64) -> Result<[Drawn<Ending>; 2]> {
     Ok([elect(raft_cluster(seed, "")?, label_election)?, elect(multipaxos, label_takeover)?])
 }
 
-fn elect<P: Described>(
-    mut recording: Recording<P>,
-    label: fn(&Event<P::Message>) -> Label,
-) -> Result<Drawn<Ending>> {
+fn elect(mut recording: Recording, label: fn(&Event) -> Label) -> Result<Drawn<Ending>> {
     recording.run_and_settle("partition n1 n2 / n3; submit n1 x")?;
     recording.crash(NodeId(1))?;
     recording.run(EXPIRE_TIMEOUTS)?;
@@ -54,7 +51,7 @@ fn elect<P: Described>(
 }
 
 /// The events that the diagrams of both protocols show in the same way.
-fn label_outcome<M>(event: &Event<M>) -> Label {
+fn label_outcome(event: &Event) -> Label {
     match event {
         Event::Elected { replica } => Some((Color::Teal, format!("{replica:?} is the leader"))),
         Event::Applied { replica: NodeId(1), command, .. } => {
@@ -64,7 +61,7 @@ fn label_outcome<M>(event: &Event<M>) -> Label {
     }
 }
 
-fn label_election(event: &Event<Message>) -> Label {
+fn label_election(event: &Event) -> Label {
     let Some(message) = event.message() else { return label_outcome(event) };
     Some(match message {
         Message::Append { previous, entries, .. } => (
@@ -82,7 +79,7 @@ fn label_election(event: &Event<Message>) -> Label {
     })
 }
 
-fn label_takeover(event: &Event<multipaxos::Message>) -> Label {
+fn label_takeover(event: &Event) -> Label {
     use multipaxos::Message::{Accept, Accepted, Prepare, Promise};
     let Some(message) = event.message() else { return label_outcome(event) };
     Some(match message {
@@ -152,14 +149,14 @@ pub(super) fn replace_the_leader(seed: u64) -> Result<[Drawn<Ending>; 2]> {
     Ok([run("n1 / n2 n3")?, run("n1 n2 / n3")?])
 }
 
-fn note_log(recording: &mut Recording<Raft>, id: NodeId) -> Result<()> {
-    let entries = recording.replica(id)?.protocol().entries();
+fn note_log(recording: &mut Recording, id: NodeId) -> Result<()> {
+    let entries = recording.replica(id)?.protocol().typed::<Raft>().entries();
     let entries: Vec<String> = entries.map(|(_, entry)| value_words(&entry.body)).collect();
     recording.note(id, Color::Amber, &format!("has the log [{}]", entries.join(", ")));
     Ok(())
 }
 
-fn label_replication(event: &Event<Message>) -> Label {
+fn label_replication(event: &Event) -> Label {
     if let Event::Elected { replica } = event {
         return Some((Color::Teal, format!("{replica:?} is elected")));
     }
@@ -211,8 +208,8 @@ pub(super) fn miss_many_entries(seed: u64) -> Result<[Drawn<CatchUp>; 2]> {
         }
         let leader = recording.replica(NodeId(1))?;
         let written = leader.status().last.0;
-        let kept = leader.protocol().entries().count();
-        let first = leader.protocol().first().0;
+        let kept = leader.protocol().typed::<Raft>().entries().count();
+        let first = leader.protocol().typed::<Raft>().first().0;
         recording.note(NodeId(1), Color::Amber, &format!("keeps entries {first} to {written}"));
         recording.note(NodeId(3), Color::Gray, "restarts");
         recording.run_and_settle("restart n3; timeout n1")?;
@@ -222,9 +219,8 @@ pub(super) fn miss_many_entries(seed: u64) -> Result<[Drawn<CatchUp>; 2]> {
             Color::Teal,
             &format!("has applied {}", counted(applied, "command")),
         );
-        let is_snapshot = |event: &Event<Message>| {
-            matches!(event, Event::Packet { packet: Packet::Chunk(_), .. })
-        };
+        let is_snapshot =
+            |event: &Event| matches!(event, Event::Packet { packet: Packet::Chunk(_), .. });
         let outcome = CatchUp {
             written,
             kept,
@@ -238,7 +234,7 @@ pub(super) fn miss_many_entries(seed: u64) -> Result<[Drawn<CatchUp>; 2]> {
     Ok([run("snapshot-every=5 log_bytes_max=300")?, run("")?])
 }
 
-fn label_catch_up(event: &Event<Message>) -> Label {
+fn label_catch_up(event: &Event) -> Label {
     if let Event::Packet { packet: Packet::Chunk(chunk), .. } = event {
         return Some((
             Color::Amber,

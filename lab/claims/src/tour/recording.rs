@@ -16,9 +16,9 @@ use synod_sim::script::{Cluster, Runner};
 const SETTLE_ROUNDS: usize = 1000;
 
 /// Something that happened during a recording.
-pub(super) enum Event<M> {
+pub(super) enum Event {
     /// A packet reached a running replica, or was lost on its way there.
-    Packet { from: NodeId, to: NodeId, packet: Packet<M>, delivery: Delivery, is_lie: bool },
+    Packet { from: NodeId, to: NodeId, packet: Packet, delivery: Delivery, is_lie: bool },
     /// A replica applied a command at this position.
     Applied { replica: NodeId, at: Index, command: String },
     /// A replica became the leader.
@@ -27,11 +27,11 @@ pub(super) enum Event<M> {
     Note { replica: NodeId, color: Color, text: String },
 }
 
-impl<M> Event<M> {
+impl Event {
     /// The protocol's message, if the event is one.
-    pub(super) fn message(&self) -> Option<&M> {
+    pub(super) fn message<M: 'static>(&self) -> Option<&M> {
         match self {
-            Event::Packet { packet: Packet::Protocol(message), .. } => Some(message),
+            Event::Packet { packet: Packet::Protocol(message), .. } => Some(message.typed()),
             _ => None,
         }
     }
@@ -56,17 +56,17 @@ impl Ending {
     }
 }
 
-pub(super) struct Recording<P: Protocol> {
-    runner: Runner<P>,
-    pub(super) events: Vec<Event<P::Message>>,
+pub(super) struct Recording {
+    runner: Runner,
+    pub(super) events: Vec<Event>,
     /// For each replica, the number of commands that it had applied at the last look.
     applied: BTreeMap<NodeId, usize>,
     leader: Option<NodeId>,
 }
 
-impl<P: Described> Recording<P> {
+impl Recording {
     /// Runs a script that starts a cluster. The recording begins after that script.
-    pub(super) fn after<F: Family<Protocol = P>>(script: &str) -> Result<Recording<P>> {
+    pub(super) fn after<F: Family>(script: &str) -> Result<Recording> {
         let mut recording = Recording {
             runner: Runner::of::<F>(),
             events: Vec::new(),
@@ -78,11 +78,11 @@ impl<P: Described> Recording<P> {
         Ok(recording)
     }
 
-    pub(super) fn cluster(&self) -> Result<&Cluster<P>> {
+    pub(super) fn cluster(&self) -> Result<&Cluster> {
         self.runner.cluster().context("the script starts no cluster")
     }
 
-    pub(super) fn replica(&self, id: NodeId) -> Result<&Replica<P, Tally>> {
+    pub(super) fn replica(&self, id: NodeId) -> Result<&Replica<Tally>> {
         let node = self.cluster()?.nodes.get(&id);
         node.and_then(|node| node.replica.as_ref())
             .with_context(|| format!("{id:?} is not running"))
@@ -182,10 +182,7 @@ impl<P: Described> Recording<P> {
     }
 
     /// Draws all notes, and the other events for which `label` has words.
-    pub(super) fn diagram(
-        &self,
-        mut label: impl FnMut(&Event<P::Message>) -> Label,
-    ) -> Result<Sequence> {
+    pub(super) fn diagram(&self, mut label: impl FnMut(&Event) -> Label) -> Result<Sequence> {
         let mut diagram = Sequence::new(self.cluster()?.nodes.keys().map(|id| format!("{id:?}")));
         // A script numbers its replicas from 1.
         let column = |id: &NodeId| id.0 as usize - 1;

@@ -25,11 +25,7 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    pub(super) fn new(
-        simulator: &dyn Simulator,
-        seed: u64,
-        options: &[(&str, &str)],
-    ) -> Result<Scene> {
+    pub(super) fn new(simulator: &Simulator, seed: u64, options: &[(&str, &str)]) -> Result<Scene> {
         let mut world =
             simulator.world(seed, lab::plan(simulator, seed, 3, options)?, Default::default());
         world.hush();

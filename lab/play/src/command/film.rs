@@ -16,7 +16,7 @@ use synod_sim::report;
 use synod_sim::swarm::{RunOptions, RunOptionsError};
 use synod_sim::trace::{Recorder, TraceEvent, TraceKind};
 use synod_sim::world::{Logs, MachineView, PacketInFlight, World};
-use synod_store_sim::protocols::Observable;
+use synod_store_sim::protocols::Simulator;
 use synod_store_sim::store::StoreSubject;
 
 use crate::excerpt::short;
@@ -75,29 +75,29 @@ pub(super) const CAMERAS: &[(&str, Camera)] = synod_protocols::each_protocol!(ca
 ///
 /// # Errors
 /// If the options are invalid.
-pub(crate) fn film<S: Shown + Observable>(
+pub(crate) fn film<S: Shown>(
     seed: u64,
     wishes: &RunOptions,
     whys: &'static Whys,
 ) -> Result<Film, RunOptionsError> {
     let events = Rc::new(Cell::new(0));
     let count = events.clone();
-    let count = Box::new(move |world: &World<S, StoreSubject>| count.set(world.events_handled()));
-    S::run_observed(seed, wishes, Recorder::default(), count)?;
+    let count = Box::new(move |world: &World<StoreSubject>| count.set(world.events_handled()));
+    Simulator::of::<S>().run_observed(seed, wishes, Recorder::default(), count)?;
 
     let first = events.get().saturating_sub(EVENTS_DRAWN_MAX);
     let reel = Rc::new(RefCell::new(Reel::default()));
     let recorder = Recorder::recording();
     let (film, recording) = (reel.clone(), recorder.clone());
-    let mut logs = Logs::<S>::new();
-    let see = Box::new(move |world: &World<S, StoreSubject>| {
+    let mut logs = Logs::new();
+    let see = Box::new(move |world: &World<StoreSubject>| {
         let happenings = recording.take();
         if world.events_handled() > first && !happenings.is_empty() {
             film.borrow_mut()
                 .add(step::<S>(world, &mut logs, &happenings, whys), world.violation().is_some());
         }
     });
-    let outcome = S::run_observed(seed, wishes, recorder, see)?;
+    let outcome = Simulator::of::<S>().run_observed(seed, wishes, recorder, see)?;
 
     let mut reel = reel.take();
     let violation = outcome.violation.as_ref();
@@ -141,8 +141,8 @@ impl Reel {
 }
 
 fn step<S: Shown>(
-    world: &World<S, StoreSubject>,
-    logs: &mut Logs<S>,
+    world: &World<StoreSubject>,
+    logs: &mut Logs,
     happenings: &[TraceEvent],
     whys: &Whys,
 ) -> Step {
@@ -168,7 +168,7 @@ fn step<S: Shown>(
     Step { title: violated.unwrap_or_else(|| title(happenings)), frame }
 }
 
-fn node<S: Shown>(still: &MachineView<'_, S, StoreSubject>) -> Node {
+fn node<S: Shown>(still: &MachineView<'_, StoreSubject>) -> Node {
     let (written, unsynced) = still.records.split_at(still.durable);
     let pending = unsynced.iter().chain(still.waiting.iter().copied());
     let drawn = draw::<S, _>(still.id, still.replica, written, pending);

@@ -53,7 +53,7 @@ mod tests {
     use serde_json::Value;
     use synod_sim::families::{PbftFamily, RaftFamily};
     use synod_sim::trace::Recorder;
-    use synod_store_sim::protocols::Observable;
+    use synod_store_sim::protocols::Simulator;
 
     use super::*;
     use crate::command::film::STEPS_MAX;
@@ -69,10 +69,11 @@ mod tests {
     const TWO_LIARS: &str = "--protocol pbft --nodes 4 --faults none --seconds 1 --liars 2";
 
     /// The options with the first seed that violates a property, and the trace hash of that run.
-    fn violating<F: Observable>(words: &str, property: &str) -> (String, u64) {
+    fn violating<F: synod_sim::family::Family>(words: &str, property: &str) -> (String, u64) {
         let options = args(words).wishes().expect("options of a run");
         let found = (1..2000).find_map(|seed| {
-            let outcome = F::run_observed(seed, &options, Recorder::default(), Box::new(|_| {}))
+            let outcome = Simulator::of::<F>()
+                .run_observed(seed, &options, Recorder::default(), Box::new(|_| {}))
                 .expect("it runs");
             outcome.violation.filter(|it| it.property == property)?;
             Some((format!("{words} --seed {seed}"), outcome.hash))

@@ -20,10 +20,7 @@ pub(crate) fn save<P: Described>(name: &str, counter_example: &CounterExample) -
 }
 
 /// Checks that the script runner reports the same violation as the search.
-pub(crate) fn assert_fails_as_script<P: Described>(
-    counter_example: &CounterExample,
-    runner: Runner<P>,
-) {
+pub(crate) fn assert_fails_as_script(counter_example: &CounterExample, runner: Runner) {
     let script = &counter_example.script;
     let Err(error) = replay_with_hash(script, runner) else {
         panic!("this script passes:\n{script}")

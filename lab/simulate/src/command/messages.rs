@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_chart::text::{self, paragraph};
-use synod_core::{Command, Described as _, Members, NodeId, Protocol, Role, Time, Wire};
+use synod_core::{
+    Command, Described as _, Members, NodeId, Protocol, ProtocolType, Role, Time, Wire,
+};
 use synod_sim::families::{MultiPaxosFamily, PaxosFamily};
 use synod_sim::family::Family;
 use synod_sim::script::Cluster;
@@ -43,16 +45,16 @@ pub struct PerDecision {
     pub syncs: f64,
 }
 
-struct Measured<P: Protocol> {
-    cluster: Cluster<P>,
+struct Measured {
+    cluster: Cluster,
     cost: Cost,
 }
 
-impl<P: Protocol> Measured<P> {
+impl Measured {
     /// A cluster that is idle after its first election, if the protocol has one.
-    fn new(nodes: u64) -> Self {
+    fn new(protocol: &'static ProtocolType, nodes: u64) -> Self {
         let members = Members::of((1..=nodes).map(NodeId));
-        let cluster = Cluster::new(P::Options::default(), members, 7, u64::MAX);
+        let cluster = Cluster::new(protocol, protocol.default_options(), members, 7, u64::MAX);
         let mut measured = Measured { cluster, cost: Cost::default() };
         (1..=nodes).for_each(|id| measured.cluster.start(NodeId(id)));
         measured.settle();
@@ -151,7 +153,7 @@ fn count<F: Family>(nodes: u64) -> Option<Counted> {
     if !F::nodes().contains(&nodes) {
         return None;
     }
-    let mut measured = Measured::<F::Protocol>::new(nodes);
+    let mut measured = Measured::new(ProtocolType::of::<F::Protocol>(), nodes);
     let at = measured.leader().unwrap_or(NodeId(1));
     let each = |count: u64| count as f64 / COMMANDS as f64;
     Some([1, 16].map(|at_once| {

@@ -260,7 +260,7 @@ fn show(report: &Report, json: bool, details: bool) -> anyhow::Result<ExitCode> 
 
 /// Runs one seed with a recorder and writes the trace.
 fn record(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     options: &Options,
     wishes: &RunOptions,
     path: &Path,
@@ -297,7 +297,7 @@ fn record(
 
 /// Runs one seed and writes its clients' history.
 fn write_history(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     options: &Options,
     wishes: &RunOptions,
     path: &Path,

@@ -21,7 +21,7 @@ fn counted(count: u64, noun: &str) -> String {
 
 /// How many members the cluster of each seed starts with.
 pub(super) fn members(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     report: &Report,
     options: &RunOptions,
 ) -> anyhow::Result<String> {

@@ -111,11 +111,7 @@ impl Hunt {
     ///
     /// # Errors
     /// If a run or a script fails without the mutant.
-    pub fn find(
-        &self,
-        simulator: &'static dyn Simulator,
-        mutant: Mutant,
-    ) -> anyhow::Result<Finding> {
+    pub fn find(&self, simulator: &'static Simulator, mutant: Mutant) -> anyhow::Result<Finding> {
         let (method, evidence) = match methods::of(mutant) {
             Method::Random => {
                 let search = Search::new(simulator, &format!("--seconds {}", self.seconds), &[])?;

@@ -21,7 +21,7 @@ pub(super) struct Condition(pub(super) &'static str, pub(super) fn(&Plan) -> boo
 pub(super) struct Search {
     /// The command that repeats a run, without its seed.
     pub(super) command: String,
-    simulator: &'static dyn Simulator,
+    simulator: &'static Simulator,
     options: RunOptions,
     conditions: &'static [Condition],
 }
@@ -29,7 +29,7 @@ pub(super) struct Search {
 impl Search {
     /// The runs with these flags of `synod simulate`.
     pub(super) fn new(
-        simulator: &'static dyn Simulator,
+        simulator: &'static Simulator,
         flags: &str,
         conditions: &'static [Condition],
     ) -> anyhow::Result<Search> {

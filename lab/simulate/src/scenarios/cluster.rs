@@ -21,7 +21,7 @@ pub(super) const START: Duration = Duration::from_secs(6);
 /// Three members (four under PBFT) without faults, whose packets and syncs take about a
 /// millisecond.
 pub(super) fn plan(
-    simulator: &dyn Simulator,
+    simulator: &Simulator,
     seed: u64,
     mutant: Option<&str>,
     options: &[(&str, &str)],
@@ -54,7 +54,7 @@ pub(super) fn plan(
 }
 
 /// An idle cluster, and its first three members with the leader first.
-pub(super) fn start(simulator: &dyn Simulator, seed: u64, plan: Plan) -> (World, [NodeId; 3]) {
+pub(super) fn start(simulator: &Simulator, seed: u64, plan: Plan) -> (World, [NodeId; 3]) {
     let mut world = simulator.world(seed, plan, Recorder::default());
     world.hush();
     world.run_for(START);

@@ -8,7 +8,7 @@ use synod_store_sim::protocols::{ALL, Simulator};
 /// The number of shares, each of which takes at most about 25 CPU seconds.
 const SHARES: usize = 20;
 
-fn mutants() -> impl Iterator<Item = (&'static dyn Simulator, Mutant)> {
+fn mutants() -> impl Iterator<Item = (&'static Simulator, Mutant)> {
     ALL.iter()
         .flat_map(|simulator| simulator.mutants().into_iter().map(|mutant| (*simulator, mutant)))
 }
@@ -19,7 +19,7 @@ fn named(part: &str, name: &str) -> Mutant {
 }
 
 /// Searches for all these mutants, and then reports every one that was not found.
-fn assert_found(mutants: impl Iterator<Item = (&'static dyn Simulator, Mutant)>) {
+fn assert_found(mutants: impl Iterator<Item = (&'static Simulator, Mutant)>) {
     let hunt = Hunt::new(hunt::RUNS, hunt::SECONDS);
     let mut count = 0;
     let mut failures = Vec::new();

@@ -13,7 +13,7 @@ const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 /// Three idle members whose last four entries are writes, each in a batch of its own; and their
 /// election timeout.
-fn with_four_entries(sim: &dyn Simulator) -> (World, Duration) {
+fn with_four_entries(sim: &Simulator) -> (World, Duration) {
     let options = RunOptions { nodes: Some(3), faults: FaultSet::NONE, ..RunOptions::default() };
     let mut plans =
         (1..).map(|seed| sim.draw(seed, &options).expect("three replicas are possible"));
@@ -34,7 +34,7 @@ fn with_four_entries(sim: &dyn Simulator) -> (World, Duration) {
 
 /// Damages entry `e` of member `m` for each bit `4 * m + e` of `case`; returns whether the cluster
 /// was repaired.
-fn damage(sim: &dyn Simulator, case: usize) -> bool {
+fn damage(sim: &Simulator, case: usize) -> bool {
     let (mut world, election) = with_four_entries(sim);
     let (before, mut indexes) = (world.contents(NodeId(1)), [Index::ZERO; 4]);
     for (member, id) in MEMBERS.into_iter().enumerate() {
@@ -86,7 +86,7 @@ fn named(status: &str) -> Option<Vec<u64>> {
 }
 
 /// Runs the first seeds that draw the fault `decay`, with whatever other faults they draw.
-fn sweep(sim: &dyn Simulator) {
+fn sweep(sim: &Simulator) {
     let count = crate::seeds(40);
     let options = RunOptions {
         faults: FaultSet::all(),
@@ -109,7 +109,7 @@ fn sweep(sim: &dyn Simulator) {
 }
 
 /// Runs the first seeds that draw the fault `read-error`, among crashes and snapshots.
-fn read_errors(sim: &dyn Simulator, nodes: u64) {
+fn read_errors(sim: &Simulator, nodes: u64) {
     let faults = FaultSet::parse("read-error,snapshots,kill,power,loss").expect("they exist");
     let options = RunOptions {
         nodes: Some(nodes),

@@ -9,14 +9,14 @@ use synod_store_sim::protocols::{self, BACKUP, MULTIPAXOS, RAFT, Simulator};
 
 use crate::run_options;
 
-fn sweep(sim: &dyn Simulator, faults: &str, mut seeds: std::ops::Range<u64>, seconds: u64) {
+fn sweep(sim: &Simulator, faults: &str, mut seeds: std::ops::Range<u64>, seconds: u64) {
     let report = sim.campaign(&mut seeds, &run_options(faults, seconds), &mut |_, _| Proceed::Yes);
     let report = report.expect("every protocol runs on the usual numbers of replicas");
     assert!(report.failures.is_empty(), "{}", report.table());
 }
 
 /// Runs a few seeds twice, once recorded, and compares their hashes with the committed ones.
-fn happens_alike(sim: &dyn Simulator) {
+fn happens_alike(sim: &Simulator) {
     let options = run_options("all", 10);
     let mut hashes = String::new();
     for seed in [1, 7, 23, 42] {
@@ -44,7 +44,7 @@ fn happens_alike(sim: &dyn Simulator) {
 macro_rules! stories {
     ($($name:ident: $protocol:ident,)*) => { $(
         mod $name {
-            fn simulator() -> &'static dyn super::Simulator {
+            fn simulator() -> &'static super::Simulator {
                 let name = <synod_protocols::$name::$protocol as synod_core::Described>::NAME;
                 super::protocols::find(name).expect("every protocol is simulated")
             }
@@ -85,7 +85,7 @@ fn a_second_slow_transfer_is_no_violation() {
 /// Wiped members get their votes back by themselves, through crashes, partitions and further wipes.
 #[test]
 fn wiped_members_replace_themselves() {
-    fn admitted(sim: &dyn Simulator) -> u64 {
+    fn admitted(sim: &Simulator) -> u64 {
         let options = run_options("wipe,kill,partition,snapshots", 10);
         let replaces = |seed: &u64| sim.draw(*seed, &options).is_ok_and(|it| it.replaces_wiped());
         let run = |seed| {

@@ -30,7 +30,7 @@ pub(super) struct LeaseOracle {
 }
 
 impl LeaseOracle {
-    pub(super) fn new<O>(plan: &Plan<O>) -> LeaseOracle {
+    pub(super) fn new<O>(plan: &Plan) -> LeaseOracle {
         LeaseOracle {
             terms: BTreeMap::new(),
             expiries: BTreeMap::new(),

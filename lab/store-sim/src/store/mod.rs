@@ -21,7 +21,7 @@ use synod_sim::mutants::Mutant;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
 use synod_sim::subject::{Disk, FileUsage, Route, SpaceCommand, Start, Subject, Watchers};
-use synod_sim::world::PlanOf;
+use synod_sim::world::Plan;
 
 pub use ask::{Answer, Ask, Pair, SCRAP_KEYS, Said, key_name, key_number};
 use leases::LeaseOracle;
@@ -51,10 +51,10 @@ impl Subject for StoreSubject {
     type Machine = SimulatedStore;
     type Ask = Ask;
 
-    fn new<F: Family>((): &(), plan: &PlanOf<F>) -> StoreSubject {
+    fn new((): &(), plan: &Plan) -> StoreSubject {
         StoreSubject {
-            order: F::ORDER,
-            workload: Workload::new::<F>(plan),
+            order: plan.family.order(),
+            workload: Workload::new(plan),
             watchers: StoreWatchers::new(plan.watchers),
             leases: LeaseOracle::new(plan),
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use synod_core::{Order, Rng};
 use synod_sim::family::{Family, Finality};
 use synod_sim::swarm::WORKLOADS;
-use synod_sim::world::PlanOf;
+use synod_sim::world::Plan;
 
 use super::{Answer, Ask, Ended, Record, quotas};
 
@@ -63,8 +63,8 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    pub(super) fn new<F: Family>(plan: &PlanOf<F>) -> Workload {
-        let vocabulary = match (F::ORDER, F::finality(&plan.options)) {
+    pub(super) fn new(plan: &Plan) -> Workload {
+        let vocabulary = match (plan.family.order(), plan.family.finality(&plan.options)) {
             (Order::Causal, _) => Vocabulary::Causal,
             (Order::Total, Finality::Certain) => Vocabulary::Store,
             (Order::Total, _) => Vocabulary::Registers,

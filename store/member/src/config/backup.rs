@@ -9,7 +9,7 @@ use synod_front::values::{self, ConfigError};
 
 use super::values::Values;
 use crate::layout::{has_member, is_vacant};
-use crate::protocol::{Chosen, Job, Served, ServedProtocol};
+use crate::protocol::{Chosen, Served, ServedProtocol};
 
 /// The longest `--backup-interval`.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
@@ -67,7 +67,7 @@ fn read_backup(
     let key_file = values.get("restore-url").is_empty().then_some("backup-key-file");
     let dependents = ["backup-interval", "backup-retention"].into_iter().chain(key_file);
     let Some(location) = location(values, "backup-url", dependents)? else { return Ok(None) };
-    if let Some(why) = protocol.run(BackupObstacle(flags)) {
+    if let Some(why) = backup_obstacle(protocol, flags) {
         return Err(ConfigError::new(format!(
             "--backup-url does not work with --protocol={}: {why}; use `synod snapshot save`",
             protocol.row.name
@@ -195,16 +195,10 @@ pub fn time(text: &str) -> Result<Timestamp, String> {
 }
 
 /// Why a protocol has no single, final history to upload.
-struct BackupObstacle<'a>(&'a Chosen);
-
-impl Job for BackupObstacle<'_> {
-    type Output = Option<&'static str>;
-
-    fn run<P: Served>(self) -> Self::Output {
-        if P::COORDINATOR == synod_core::Coordinator::Anyone {
-            return Some("its members do not agree on one final order of writes");
-        }
-        let is_async = self.0.has("replication") && self.0.text("replication") == "async";
-        is_async.then_some("with --replication=async a failover can roll back writes")
+fn backup_obstacle(protocol: &ServedProtocol, flags: &Chosen) -> Option<&'static str> {
+    if protocol.row.coordinator == synod_core::Coordinator::Anyone {
+        return Some("its members do not agree on one final order of writes");
     }
+    let is_async = flags.has("replication") && flags.text("replication") == "async";
+    is_async.then_some("with --replication=async a failover can roll back writes")
 }

@@ -1,7 +1,7 @@
 //! The protocols that `synod serve` offers: each has an entry in [`PROTOCOLS`] and a file in this
 //! directory.
 //!
-//! Everything around a replica is generic over [`synod_core::Protocol`]. [`Served`] adds what a
+//! A member runs any [`synod_core::Protocol`]. [`Served`] adds what a
 //! server needs to run a protocol: its name, its own flags, the possible cluster sizes, and the
 //! guarantees that it lacks. Nothing else in this crate names a protocol.
 
@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 
 pub use synod_core::Coordinator;
-use synod_core::{Described, Members, NodeId};
+use synod_core::{AnyOptions, AnyRecord, Described, Members, NodeId, Properties, ProtocolType};
 use synod_front::contract::Offer;
 use synod_front::values::{Address, ConfigError};
 use synod_proxy::witness::signer::Signing;
@@ -56,7 +56,7 @@ pub trait Served: Described + Send + 'static {
     ///
     /// # Errors
     /// One sentence with the difference.
-    fn check_found(_options: &Self::Options, _records: &[Self::Record]) -> Result<(), ConfigError> {
+    fn check_found(_options: &Self::Options, _records: &[AnyRecord]) -> Result<(), ConfigError> {
         Ok(())
     }
 
@@ -192,31 +192,22 @@ pub struct ServedProtocol {
     pub check: fn(&Chosen) -> Result<(), ConfigError>,
     /// See [`Served::offer`].
     pub offer: fn(&Chosen) -> Offer,
-}
-
-/// Work that is compiled for each protocol.
-pub(crate) trait Job {
-    /// Its result.
-    type Output;
-
-    /// Does the work with the protocol `P`.
-    fn run<P: Served>(self) -> Self::Output;
+    /// The protocol itself, as the replica and the log use it.
+    pub(crate) consensus: &'static ProtocolType,
+    /// See [`Served::options`].
+    pub(crate) options: fn(&OptionSources<'_>) -> Result<AnyOptions, ConfigError>,
+    /// See [`Served::check_found`].
+    pub(crate) check_found: fn(&AnyOptions, &[AnyRecord]) -> Result<(), ConfigError>,
+    /// See [`Served::signing`].
+    pub(crate) signing: fn(&AnyOptions) -> Option<Signing>,
+    /// See [`Served::patience`].
+    pub(crate) patience: fn(&Chosen) -> Duration,
 }
 
 impl ServedProtocol {
-    /// Does the work with this protocol.
-    pub(crate) fn run<J: Job>(&self, job: J) -> J::Output {
-        macro_rules! run {
-            ($($module:ident: $protocol:ident,)*) => {
-                match self.row.name {
-                    $(synod_protocols::$module::$protocol::NAME => {
-                        job.run::<synod_protocols::$module::$protocol>()
-                    })*
-                    other => unreachable!("{other} is not in the table"),
-                }
-            };
-        }
-        synod_protocols::each_protocol!(run)
+    /// Returns the constants of the protocol.
+    pub(crate) fn properties(&self) -> &'static Properties {
+        &self.consensus.properties
     }
 }
 
@@ -243,6 +234,11 @@ const fn served<P: Served>() -> ServedProtocol {
         disk_loss: P::DISK_LOSS,
         check: P::check,
         offer: P::offer,
+        consensus: ProtocolType::of::<P>(),
+        options: |sources| P::options(sources).map(AnyOptions::new),
+        check_found: |options, records| P::check_found(options.typed(), records),
+        signing: |options| P::signing(options.typed()),
+        patience: P::patience,
     }
 }
 

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use synod_core::AnyRecord;
 use synod_front::contract::{Cell, Offer};
 use synod_front::values::ConfigError;
 use synod_protocols::pow::{self, Mining, Options, Pow, Record};
@@ -80,8 +81,9 @@ impl Served for Pow {
         Ok(options)
     }
 
-    fn check_found(options: &Options, records: &[Record]) -> Result<(), ConfigError> {
-        pow::check_chain_of(options, records).map_err(|wrong| {
+    fn check_found(options: &Options, records: &[AnyRecord]) -> Result<(), ConfigError> {
+        let records: Vec<Record> = records.iter().map(AnyRecord::typed).cloned().collect();
+        pow::check_chain_of(options, &records).map_err(|wrong| {
             ConfigError::new(format!("{wrong}; --block-spacing must keep its original value"))
         })
     }

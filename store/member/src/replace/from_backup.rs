@@ -56,7 +56,7 @@ impl Choice {
 ///
 /// # Errors
 /// If the backup does not have the state, or the bucket or the disk fails.
-pub(crate) async fn run<P: Served>(
+pub(crate) async fn run(
     settings: &Settings,
     security: &Arc<PeerSecurity>,
 ) -> Result<Option<Settings>, MemberError> {
@@ -67,7 +67,7 @@ pub(crate) async fn run<P: Served>(
     if let Some(wrong) = &settings.founding.trouble {
         return Err(MemberError::Options(wrong.to_string()));
     }
-    restore::can_begin::<P>(settings)?;
+    restore::can_begin(settings)?;
     let lock = LayoutLock::take(&settings.data_dir)?;
     // A peer with other flags, or with none, would create another cluster.
     let creates = settings.founding.cluster.cluster_id() ^ options.digest;
@@ -90,7 +90,7 @@ pub(crate) async fn run<P: Served>(
     let Restored { store, time, warnings } =
         download(options, choice, settings.data_dir.clone()).await?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    restore::lay_out::<P>(settings, &lock, Membership::find(settings)?, store, options.bump)?;
+    restore::lay_out(settings, &lock, Membership::find(settings)?, store, options.bump)?;
     // For peers that restart before their download is complete.
     let path = Paths::of(&settings.data_dir).state.join(RESTORE_FILE);
     let written = std::fs::write(&path, text).and_then(|()| std::fs::File::open(&path)?.sync_all());

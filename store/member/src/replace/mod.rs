@@ -57,12 +57,12 @@ pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
 ///
 /// # Errors
 /// If the flags do not suit the protocol, the cluster refuses this process, or the disk fails.
-pub(crate) async fn prepare<P: Served>(
+pub(crate) async fn prepare(
     settings: &Settings,
     security: &Arc<PeerSecurity>,
     loss: Option<MemberError>,
 ) -> Result<Option<Membership>, MemberError> {
-    check_flags::<P>(settings)?;
+    check_flags(settings)?;
     let paths = Paths::of(&settings.data_dir);
     let has_identity = !is_unusable(&Membership::read_file(&paths.identity, &paths));
     let is_new = !settings.auto_replace && !paths.state.is_dir();
@@ -102,18 +102,20 @@ pub(crate) async fn prepare<P: Served>(
     Ok(Some(membership))
 }
 
-fn check_flags<P: Served>(settings: &Settings) -> Result<(), MemberError> {
+fn check_flags(settings: &Settings) -> Result<(), MemberError> {
     let flags = [
         ("replace", settings.auto_replace),
         ("promote", settings.auto_promote),
         ("scale", settings.auto_scale),
     ];
     match flags.into_iter().find(|(_, is_set)| *is_set) {
-        Some((flag, _)) if !manages_members::<P>() => Err(MemberError::Options(format!(
-            "--auto-{flag} needs a leader that can change the members, which --protocol={} does not have: \
+        Some((flag, _)) if !manages_members(settings.protocol.properties()) => {
+            Err(MemberError::Options(format!(
+                "--auto-{flag} needs a leader that can change the members, which --protocol={} does not have: \
              remove the flag, or use raft, multipaxos or primary-backup",
-            settings.protocol.row.name
-        ))),
+                settings.protocol.row.name
+            )))
+        }
         _ if settings.auto_scale && !settings.auto_replace => {
             Err(MemberError::Options("--auto-scale needs --auto-replace".to_owned()))
         }
