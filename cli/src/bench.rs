@@ -7,6 +7,9 @@ use synod_load::{CommitCost, Options, Protocol, Setting};
 use synod_member::protocol::{PROTOCOLS, Row};
 
 pub(crate) fn run(target: &Target, options: &Options) -> ExitCode {
+    if let Some(warning) = synod_server::BUILD_WARNING {
+        eprintln!("Note: {warning}.");
+    }
     let endpoints = || {
         target.login.register()?;
         target.endpoints.iter().map(|word| address(word, &target.security)).collect()

@@ -18,6 +18,18 @@ use std::process::ExitCode;
 
 use synod_member::protocol::{PROTOCOLS, is_spelling_of};
 
+/// The warning that a development build gives before it serves or measures anything.
+///
+/// The README's first command compiles quickly because it optimizes little. Without the warning, a
+/// newcomer could take its speed for Synod's.
+pub const BUILD_WARNING: Option<&str> = if cfg!(debug_assertions) {
+    Some(
+        "this is a slow development build, not for production or measurements; for those, use `cargo build --release`",
+    )
+} else {
+    None
+};
+
 /// The usual name of the protocol, or of the variant of a protocol, that a user means by `typed`.
 #[must_use]
 pub fn protocol_name(typed: &str) -> Option<String> {

@@ -73,6 +73,9 @@ fn print_version(name: Name) {
 fn serve(settings: Settings, warnings: &[String]) -> ExitCode {
     let log = &settings.logging;
     logging::start(log.level, log.format, log.outputs.clone());
+    if let Some(warning) = crate::BUILD_WARNING {
+        tracing::warn!("{warning}");
+    }
     for warning in warnings {
         tracing::warn!("{warning}");
     }

@@ -112,6 +112,9 @@ async fn open(demo: &Demo, options: &Options) -> Result<()> {
     let starting = demo.hold_actions().await;
     demo.cluster.start_all().await?;
     drop(starting);
+    if let Some(warning) = crate::BUILD_WARNING {
+        eprintln!("Note: {warning}.\n");
+    }
     println!("{}", Greeting::new(&demo.cluster).await);
     if options.lose {
         tokio::time::sleep(LOST_AFTER).await;
