@@ -1,5 +1,5 @@
 //! Output that the laboratory's commands share: SVG charts and diagrams, a self-contained HTML
-//! [`page`], [`text`] that fits a terminal, and a [`progress`] bar.
+//! [`page`], [`markdown`] tables, [`text`] that fits a terminal, and a [`progress`] bar.
 //!
 //! ```
 //! use synod_chart::{Axis, Chart, Color, page};
@@ -15,6 +15,7 @@
 mod axis;
 mod canvas;
 mod chart;
+pub mod markdown;
 pub mod page;
 pub mod progress;
 mod sequence;

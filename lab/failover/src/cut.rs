@@ -112,8 +112,8 @@ fn answers_linearizable_read(member: &Member, timeout: Duration) -> bool {
 
 pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> {
     let mut report = Report::new(
-        "| store | cut off | longest wait | failed requests | serializable read there | snapshot there |\n\
-         |---|---|---:|---:|---:|---:|",
+        &["store", "cut off"],
+        &["longest wait", "failed requests", "serializable read there", "snapshot there"],
     );
     for store in options.stores()? {
         let cluster = store.start("cut", Some(Latency::default()))?;

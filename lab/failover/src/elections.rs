@@ -101,9 +101,8 @@ struct LoadResult {
 
 impl Stress<'_> {
     fn measure(&self, options: &Options) -> Result<Report> {
-        let mut report = Report::new(
-            "| store | elections | requests | failed requests | longest wait |\n|---|---:|---:|---:|---:|",
-        );
+        let mut report =
+            Report::new(&["store"], &["elections", "requests", "failed requests", "longest wait"]);
         for store in options.stores()? {
             eprintln!("{}, {}: running for {:?}", store.name, self.name, self.duration);
             self.run(&store, &options.client, &mut report).context(store.name)?;

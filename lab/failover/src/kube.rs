@@ -46,7 +46,8 @@ pub(crate) fn measure(
 ) -> Result<Report> {
     let version = version(&kubernetes.join("kube-apiserver")).context("--kubernetes")?;
     let mut report = Report::new(
-        "| store | cut off | longest wait | failed requests | controller manager's lease |\n|---|---|---:|---:|---:|",
+        &["store", "cut off"],
+        &["longest wait", "failed requests", "controller manager's lease"],
     );
     for store in options.stores()? {
         let cluster = store.start("kube", Some(Latency::default()))?;

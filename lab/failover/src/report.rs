@@ -5,24 +5,26 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Map, Value, json};
+use synod_chart::markdown;
 
 #[derive(Default)]
 pub(crate) struct Report {
-    /// The table's first two lines.
-    header: &'static str,
-    rows: Vec<String>,
+    /// The table so far, in Markdown.
+    table: String,
     results: Vec<Value>,
     violations: Vec<String>,
 }
 
 impl Report {
-    pub(crate) fn new(header: &'static str) -> Report {
-        Report { header, ..Report::default() }
+    /// Starts a table. The columns `labels` say what was measured, and the columns `figures`
+    /// follow.
+    pub(crate) fn new(labels: &[&str], figures: &[&str]) -> Report {
+        Report { table: markdown::header(labels, figures), ..Report::default() }
     }
 
     /// Adds a row of the table. Its result in the JSON has the fields of all `parts`.
     pub(crate) fn add_row(&mut self, cells: &[&str], parts: &[Value]) {
-        self.rows.push(format!("| {} |", cells.join(" | ")));
+        self.table += &markdown::row(cells);
         self.results.push(parts.iter().filter_map(Value::as_object).flat_map(Map::clone).collect());
     }
 
@@ -32,7 +34,7 @@ impl Report {
 
     /// Prints the report and writes its JSON. Violations are an error, after all is written.
     pub(crate) fn publish(self, setup: &str, json_file: Option<&Path>) -> Result<()> {
-        println!("{}\n{}\n\n{setup}", self.header, self.rows.join("\n"));
+        println!("{}\n{setup}", self.table);
         if let Some(file) = json_file {
             let mut all = json!({"setup": setup, "results": self.results});
             if !self.violations.is_empty() {

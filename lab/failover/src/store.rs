@@ -55,13 +55,19 @@ pub(crate) struct Leader {
 impl Leader {
     pub(crate) fn wait_for(cluster: &Cluster) -> Result<Leader> {
         wait_for("a leader on which all members agree", || {
-            let statuses: Vec<_> =
-                cluster.members().iter().map(|it| it.status().ok()).collect::<Option<_>>()?;
+            let mut statuses = Vec::new();
+            for member in cluster.members() {
+                statuses.push(member.status().ok()?);
+            }
             let id = statuses[0].leader;
-            let number =
-                statuses.iter().position(|it| it.header.is_some_and(|it| it.member_id == id))?;
-            let term = statuses.iter().map(|it| it.raft_term).max()?;
-            statuses.iter().all(|it| it.leader == id).then_some(Leader { number, term })
+            if statuses.iter().any(|status| status.leader != id) {
+                return None;
+            }
+            let number = statuses
+                .iter()
+                .position(|status| status.header.is_some_and(|header| header.member_id == id))?;
+            let term = statuses.iter().map(|status| status.raft_term).max()?;
+            Some(Leader { number, term })
         })
     }
 

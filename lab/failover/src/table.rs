@@ -116,6 +116,7 @@ struct Trial {
     terms: u64,
 }
 
+/// Runs the trials of each fault in each store, and reports one row for each pair.
 pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> {
     let stores = options.stores()?;
     let mut all = Vec::new();
@@ -126,9 +127,7 @@ pub(crate) fn measure(settings: &Settings, options: &Options) -> Result<Report> 
         }
     }
 
-    let mut report = Report::new(
-        "| the leader | store | median | worst | failed requests |\n|---|---|---:|---:|---:|",
-    );
+    let mut report = Report::new(&["the leader", "store"], &["median", "worst", "failed requests"]);
     for series in &all {
         let Series { store, fault, median_ms, worst_ms, failed_requests, trials } = series;
         let cells = [
@@ -198,6 +197,8 @@ impl Settings {
         Ok(trials)
     }
 
+    /// Injects the fault into the leader while clients call the followers. The fault ends when the
+    /// clients are served again, or after `--lasts`.
     fn run_trial(&self, cluster: &Cluster, fault: Fault, client: &Path) -> Result<Trial> {
         let leader = Leader::wait_for(cluster)?;
         let mut workload = Workload::start(client, cluster, &leader.follower_endpoints(cluster))?;

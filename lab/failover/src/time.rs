@@ -7,24 +7,17 @@ use chrono::{DateTime, Local, SecondsFormat};
 
 /// Parses a duration in Go's syntax, such as `150ms` or `1m30s`.
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
-    const EXPECTED: &str = "expected a duration such as 500ms, 10s, 5m or 1h30m";
-    let mut seconds = 0.0;
-    let mut rest = text;
-    while !rest.is_empty() && text != "0" {
-        let (number, tail) = rest.split_at(rest.find(char::is_alphabetic).ok_or(EXPECTED)?);
-        let (unit, tail) = tail.split_at(tail.find(char::is_numeric).unwrap_or(tail.len()));
-        let units =
-            [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-        let (_, factor) = units.into_iter().find(|(name, _)| *name == unit).ok_or(EXPECTED)?;
-        seconds += number.parse::<f64>().map_err(|_| EXPECTED)? * factor;
-        rest = tail;
-    }
-    // The upper bound keeps deadlines from overflowing.
-    if (0.0..1e9).contains(&seconds) { Ok(Duration::from_secs_f64(seconds)) } else { Err(EXPECTED) }
+    // The parser's own error would name a flag, which clap does already.
+    synod_front::values::duration("", text)
+        .map_err(|_| "expected a duration such as 500ms, 10s, 5m or 1h30m")
 }
 
 pub(crate) fn positive_duration(text: &str) -> Result<Duration, &'static str> {
-    Some(duration(text)?).filter(|it| !it.is_zero()).ok_or("the duration must be positive")
+    let duration = duration(text)?;
+    if duration.is_zero() {
+        return Err("the duration must be positive");
+    }
+    Ok(duration)
 }
 
 /// Microseconds since 1970: the clock that this program and the Go program share.

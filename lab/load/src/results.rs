@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use synod_chart::markdown;
 
 use crate::cluster::OTHER_BUILD;
 use crate::pairs::{Pairs, median};
@@ -93,36 +94,23 @@ impl Results {
     /// A Markdown table of medians with their range, and the ratio of Synod to the best etcd.
     #[must_use]
     pub fn markdown(&self) -> String {
-        let mut out = String::from("| row | figure |");
-        out.extend(self.contenders.iter().map(|name| format!(" {name} |")));
-        out.push_str(" ratio |\n|---|---|");
-        self.contenders.iter().for_each(|_| out.push_str("---|"));
-        out.push_str("---|\n");
+        let mut titles = vec!["row", "figure"];
+        titles.extend(self.contenders.iter().map(String::as_str));
+        titles.push("ratio");
+        let mut out = markdown::header(&titles, &[]);
         for (row, measured) in &self.rows {
             for figure in measured {
-                let _ = write!(out, "| {row} | {} ({}) |", label(figure.figure), figure.unit);
-                for values in (0..self.contenders.len()).map(|at| figure.of(at)) {
-                    let (low, high) =
-                        values.iter().fold((f64::MAX, f64::MIN), |(low, high), value| {
-                            (low.min(*value), high.max(*value))
-                        });
-                    let digits = usize::from(median(&values) < 100.0);
-                    let _ = match values.is_empty() {
-                        true => write!(out, " failed |"),
-                        false => {
-                            write!(
-                                out,
-                                " {:.digits$} ({low:.digits$} to {high:.digits$}) |",
-                                median(&values)
-                            )
-                        }
-                    };
-                }
+                let title = format!("{} ({})", label(figure.figure), figure.unit);
+                let mut cells = vec![row.clone(), title];
+                cells.extend((0..self.contenders.len()).map(|at| median_and_range(&figure.of(at))));
+                // The ratio is not finite if there is no value to compare with.
                 let ratio = self.ratio(figure);
-                // No value to compare with.
-                let ratio =
-                    if ratio.is_finite() { format!("{ratio:.3}") } else { "–".to_owned() };
-                let _ = writeln!(out, " {ratio} |");
+                cells.push(if ratio.is_finite() {
+                    format!("{ratio:.3}")
+                } else {
+                    "–".to_owned()
+                });
+                out += &markdown::row(&cells);
             }
         }
         out.extend(self.builds().map(|at| self.paired_markdown(at)));
@@ -134,10 +122,9 @@ impl Results {
 
     /// A Markdown table of Synod's figures divided by those of another build, turn by turn.
     fn paired_markdown(&self, build: usize) -> String {
-        let name = &self.contenders[build];
-        let mut out = format!(
-            "\n| row | figure | ratio to {name} | 95 % interval | pairs |\n|---|---|---|---|---|\n"
-        );
+        let ratio = format!("ratio to {}", self.contenders[build]);
+        let mut out = String::from("\n");
+        out += &markdown::header(&["row", "figure", &ratio, "95 % interval", "pairs"], &[]);
         for (row, measured) in &self.rows {
             for (figure, pairs) in
                 measured.iter().filter_map(|figure| Some((figure, figure.pairs(build)?)))
@@ -206,6 +193,18 @@ impl Measured {
         };
         median(&self.of(0)) / best
     }
+}
+
+/// Formats the values of one server as a cell of the table.
+fn median_and_range(values: &[f64]) -> String {
+    if values.is_empty() {
+        return "failed".to_owned();
+    }
+    let low = values.iter().copied().fold(f64::MAX, f64::min);
+    let high = values.iter().copied().fold(f64::MIN, f64::max);
+    let median = median(values);
+    let digits = usize::from(median < 100.0);
+    format!("{median:.digits$} ({low:.digits$} to {high:.digits$})")
 }
 
 #[cfg(test)]

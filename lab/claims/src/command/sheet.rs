@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 use synod_chart::text::{self, paragraph};
-use synod_chart::{escape, page};
+use synod_chart::{escape, markdown, page};
 
 /// What is known before an experiment runs.
 pub(super) struct Claim {
@@ -103,10 +103,9 @@ impl Sheet {
         format!("{out}\n{}", paragraph(&format!("The claim {word}: {found}")))
     }
 
-    /// For the documentation.
+    /// Renders the sheet as a page of the manual.
     pub(super) fn markdown(&self) -> String {
         let (word, found) = self.found();
-        let cell = |text: &String| text.replace('|', "\\|");
         let mut out = format!(
             "# {}\n\n{}\n\n**The claim {word}:** {found}\n",
             self.claim.title, self.claim.text
@@ -115,11 +114,9 @@ impl Sheet {
             if !table.caption.is_empty() {
                 let _ = write!(out, "\n{}\n", table.caption);
             }
-            let row = |cells: &[String]| {
-                format!("| {} |\n", cells.iter().map(cell).collect::<Vec<_>>().join(" | "))
-            };
-            let _ = write!(out, "\n{}|{}\n", row(&table.head), "---|".repeat(table.head.len()));
-            table.rows.iter().for_each(|cells| out.push_str(&row(cells)));
+            out.push('\n');
+            out += &markdown::header(&table.head, &[]);
+            out.extend(table.rows.iter().map(|cells| markdown::row(cells)));
         }
         for note in &self.notes {
             let _ = write!(out, "\n{note}\n");

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use synod_chart::markdown;
 use synod_rig::Program;
 
 use super::compare::machine;
@@ -150,17 +151,26 @@ fn millis(time: Duration) -> String {
 }
 
 fn table(lines: &[Line]) -> String {
-    let mut out = String::from(
-        "| protocol | members | puts/s, 1,000 in flight | CPU us per put | one client, median ms | messages per commit | bytes | \
-         syncs | network bytes per put, one client | syncs | failover, ms |\n",
-    );
-    out.push_str("|---|---|---|---|---|---|---|---|---|---|---|\n");
+    let titles = [
+        "protocol",
+        "members",
+        "puts/s, 1,000 in flight",
+        "CPU us per put",
+        "one client, median ms",
+        "messages per commit",
+        "bytes",
+        "syncs",
+        "network bytes per put, one client",
+        "syncs",
+        "failover, ms",
+    ];
+    let mut out = markdown::header(&titles, &[]);
     for line in lines {
         let _ = writeln!(out, "| {} | {} | {} |", line.name, line.members, line.shown());
     }
     let rate = |name: &str| {
         let line = lines.iter().find(|line| line.name == name && line.members == 3)?;
-        line.outcome.as_ref().ok().map(|it| it.rate)
+        line.outcome.as_ref().ok().map(|figures| figures.rate)
     };
     if let (Some(raft), Some(multipaxos)) = (rate("raft"), rate("multipaxos")) {
         let _ = writeln!(

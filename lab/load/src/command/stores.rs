@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use synod_chart::markdown;
 use synod_rig::Program;
 
 use super::compare::machine;
@@ -93,11 +94,9 @@ fn table(
         options.clients, options.value_bytes, options.seconds, options.rounds
     );
     for (at, what) in ["puts", "gets"].into_iter().enumerate() {
-        let _ = writeln!(
-            out,
-            "| {what} | per second | range | CPU us per request | p50 ms | p99 ms | longest ms |"
-        );
-        out.push_str("|---|---:|---:|---:|---:|---:|---:|\n");
+        let titles =
+            ["per second", "range", "CPU us per request", "p50 ms", "p99 ms", "longest ms"];
+        out += &markdown::header(&[what], &titles);
         for (name, rounds) in names.iter().zip(measured) {
             let loads: Vec<&Load> = rounds.iter().map(|round| &round[at]).collect();
             let sorted = |figure: &dyn Fn(&Load) -> f64| {

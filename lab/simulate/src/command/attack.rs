@@ -11,8 +11,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::json;
-use synod_chart::progress;
 use synod_chart::text::{COLUMNS, hanging, paragraph};
+use synod_chart::{markdown, progress};
 use synod_core::Rng;
 use synod_protocols::pow::{Race, exact, nakamoto};
 
@@ -253,7 +253,9 @@ fn as_page(rows: &[Row], options: &Options) -> String {
     ] {
         page += &hanging("- ", item, COLUMNS);
     }
-    page += "\n| q | z | races | exact | σ | the paper's | σ | replayed |\n|---|---|---|---|---|---|---|---|\n";
+    page += "\n";
+    page +=
+        &markdown::header(&["q", "z", "races", "exact", "σ", "the paper's", "σ", "replayed"], &[]);
     for row in rows {
         let (q, z) = (row.share, row.confirmations);
         let (exact, paper) = (exact(q, z), nakamoto(q, z));
@@ -275,19 +277,12 @@ fn as_page(rows: &[Row], options: &Options) -> String {
             row.replays
         );
     }
-    page.push_str(
-        "\nSo many confirmations bring the attacker's chance below one in a thousand:\n\n| q | exact | the \
-         paper's |\n|---|---|---|\n",
-    );
-    let shown =
-        |fewest: Option<u32>| fewest.map_or_else(|| "over 1000".to_owned(), |it| it.to_string());
+    page += "\nSo many confirmations bring the attacker's chance below one in a thousand:\n\n";
+    page += &markdown::header(&["q", "exact", "the paper's"], &[]);
+    let shown = |fewest: Option<u32>| fewest.map_or("over 1000".to_owned(), |z| z.to_string());
     for q in LAST_TABLE {
-        let _ = writeln!(
-            page,
-            "| {q} | {} | {} |",
-            shown(fewest(exact, q)),
-            shown(fewest(nakamoto, q))
-        );
+        page +=
+            &markdown::row(&[q.to_string(), shown(fewest(exact, q)), shown(fewest(nakamoto, q))]);
     }
     page
 }

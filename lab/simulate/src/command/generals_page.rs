@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use serde_json::json;
+use synod_chart::markdown;
 use synod_chart::text::{COLUMNS, hanging, paragraph};
 
 use super::generals_games::{Found, Which, as_json, command_as_text, counted, play, story_as_text};
@@ -230,10 +231,18 @@ impl Theorems {
 }
 
 fn table(rows: &[Found]) -> String {
-    let mut out = String::from(
-        "| generals | traitors | m | games | IC1 broken | IC2 broken | the paper | messages | formula |\n\
-         |---|---|---|---|---|---|---|---|---|\n",
-    );
+    let titles = [
+        "generals",
+        "traitors",
+        "m",
+        "games",
+        "IC1 broken",
+        "IC2 broken",
+        "the paper",
+        "messages",
+        "formula",
+    ];
+    let mut out = markdown::header(&titles, &[]);
     for row in rows {
         let rules = &row.rules;
         // Writing to a string cannot fail.

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use synod_chart::{Axis, Chart, Color, progress};
+use synod_chart::{Axis, Chart, Color, markdown, progress};
 use synod_core::{NodeId, Rng, Time};
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
@@ -175,8 +175,9 @@ fn table(curves: &[Curve], trials: u64) -> String {
     let mut out = format!(
         "# Figure 16 of the Raft paper, measured in the simulator\n\nTime without a leader after a leader's crash: five servers, 15 ms \
          broadcast time, {trials} elections for each curve, none watched for more than 100 s. Made by `synod simulate papers`; nothing is drawn from a clock, so the \
-         same program gives the same figures.\n\n![Figure 16](figure16.svg)\n\n| election timeout | median | 99 % | worst | the paper |\n|---|---|---|---|---|\n"
+         same program gives the same figures.\n\n![Figure 16](figure16.svg)\n\n"
     );
+    out += &markdown::header(&["election timeout", "median", "99 %", "worst", "the paper"], &[]);
     for curve in curves {
         let _ = writeln!(
             out,
@@ -195,9 +196,10 @@ fn table(curves: &[Curve], trials: u64) -> String {
 fn delays(trials: u64) -> anyhow::Result<String> {
     let mut out = format!(
         "\n## How long a question is on its way\n\nWhoever times out before another's question arrives asks for itself, and votes are split. So the narrow curves \
-         depend on the time from a candidate's timeout to its question's arrival, more than on the whole broadcast. {trials} elections each:\n\n\
-         | the question arrives after | 150-155 ms: median | 150-200 ms: worst |\n|---|---|---|\n"
+         depend on the time from a candidate's timeout to its question's arrival, more than on the whole broadcast. {trials} elections each:\n\n"
     );
+    let titles = ["the question arrives after", "150-155 ms: median", "150-200 ms: worst"];
+    out += &markdown::header(&titles, &[]);
     for on_its_way in [1000, 2000, 3000, 4000, 5000, ON_ITS_WAY] {
         let (narrow, wide) = (measure(5, on_its_way, trials)?, measure(50, on_its_way, trials)?);
         let (median, worst) = (quantile(&narrow, 0.5), quantile(&wide, 1.0));
@@ -281,9 +283,10 @@ fn connectivity() -> anyhow::Result<String> {
     for case in &CASES {
         let _ = writeln!(out, "- **{}**: {}.", case.name, case.story);
     }
-    out.push_str("\n| case | plain | pre-vote | check-quorum | both |\n|---|---|---|---|---|\n");
+    out.push('\n');
+    out += &markdown::header(&["case", "plain", "pre-vote", "check-quorum", "both"], &[]);
     for case in &CASES {
-        let _ = write!(out, "| {} |", case.name);
+        let mut cells = vec![case.name.to_owned()];
         for (pre_vote, check_quorum) in [("off", "off"), ("on", "off"), ("off", "on"), ("on", "on")]
         {
             let (mut longest, mut elections) = (Duration::ZERO, 0);
@@ -298,9 +301,9 @@ fn connectivity() -> anyhow::Result<String> {
             } else {
                 format!("{:.1} s", longest.as_secs_f64())
             };
-            let _ = write!(out, " {shown}, {:.1} elections |", elections as f64 / RUNS as f64);
+            cells.push(format!("{shown}, {:.1} elections", elections as f64 / RUNS as f64));
         }
-        out.push('\n');
+        out += &markdown::row(&cells);
     }
     Ok(out)
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
+use synod_chart::markdown;
 use synod_sim::mutants::Mutant;
 
 use super::{Evidence, Finding, HITS, Hunt, harmless};
@@ -27,9 +28,9 @@ impl Hunt {
              A mutant that can break safety counts as found only if a property fails with the mutant and holds without it. A \
              changed trace is enough only for a mutant that cannot break safety.\n\n\
              A search needs {HITS} failing seeds within {runs} runs. Random runs have \
-             `--faults all --seconds {seconds}`. The manual explains [the methods](../../simulator.md#mutants).\n\n\
-             | part | mutant | what it does | method | result |\n|---|---|---|---|---|\n"
+             `--faults all --seconds {seconds}`. The manual explains [the methods](../../simulator.md#mutants).\n\n"
         );
+        page += &markdown::header(&["part", "mutant", "what it does", "method", "result"], &[]);
         for finding in findings {
             let Mutant { part, name, story } = finding.mutant;
             let _ = writeln!(
@@ -68,7 +69,7 @@ impl fmt::Display for Finding {
             Evidence::Seeds { hits, runs } if self.is_found() => {
                 let seeds: Vec<String> = hits.iter().map(|(seed, _)| seed.to_string()).collect();
                 let properties: BTreeSet<String> =
-                    hits.iter().map(|(_, it)| format!("*{it}*")).collect();
+                    hits.iter().map(|(_, property)| format!("*{property}*")).collect();
                 let properties = Vec::from_iter(properties).join(", ");
                 write!(f, "violates {properties}: seeds {} in {runs} runs", seeds.join(", "))
             }
