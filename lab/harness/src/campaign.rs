@@ -7,15 +7,15 @@
 use std::io::Write;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, bail, ensure};
+use parking_lot::Mutex;
 use synod_core::Rng;
 use synod_rig::interrupted;
 
 use crate::args::{Common, Nemesis};
-use crate::outcome::{Outcome, Validity, Verdict, counted};
+use crate::outcome::{Outcome, TrialVerdict, Validity, counted};
 use crate::schedule::{Aim, FaultKind};
 use crate::store::Store;
 use crate::subject::{Subject, Trial};
@@ -26,17 +26,19 @@ const REPLAYS: usize = 5;
 
 /// A run that has ended, and whose files are written.
 #[derive(Clone)]
-struct Finished {
+struct FinishedRun {
     trial: Trial,
-    verdict: Verdict,
+    verdict: TrialVerdict,
+    /// The report for the terminal.
     text: String,
     json: serde_json::Value,
     warnings: Vec<String>,
+    /// The shell command that repeats the run.
     replay: String,
     duration: Duration,
 }
 
-impl Finished {
+impl FinishedRun {
     /// The report, with the path of the page and, unless the run is valid, the command that repeats
     /// it.
     fn report(&self) -> String {
@@ -46,6 +48,16 @@ impl Finished {
             return report;
         }
         format!("{report}\nReplay: {}", self.replay)
+    }
+
+    /// Whether this run is reported instead of an `earlier` one. A campaign reports its first
+    /// invalid run, or else its first unknown one, or else its last.
+    fn supersedes(&self, earlier: &FinishedRun) -> bool {
+        match earlier.verdict.validity {
+            Validity::Valid => true,
+            Validity::Unknown => self.verdict.is_invalid(),
+            Validity::Invalid(_) => false,
+        }
     }
 
     fn junit_case(&self, name: String) -> junit::Case {
@@ -61,10 +73,41 @@ impl Finished {
     }
 }
 
+/// Counts the finished runs by their validity.
+#[derive(Default)]
+struct RunCounts {
+    valid: usize,
+    invalid: usize,
+    unknown: usize,
+}
+
+impl RunCounts {
+    fn add(&mut self, validity: Validity) {
+        match validity {
+            Validity::Valid => self.valid += 1,
+            Validity::Invalid(_) => self.invalid += 1,
+            Validity::Unknown => self.unknown += 1,
+        }
+    }
+
+    fn total(&self) -> usize {
+        self.valid + self.invalid + self.unknown
+    }
+}
+
+/// The state that the threads of [`Campaign::side_by_side`] share under one lock.
+struct TrialQueue<T, F> {
+    /// The trials that have not started; `None` once no further trial may start.
+    trials: Option<T>,
+    on_finished: F,
+}
+
+/// All runs of one `synod test` command.
 struct Campaign<'a> {
     args: &'a Common,
     subject: &'a dyn Subject,
     store: Store,
+    /// The number of runs that may be in progress at once.
     jobs: usize,
     command_line: Vec<String>,
     /// The environment that a replay needs, as the start of a shell command.
@@ -103,19 +146,13 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
     let reported = reported?;
     campaign.show(&reported);
     match reported.verdict.validity {
-        Validity::Valid => return Ok(0),
-        Validity::Unknown => return Ok(3),
-        Validity::Invalid(_) if reported.trial.schedule.0.is_empty() && args.shrink => {
-            campaign.say("\nThe run has no faults, so there is nothing to shrink.");
-            campaign.count_recurrence(&reported)?;
-        }
-        Validity::Invalid(_) if args.shrink => campaign.shrink(reported)?,
-        Validity::Invalid(_) if reported.trial.schedule.0.is_empty() => {}
+        Validity::Valid => Ok(0),
+        Validity::Unknown => Ok(3),
         Validity::Invalid(_) => {
-            campaign.say("Add --shrink to reduce the schedule to the fewest faults.")
+            campaign.shrink_if_requested(reported)?;
+            Ok(1)
         }
     }
-    Ok(1)
 }
 
 /// The kinds that `--nemesis` asks for. Fails if it or `--schedule` names what the subject does not
@@ -123,9 +160,9 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
 fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<FaultKind>> {
     let supported = subject.fault_kinds();
     let mut kinds = Vec::new();
-    for nemesis in
-        args.nemesis.iter().chain(args.nemesis.is_empty().then_some(&subject.default_nemesis()))
-    {
+    let default = [subject.default_nemesis()];
+    let requested = if args.nemesis.is_empty() { &default[..] } else { &args.nemesis };
+    for nemesis in requested {
         match nemesis {
             Nemesis::None => {}
             Nemesis::All => kinds.extend(supported),
@@ -167,10 +204,12 @@ fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<Fault
 impl Campaign<'_> {
     /// Prints text for people. A closed pipe must not change the exit status.
     fn say(&self, text: &str) {
-        _ = match self.args.json {
-            true => writeln!(std::io::stderr(), "{text}"),
-            false => writeln!(std::io::stdout(), "{text}"),
-        };
+        if self.args.json {
+            // Standard output is reserved for the JSON.
+            _ = writeln!(std::io::stderr(), "{text}");
+        } else {
+            _ = writeln!(std::io::stdout(), "{text}");
+        }
     }
 
     fn print_json(&self, json: &serde_json::Value) {
@@ -179,7 +218,8 @@ impl Campaign<'_> {
         }
     }
 
-    fn show(&self, run: &Finished) {
+    /// Prints the full report of a run, and makes it the store's latest run.
+    fn show(&self, run: &FinishedRun) {
         self.store.link_latest(&run.trial.directory);
         self.say(&format!("\n{}", run.report()));
     }
@@ -189,26 +229,26 @@ impl Campaign<'_> {
         junit::write(path, &format!("synod test {}", self.subject.name()), cases)
     }
 
-    /// Runs the seeds, and returns the run to report: the first invalid one, or else an unknown
-    /// one, or else the last.
+    /// Runs the seeds, adds a JUnit case for each to `cases`, and returns the run to report.
     fn run_seeds(
         &self,
         kinds: &[FaultKind],
         cases: &mut Vec<junit::Case>,
-    ) -> anyhow::Result<Finished> {
+    ) -> anyhow::Result<FinishedRun> {
         let args = self.args;
         let first = args.seed.unwrap_or_else(random_seed);
         let count = args.seeds.or(args.test_count).or(args.repeat).unwrap_or(1);
-        let jobs =
-            if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs }.min(count);
+        // `--test-count` runs its seeds one after another, unless `--jobs` says otherwise.
+        let jobs = if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs };
+        let jobs = jobs.min(count);
         let trials = (0..count as u64).map(|number| {
             let seed = if args.repeat.is_some() { first } else { first.wrapping_add(number) };
             let drawn = || self.subject.draw(seed, kinds, args.nemesis_interval, args.time_limit);
             let schedule = args.schedule.clone().unwrap_or_else(drawn);
             Trial { seed, schedule, time_limit: args.time_limit, directory: PathBuf::new() }
         });
-        let (nodes, seconds) =
-            (counted(self.subject.nodes().len() as u64, "node"), args.time_limit.as_secs_f64());
+        let nodes = counted(self.subject.nodes().len() as u64, "node");
+        let seconds = args.time_limit.as_secs_f64();
         let runs =
             if count > 1 { format!(", {count} runs, {jobs} at a time") } else { String::new() };
         self.say(&format!(
@@ -216,8 +256,8 @@ impl Campaign<'_> {
             self.subject.name()
         ));
 
-        let (mut invalid, mut unknown, mut done) = (0, 0, 0);
-        let mut reported: Option<Finished> = None;
+        let mut counts = RunCounts::default();
+        let mut reported: Option<FinishedRun> = None;
         self.side_by_side(trials, jobs, |run| {
             self.print_json(&run.json);
             if count > 1 {
@@ -227,61 +267,67 @@ impl Campaign<'_> {
                     self.say(&format!("  warning: {warning}"));
                 }
             }
-            done += 1;
+            counts.add(run.verdict.validity);
             if args.junit.is_some() {
-                let repetition =
-                    if args.repeat.is_some() { format!(", run {done}") } else { String::new() };
-                cases.push(run.junit_case(format!("seed {}{repetition}", run.trial.seed)));
+                let mut name = format!("seed {}", run.trial.seed);
+                if args.repeat.is_some() {
+                    name += &format!(", run {}", counts.total());
+                }
+                cases.push(run.junit_case(name));
             }
-            invalid += usize::from(run.verdict.is_invalid());
-            unknown += usize::from(run.verdict.validity == Validity::Unknown);
-            let replaces = |old: &Finished| match old.verdict.validity {
-                Validity::Valid => true,
-                Validity::Unknown => run.verdict.is_invalid(),
-                Validity::Invalid(_) => false,
-            };
-            if reported.as_ref().is_none_or(replaces) {
+            if reported.as_ref().is_none_or(|earlier| run.supersedes(earlier)) {
                 reported = Some(run);
             }
-            let stops = invalid > 0 && !args.keep_going && args.repeat.is_none();
+            // `--repeat` counts how often a schedule fails, so it needs all its runs.
+            let stops = counts.invalid > 0 && !args.keep_going && args.repeat.is_none();
             if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         let reported = reported.context("no run has finished")?;
-        if args.repeat.is_some() {
-            self.say(&format!(
-                "\nThe schedule failed in {invalid} of {}.",
-                counted(done as u64, "run")
-            ));
-        } else if count > 1 {
-            let skipped = match count - done {
-                0 => String::new(),
-                skipped => format!(", {skipped} not run (--keep-going runs all)"),
-            };
-            let (valid, seed) = (done - invalid - unknown, reported.trial.seed);
-            self.say(&format!(
-                "\n{count} seeds: {valid} valid, {invalid} invalid, {unknown} unknown{skipped}. Seed {seed}:"
-            ));
-        }
+        self.summarize(&counts, count, reported.trial.seed);
         Ok(reported)
     }
 
-    /// Runs trials on `jobs` threads. After `finished` breaks no new trial starts, but the running
-    /// ones complete.
+    /// Prints how the `planned` runs have ended. The report of `seed` follows this summary.
+    fn summarize(&self, counts: &RunCounts, planned: usize, seed: u64) {
+        let RunCounts { valid, invalid, unknown } = counts;
+        if self.args.repeat.is_some() {
+            let runs = counted(counts.total() as u64, "run");
+            self.say(&format!("\nThe schedule failed in {invalid} of {runs}."));
+        } else if planned > 1 {
+            let skipped = match planned - counts.total() {
+                0 => String::new(),
+                skipped => format!(", {skipped} not run (--keep-going runs all)"),
+            };
+            self.say(&format!(
+                "\n{planned} seeds: {valid} valid, {invalid} invalid, {unknown} unknown{skipped}. Seed {seed}:"
+            ));
+        }
+    }
+
+    /// Runs trials on `jobs` threads. After an error, or after `on_finished` breaks, no new trial
+    /// starts, but the running ones complete.
     fn side_by_side(
         &self,
         trials: impl Iterator<Item = Trial> + Send,
         jobs: usize,
-        finished: impl FnMut(Finished) -> ControlFlow<()> + Send,
+        on_finished: impl FnMut(FinishedRun) -> ControlFlow<()> + Send,
     ) -> anyhow::Result<()> {
-        let shared = Mutex::new((Some(trials), finished));
-        let lock = || shared.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let queue = Mutex::new(TrialQueue { trials: Some(trials), on_finished });
         let work = || -> anyhow::Result<()> {
             loop {
-                let Some(trial) = lock().0.as_mut().and_then(Iterator::next) else { return Ok(()) };
-                let run = self.run_one(trial).inspect_err(|_| lock().0 = None)?;
-                let (trials, finished) = &mut *lock();
-                if finished(run).is_break() {
-                    *trials = None;
+                let next = queue.lock().trials.as_mut().and_then(Iterator::next);
+                let Some(trial) = next else { return Ok(()) };
+                let result = self.run_one(trial);
+                let mut queue = queue.lock();
+                let flow = match result {
+                    Ok(run) => (queue.on_finished)(run),
+                    Err(error) => {
+                        queue.trials = None;
+                        return Err(error);
+                    }
+                };
+                if flow.is_break() {
+                    queue.trials = None;
                 }
             }
         };
@@ -293,7 +339,8 @@ impl Campaign<'_> {
         })
     }
 
-    fn run_one(&self, mut trial: Trial) -> anyhow::Result<Finished> {
+    /// Executes a trial in a new directory, and writes its results and its page there.
+    fn run_one(&self, mut trial: Trial) -> anyhow::Result<FinishedRun> {
         ensure!(!interrupted(), "interrupted");
         let start = Instant::now();
         trial.directory = self.store.create_run()?;
@@ -308,7 +355,8 @@ impl Campaign<'_> {
         }
         let replay =
             self.assignments.clone() + &report::replay_command(&self.command_line, &trial, REPLAYS);
-        let (text, json) = (report::text(&outcome), report::json(&trial, &outcome, &replay));
+        let text = report::text(&outcome);
+        let json = report::json(&trial, &outcome, &replay);
         for (name, contents) in [
             ("results.json", format!("{json:#}\n")),
             ("run.html", page::page(&mut outcome, &replay)),
@@ -318,33 +366,40 @@ impl Campaign<'_> {
                 .with_context(|| format!("cannot write {}", file.display()))?;
         }
         let Outcome { verdict, warnings, .. } = outcome;
-        Ok(Finished { trial, verdict, text, json, warnings, replay, duration: start.elapsed() })
+        Ok(FinishedRun { trial, verdict, text, json, warnings, replay, duration: start.elapsed() })
+    }
+
+    /// Shrinks a failure if `--shrink` asks for that, and otherwise suggests the flag.
+    fn shrink_if_requested(&self, failure: FinishedRun) -> anyhow::Result<()> {
+        let has_faults = !failure.trial.schedule.0.is_empty();
+        if !self.args.shrink {
+            if has_faults {
+                self.say("Add --shrink to reduce the schedule to the fewest faults.");
+            }
+            return Ok(());
+        }
+        if !has_faults {
+            self.say("\nThe run has no faults, so there is nothing to shrink.");
+            return self.count_recurrence(&failure);
+        }
+        self.shrink(failure)
     }
 
     /// Shrinks the schedule of a failed run. Of the many runs that this takes, only the smallest
     /// failure stays stored.
-    fn shrink(&self, original: Finished) -> anyhow::Result<()> {
+    fn shrink(&self, original: FinishedRun) -> anyhow::Result<()> {
         let faults = |trial: &Trial| counted(trial.schedule.0.len() as u64, "fault");
         self.say(&format!("\nShrinking {}", faults(&original.trial)));
         let mut best = original.clone();
         shrink::shrink(original.trial.clone(), |candidates| {
-            let mut failed: Vec<Finished> = Vec::new();
-            self.side_by_side(candidates.into_iter(), self.jobs, |run| {
-                match run.verdict.validity == original.verdict.validity {
-                    true => failed.push(run),
-                    false => discard(&run),
-                }
-                if failed.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            })?;
-            failed.sort_by_key(|run| {
-                std::cmp::Reverse((run.trial.schedule.0.len(), run.trial.time_limit))
-            });
-            let Some(smallest) = failed.pop() else { return Ok(None) };
-            failed.push(std::mem::replace(&mut best, smallest));
-            failed
-                .iter()
-                .filter(|run| run.trial.directory != original.trial.directory)
-                .for_each(discard);
+            let Some(smallest) = self.find_failure(candidates, original.verdict.validity)? else {
+                return Ok(None);
+            };
+            let previous = std::mem::replace(&mut best, smallest);
+            // The path of the original run has been printed, so its files must stay.
+            if previous.trial.directory != original.trial.directory {
+                discard(&previous);
+            }
             self.say(&format!(
                 "  still fails with {} in {} s",
                 faults(&best.trial),
@@ -365,7 +420,32 @@ impl Campaign<'_> {
         Ok(())
     }
 
-    fn count_recurrence(&self, failure: &Finished) -> anyhow::Result<()> {
+    /// Runs candidates until one fails with this `validity`: a failure of another class may be
+    /// another bug. Of several such failures it returns the smallest, and discards all other runs.
+    fn find_failure(
+        &self,
+        candidates: Vec<Trial>,
+        validity: Validity,
+    ) -> anyhow::Result<Option<FinishedRun>> {
+        let mut failed: Vec<FinishedRun> = Vec::new();
+        self.side_by_side(candidates.into_iter(), self.jobs, |run| {
+            if run.verdict.validity == validity {
+                failed.push(run);
+            } else {
+                discard(&run);
+            }
+            if failed.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        failed.sort_by_key(|run| {
+            std::cmp::Reverse((run.trial.schedule.0.len(), run.trial.time_limit))
+        });
+        let smallest = failed.pop();
+        failed.iter().for_each(discard);
+        Ok(smallest)
+    }
+
+    /// Repeats a failed trial, and reports how often it fails in the same way.
+    fn count_recurrence(&self, failure: &FinishedRun) -> anyhow::Result<()> {
         let mut recurred = 0;
         self.side_by_side(std::iter::repeat_n(failure.trial.clone(), REPLAYS), self.jobs, |run| {
             recurred += usize::from(run.verdict.validity == failure.verdict.validity);
@@ -380,7 +460,8 @@ impl Campaign<'_> {
     }
 }
 
-fn discard(run: &Finished) {
+/// Deletes the files of a run that will not be reported.
+fn discard(run: &FinishedRun) {
     _ = std::fs::remove_dir_all(&run.trial.directory);
 }
 

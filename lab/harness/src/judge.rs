@@ -15,7 +15,7 @@ use synod_check::html;
 use synod_check::ruling::Ruling;
 use synod_rig::interrupted;
 
-use crate::outcome::{CitedOperation, Validity, Verdict};
+use crate::outcome::{CitedOperation, TrialVerdict, Validity};
 
 /// How long `synod test` lets the checker search for one verdict before it is unknown.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(120);
@@ -58,7 +58,7 @@ pub fn judge(
     recording: &Recording,
     requirement: Requirement,
     directory: &Path,
-) -> anyhow::Result<Verdict> {
+) -> anyhow::Result<TrialVerdict> {
     let clock = Clock(Instant::now());
     let budget = Budget {
         memory_max: CHECK_BYTES_MAX,
@@ -94,14 +94,15 @@ pub fn judge(
         });
         // The checker knows no unit of time. The report and the page use seconds.
         let seconds = |nanos| format!("{:.6} s", time(nanos).as_secs_f64());
-        let (invoked, completed) = (operation.invoked, operation.completed);
+        let invoked = operation.invoked;
+        let completed = operation.completed;
         evidence = evidence.replace(&format!("[{invoked}, "), &format!("[{}, ", seconds(invoked)));
         evidence =
             evidence.replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)));
     }
     let at = operations.iter().map(|operation| operation.completed).max();
     operations.drain(..operations.len().saturating_sub(CITED_OPERATIONS_MAX));
-    Ok(Verdict { validity, sentence: ruling.sentence, evidence, at, operations })
+    Ok(TrialVerdict { validity, sentence: ruling.sentence, evidence, at, operations })
 }
 
 fn written(history: &History, operation: &Operation) -> Vec<Vec<String>> {

@@ -65,6 +65,7 @@ pub struct Args {
 }
 
 impl Args {
+    /// Chooses what is tested: members with `--cluster`, and otherwise a program or server.
     fn subject(&self) -> anyhow::Result<Box<dyn Subject>> {
         if let Some(program) = &self.cluster.cluster {
             let workloads = self.workload.as_deref().unwrap_or_default();
@@ -91,15 +92,16 @@ pub fn run(args: &Args) -> ExitCode {
         let subject = args.subject()?;
         campaign::run(&args.common, &*subject)
     });
-    ExitCode::from(match status {
-        _ if synod_rig::interrupted() => {
-            eprintln!("synod test: interrupted; all nodes were stopped");
-            130
-        }
-        Ok(status) => status,
+    // Ctrl-C makes the runs fail with errors that say nothing about the subject.
+    if synod_rig::interrupted() {
+        eprintln!("synod test: interrupted; all nodes were stopped");
+        return ExitCode::from(130);
+    }
+    match status {
+        Ok(status) => ExitCode::from(status),
         Err(error) => {
             eprintln!("synod test: {error:#}");
-            2
+            ExitCode::from(2)
         }
-    })
+    }
 }

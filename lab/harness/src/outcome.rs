@@ -10,18 +10,18 @@ use crate::events::EventLog;
 /// Whether the subject behaved correctly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validity {
-    /// It did.
+    /// The subject behaved correctly.
     Valid,
     /// The run shows too little, or the checker reached a limit.
     Unknown,
-    /// It did not. The word names the class of failure, such as `crash`; shrinking keeps to that
-    /// class.
+    /// The subject misbehaved. The word names the class of failure, such as `crash`; shrinking
+    /// keeps to that class.
     Invalid(&'static str),
 }
 
 /// The verdict on a run.
 #[derive(Clone, Debug)]
-pub struct Verdict {
+pub struct TrialVerdict {
     /// Valid, invalid or unknown.
     pub validity: Validity,
     /// The reason, as one sentence without a final period.
@@ -47,10 +47,10 @@ pub struct CitedOperation {
     pub written: Vec<Vec<String>>,
 }
 
-impl Verdict {
+impl TrialVerdict {
     /// A verdict without evidence or time.
-    pub fn new(validity: Validity, sentence: impl Into<String>) -> Verdict {
-        Verdict {
+    pub fn new(validity: Validity, sentence: impl Into<String>) -> TrialVerdict {
+        TrialVerdict {
             validity,
             sentence: sentence.into(),
             evidence: String::new(),
@@ -106,7 +106,7 @@ pub struct Figure {
 /// Everything that is reported of a run.
 pub struct Outcome {
     /// The verdict.
-    pub verdict: Verdict,
+    pub verdict: TrialVerdict,
     /// The faults, by their start.
     pub faults: Vec<InjectedFault>,
     /// The measurements.
@@ -156,12 +156,10 @@ impl Latencies {
 
     /// The same quantiles in milliseconds; null if there are none.
     pub fn json(&self) -> Value {
-        match self.is_empty() {
-            true => Value::Null,
-            false => {
-                self.milliseconds().into_iter().map(|(name, time)| (name, json!(time))).collect()
-            }
+        if self.is_empty() {
+            return Value::Null;
         }
+        self.milliseconds().into_iter().map(|(name, time)| (name, json!(time))).collect()
     }
 }
 

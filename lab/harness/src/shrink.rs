@@ -39,7 +39,11 @@ pub(crate) fn shrink(
         let mut candidates = std::mem::take(&mut untried);
         candidates.extend(smaller(&best.schedule, parts));
         match attempt(&best, candidates, best.time_limit)? {
-            Some(failing) => (best, parts) = (failing, 4),
+            Some(failing) => {
+                best = failing;
+                parts = 4;
+            }
+            // No part can be left out, so try smaller parts, down to single faults.
             None if parts < best.schedule.0.len() => parts *= 2,
             None => break,
         }

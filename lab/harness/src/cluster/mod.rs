@@ -66,13 +66,14 @@ impl Subject for ClusterTest {
     }
 
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {
-        let reason = match kind {
-            _ if matches!(aim, Aim::NewLeader | Aim::MidWrite) => {
-                "its target needs --server or --bin"
-            }
-            _ if self.fault_kinds().contains(&kind) => return None,
-            FaultKind::Members => "it needs three members, and a protocol that can change them",
-            _ => "it needs --server or --bin",
+        let reason = if matches!(aim, Aim::NewLeader | Aim::MidWrite) {
+            "its target needs --server or --bin"
+        } else if self.fault_kinds().contains(&kind) {
+            return None;
+        } else if kind == FaultKind::Members {
+            "it needs three members, and a protocol that can change them"
+        } else {
+            "it needs --server or --bin"
         };
         Some(reason.to_owned())
     }

@@ -42,14 +42,18 @@ impl<'a> Nemesis<'a> {
     /// # Errors
     /// If a member cannot be started.
     pub(super) fn inject(&self, position: usize, fault: &Fault) -> Result<()> {
-        let (load, cluster, rng) = (self.load, self.load.cluster, &mut fault.rng(self.seed));
+        let load = self.load;
+        let cluster = self.load.cluster;
+        let rng = &mut fault.rng(self.seed);
         let (member, reason) = self.aim(fault, rng);
         let hits_all = fault.aim == Aim::All && fault.kind != FaultKind::Members;
-        let (members, target) = match hits_all {
-            true => (0..cluster.size(), "all members".to_owned()),
-            false => (member..member + 1, format!("{}{reason}", cluster.name(member))),
+        let (members, target) = if hits_all {
+            (0..cluster.size(), "all members".to_owned())
+        } else {
+            (member..member + 1, format!("{}{reason}", cluster.name(member)))
         };
-        let (from, errors) = (load.history.now(), load.history.errors());
+        let from = load.history.now();
+        let errors = load.history.errors();
         let count = |hit: &[usize], verb: &str| {
             (!hit.is_empty()).then(|| format!("{verb} {}", counted(hit.len() as u64, "member")))
         };
@@ -59,8 +63,11 @@ impl<'a> Nemesis<'a> {
                 let killed: Vec<usize> =
                     members.filter(|member| cluster.rig.member(*member).kill()).collect();
                 load.sleep(fault.duration);
-                for &member in killed.iter().filter(|_| !load.is_finished()) {
-                    cluster.restart(member)?;
+                // A run that has ended early has killed its members, which must stay down.
+                for &member in &killed {
+                    if !load.is_finished() {
+                        cluster.restart(member)?;
+                    }
                 }
                 self.downtimes
                     .lock()
@@ -92,7 +99,8 @@ impl<'a> Nemesis<'a> {
     /// The member to hit, and why it was chosen. Without a leader or an acknowledgement, the seed
     /// chooses.
     fn aim(&self, fault: &Fault, rng: &mut Rng) -> (usize, &'static str) {
-        let (load, size) = (self.load, self.load.cluster.size());
+        let load = self.load;
+        let size = self.load.cluster.size();
         let random = rng.below(size as u64) as usize;
         let aimed = match &fault.aim {
             Aim::Busiest => load.cluster.rig.leader().map(|leader| (leader, " (the leader)")),
@@ -109,6 +117,7 @@ impl<'a> Nemesis<'a> {
         aimed.unwrap_or((random, ""))
     }
 
+    /// Cuts links around `member` for the duration of the fault, and returns the effect, if any.
     fn partition(
         &self,
         position: usize,
@@ -116,16 +125,21 @@ impl<'a> Nemesis<'a> {
         member: usize,
         rng: &mut Rng,
     ) -> Option<String> {
-        let (load, cluster) = (self.load, self.load.cluster);
+        let load = self.load;
+        let cluster = self.load.cluster;
+        // Partitions can overlap, and the end of one must not heal the links of another.
         let set = |links: Vec<Link>| {
             let mut cuts = self.cuts.lock();
             cuts.insert(position, links);
             cluster.rig.set_cuts(cuts.values().flatten().copied());
         };
-        let (links, stalls) = (fault.cuts(cluster.size(), member, rng), cluster.rig.stalls());
+        let links = fault.cuts(cluster.size(), member, rng);
+        let stalls = cluster.rig.stalls();
         let end = load.history.now() + fault.duration;
         let mut is_cut = true;
-        while let Some(left) = end.checked_sub(load.history.now()).filter(|_| !load.is_over()) {
+        while let Some(left) = end.checked_sub(load.history.now())
+            && !load.is_over()
+        {
             set(if is_cut { links.clone() } else { Vec::new() });
             let flaps = fault.shape == Some(Shape::Flapping);
             let phase = if flaps {
@@ -145,7 +159,8 @@ impl<'a> Nemesis<'a> {
     /// progress.
     fn replace(&self, number: usize, rng: &mut Rng) -> Result<Option<String>> {
         let Some(_changing) = self.changing.try_lock() else { return Ok(None) };
-        let (cluster, is_cancelled) = (self.load.cluster, &|| self.load.is_finished());
+        let cluster = self.load.cluster;
+        let is_cancelled = &|| self.load.is_finished();
         let (entry, role) =
             if rng.chance(0.5) { (Entry::Learner, "learner") } else { (Entry::Voter, "voter") };
         let result =

@@ -19,7 +19,7 @@ use super::session::{Load, Session};
 use super::settings::{ClusterTest, Workload};
 use super::{leases, locks, membership, registers, verdict, watches};
 use crate::events::Kind;
-use crate::outcome::{Outcome, Validity, Verdict};
+use crate::outcome::{Outcome, TrialVerdict, Validity};
 use crate::subject::{Subject, Trial};
 
 /// How long `synod test --cluster` waits for new members to serve, and for each step of the
@@ -54,7 +54,7 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     // took effect.
     let watchers = if workloads.contains(&Workload::Watch) { test.members } else { 1 };
     let watched: Vec<AtomicI64> = (0..watchers).map(|_| AtomicI64::new(1)).collect();
-    let run = Run {
+    let run = ClusterRun {
         test,
         trial,
         load: &load,
@@ -63,29 +63,30 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
         watched: &watched,
     };
     let ended = thread::scope(|scope| {
-        let _stop = Stop(&load);
+        let _stop = StopGuard(&load);
         run.drive(scope)
     });
-    let failure = |class, error: &anyhow::Error| {
-        let message = error.to_string();
-        let (sentence, evidence) = message.split_once('\n').unwrap_or((&message, ""));
-        let verdict =
-            Verdict::new(Validity::Invalid(class), sentence.trim_end_matches("; its log ends:"));
-        Verdict { evidence: evidence.to_owned(), at: Some(load.history.now()), ..verdict }
-    };
-    let (crash, stall) = match ended {
-        Ok(()) => (None, None),
-        Err(error) if error.is::<Crash>() => (Some(failure("crash", &error)), None),
-        Err(error) if error.is::<Stall>() => (None, Some(failure("availability", &error))),
+    let mut crash = None;
+    let mut stall = None;
+    match ended {
+        Ok(()) => {}
+        Err(error) if error.is::<Crash>() => {
+            crash = Some(failure("crash", &error, load.history.now()))
+        }
+        Err(error) if error.is::<Stall>() => {
+            stall = Some(failure("availability", &error, load.history.now()))
+        }
         Err(error) => return Err(error),
-    };
+    }
 
-    let (mut faults, mut downtimes) =
-        (nemesis.injected.into_inner(), nemesis.downtimes.into_inner());
+    let mut faults = nemesis.injected.into_inner();
+    let mut downtimes = nemesis.downtimes.into_inner();
     let (totals, mut events) = load.history.finish().with_context(cannot_write)?;
     faults.sort_by_key(|fault| fault.from);
     downtimes.sort_by_key(|(_, from, _)| *from);
-    downtimes.into_iter().for_each(|(member, from, to)| events.down(member, from, to));
+    for (member, from, to) in downtimes {
+        events.down(member, from, to);
+    }
     let verdict = match crash.or(load.violation.into_inner()) {
         Some(verdict) => verdict,
         // A wrong result matters more than a stall, and may have caused it.
@@ -99,13 +100,25 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     Ok(Outcome { verdict, faults, figures, warnings, events })
 }
 
+/// Turns a crash or a stall into a verdict. The error's first line becomes the sentence, and the
+/// quoted log after it the evidence.
+fn failure(class: &'static str, error: &anyhow::Error, at: Duration) -> TrialVerdict {
+    let message = error.to_string();
+    let (sentence, evidence) = message.split_once('\n').unwrap_or((&message, ""));
+    let verdict =
+        TrialVerdict::new(Validity::Invalid(class), sentence.trim_end_matches("; its log ends:"));
+    TrialVerdict { evidence: evidence.to_owned(), at: Some(at), ..verdict }
+}
+
 /// Waits until every member serves, and returns the workloads that the cluster supports.
 fn prepare(
     test: &ClusterTest,
     cluster: &Cluster,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Workload>> {
-    let (mut client, began, timeout) = (Client::new()?, Instant::now(), Duration::from_secs(1));
+    let mut client = Client::new()?;
+    let began = Instant::now();
+    let timeout = Duration::from_secs(1);
     for member in 0..cluster.size() {
         let endpoint = cluster.endpoint(member);
         while let Err(failure) =
@@ -145,9 +158,9 @@ fn prepare(
 }
 
 /// Stops the threads of a run, however it ends.
-struct Stop<'a>(&'a Load<'a>);
+struct StopGuard<'a>(&'a Load<'a>);
 
-impl Drop for Stop<'_> {
+impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
         self.0.finish();
         // This ends the calls in flight.
@@ -155,8 +168,10 @@ impl Drop for Stop<'_> {
     }
 }
 
+/// The main thread's view of a run. That thread starts a thread for each client and each fault,
+/// and watches for crashed members whenever it waits.
 #[derive(Clone, Copy)]
-struct Run<'a> {
+struct ClusterRun<'a> {
     test: &'a ClusterTest,
     trial: &'a Trial,
     load: &'a Load<'a>,
@@ -166,12 +181,15 @@ struct Run<'a> {
     watched: &'a [AtomicI64],
 }
 
-impl<'a> Run<'a> {
+impl<'a> ClusterRun<'a> {
+    /// Starts the clients, injects the faults, and checks that the cluster recovers from them.
     fn drive<'scope>(self, scope: &'scope Scope<'scope, '_>) -> Result<()>
     where
         'a: 'scope,
     {
-        let (load, mut seeds, mut processes) = (self.load, Rng::new(self.trial.seed), 0..);
+        let load = self.load;
+        let mut seeds = Rng::new(self.trial.seed);
+        let mut processes = 0..;
         let mut session = |workload, interval| {
             Session::new(
                 load,
@@ -185,19 +203,23 @@ impl<'a> Run<'a> {
             )
         };
         let mut clients: Vec<(Workload, ScopedJoinHandle<'_, ()>)> = Vec::new();
-        let tests = |workload| usize::from(self.workloads.contains(&workload));
-        let writes = tests(Workload::Register).max(tests(Workload::Watch));
+        let tests = |workload| self.workloads.contains(&workload);
+        // The watchers need the writes of the register clients.
+        let needs_writes = tests(Workload::Register) || tests(Workload::Watch);
+        let register_clients = if needs_writes { self.test.clients } else { 0 };
         // More lease and lock clients would only wait for each other, and give the checker more
         // expiries to order.
+        let lease_clients = if tests(Workload::Lease) { 2 } else { 0 };
+        let lock_clients = if tests(Workload::Lock) { 3 } else { 0 };
         for (workload, count, interval, body) in [
             (
                 Workload::Register,
-                self.test.clients * writes,
+                register_clients,
                 self.test.interval,
                 registers::run as fn(&mut Session<'_>),
             ),
-            (Workload::Lease, 2 * tests(Workload::Lease), ROUND_INTERVAL, leases::run),
-            (Workload::Lock, 3 * tests(Workload::Lock), ROUND_INTERVAL, locks::run),
+            (Workload::Lease, lease_clients, ROUND_INTERVAL, leases::run),
+            (Workload::Lock, lock_clients, ROUND_INTERVAL, locks::run),
         ] {
             for _ in 0..count {
                 let mut session = session(workload, interval)?;
@@ -209,12 +231,32 @@ impl<'a> Run<'a> {
             scope.spawn(move || watches::run(&mut session, reached));
         }
 
+        self.inject_faults(scope)?;
+
+        let mut final_session = session(Workload::Register, Duration::ZERO)?;
+        self.check_members(&mut final_session)?;
+        self.retry(|| match clients.iter().find(|(_, client)| !client.is_finished()) {
+            Some((workload, _)) => {
+                Err(format!("a client of the {} workload has not succeeded", workload.name()))
+            }
+            None => Ok(()),
+        })?;
+        self.check_leases_and_watches(&mut final_session)
+    }
+
+    /// Starts each fault at its time. Returns when the time limit has passed and all are undone.
+    fn inject_faults<'scope>(self, scope: &'scope Scope<'scope, '_>) -> Result<()>
+    where
+        'a: 'scope,
+    {
+        let load = self.load;
         let mut faults = Vec::new();
         for (position, fault) in self.trial.schedule.0.iter().enumerate() {
             self.supervise_until(fault.at)?;
             faults.push(scope.spawn(move || self.nemesis.inject(position, fault)));
         }
         self.supervise_until(load.time_limit)?;
+        // A membership change has no fixed duration, so it can outlast the time limit.
         self.retry(|| {
             if faults.iter().all(ScopedJoinHandle::is_finished) {
                 return Ok(());
@@ -232,18 +274,10 @@ impl<'a> Run<'a> {
         for fault in faults {
             fault.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
         }
-        let mut last = session(Workload::Register, Duration::ZERO)?;
-        self.check_members(&mut last)?;
-        self.retry(|| match clients.iter().find(|(_, client)| !client.is_finished()) {
-            Some((workload, _)) => {
-                Err(format!("a client of the {} workload has not succeeded", workload.name()))
-            }
-            None => Ok(()),
-        })?;
-        self.check_leases_and_watches(&mut last)
+        Ok(())
     }
 
-    /// Every member serves the registers, and lists exactly the members that run.
+    /// Checks that every member serves the registers, and lists exactly the members that run.
     fn check_members(self, session: &mut Session<'_>) -> Result<()> {
         let cluster = self.load.cluster;
         let mut expected: Vec<String> =
@@ -265,19 +299,20 @@ impl<'a> Run<'a> {
                 let mut urls: Vec<String> =
                     listed.iter().map(|member| member.peer_urls.join(",")).collect();
                 urls.sort_unstable();
-                match urls == expected {
-                    true => Ok(()),
-                    false => Err(format!(
-                        "member {name} lists the peers [{}], not [{}]",
-                        urls.join(", "),
-                        expected.join(", ")
-                    )),
+                if urls == expected {
+                    return Ok(());
                 }
+                Err(format!(
+                    "member {name} lists the peers [{}], not [{}]",
+                    urls.join(", "),
+                    expected.join(", ")
+                ))
             })
         })
     }
 
-    /// All leases expire now that nobody renews them, and every watcher receives one more write.
+    /// Checks that all leases expire now that nobody renews them, and that every watcher receives
+    /// one more write.
     fn check_leases_and_watches(self, session: &mut Session<'_>) -> Result<()> {
         for directory in [leases::DIRECTORY, locks::DIRECTORY] {
             self.retry(|| {
@@ -316,6 +351,7 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Supervises the members until `time` on the clock of the history.
     fn supervise_until(self, time: Duration) -> Result<()> {
         while let Some(left) = time.checked_sub(self.load.history.now()) {
             self.supervise()?;

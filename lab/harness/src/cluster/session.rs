@@ -15,7 +15,7 @@ use super::history::{History, Outcome};
 use super::members::Cluster;
 use super::requests::Request;
 use super::settings::Workload;
-use crate::outcome::{Validity, Verdict};
+use crate::outcome::{TrialVerdict, Validity};
 
 /// How long a client waits for a response before it tries another member.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub(super) struct Load<'a> {
     /// For each [`Workload`], how many requests, events, leases or locks have succeeded.
     pub(super) completed: [AtomicU64; 4],
     /// The first violation that a client has seen by itself.
-    pub(super) violation: Mutex<Option<Verdict>>,
+    pub(super) violation: Mutex<Option<TrialVerdict>>,
     /// The member that acknowledged the last write, and the signal of the next one.
     acknowledged: (Mutex<usize>, Condvar),
     last_unique: AtomicI64,
@@ -129,8 +129,9 @@ impl<'a> Session<'a> {
         interval: Duration,
         mut rng: Rng,
     ) -> std::io::Result<Session<'a>> {
-        let (client, member, round_began) =
-            (Client::new()?, rng.below(load.cluster.size() as u64) as usize, Duration::ZERO);
+        let client = Client::new()?;
+        let member = rng.below(load.cluster.size() as u64) as usize;
+        let round_began = Duration::ZERO;
         Ok(Session {
             load,
             client,
@@ -186,7 +187,8 @@ impl<'a> Session<'a> {
         request: &impl Message,
         timeout: Duration,
     ) -> Call<M> {
-        let (load, member) = (self.load, self.member);
+        let load = self.load;
+        let member = self.member;
         let start = load.history.now();
         let result = self.client.call(load.cluster.endpoint(member), method, request, timeout);
         let end = load.history.now();
@@ -236,10 +238,10 @@ impl<'a> Session<'a> {
     /// Reports a violation that the checker cannot see. `predicate` continues "process 3".
     pub(super) fn report(&self, predicate: &str) {
         let sentence = format!("process {} {predicate}", self.process);
-        let verdict = Verdict::new(Validity::Invalid(self.workload.name()), sentence);
+        let verdict = TrialVerdict::new(Validity::Invalid(self.workload.name()), sentence);
         self.load
             .violation
             .lock()
-            .get_or_insert(Verdict { at: Some(self.load.history.now()), ..verdict });
+            .get_or_insert(TrialVerdict { at: Some(self.load.history.now()), ..verdict });
     }
 }

@@ -12,11 +12,15 @@ use synod_check::watch;
 use super::history::Totals;
 use super::settings::{ClusterTest, Workload};
 use crate::judge;
-use crate::outcome::{Figure, Validity, Verdict, counted};
+use crate::outcome::{Figure, TrialVerdict, Validity, counted};
 
 /// Checks the watch streams and the timing of leases, and then that all operations are
 /// linearizable.
-pub(super) fn check(history: &Path, directory: &Path, workloads: &[Workload]) -> Result<Verdict> {
+pub(super) fn check(
+    history: &Path,
+    directory: &Path,
+    workloads: &[Workload],
+) -> Result<TrialVerdict> {
     let recording = judge::read(&Reader::default(), history)?;
     // First, because the search for a linearization relies on the events.
     for finding in watch::check(&recording.history) {
@@ -25,7 +29,7 @@ pub(super) fn check(history: &Path, directory: &Path, workloads: &[Workload]) ->
             "lease-timing" => (Workload::Lease, "lease timing".to_owned()),
             guarantee => (Workload::Watch, format!("the watch guarantee \"{guarantee}\"")),
         };
-        return Ok(Verdict::new(
+        return Ok(TrialVerdict::new(
             Validity::Invalid(workload.name()),
             format!("violates {promise}: {}", evidence.reason),
         ));

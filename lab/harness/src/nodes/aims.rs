@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use synod_core::Rng;
 
-use super::nemesis::Armed;
+use super::nemesis::ArmedFault;
 use super::node::Stage;
-use super::run::{Run, Step};
+use super::run::{ProgramRun, Step};
 use crate::schedule::{Aim, Fault, FaultKind};
 
 /// A `leader` fault stays this long on a node. Programs without a leader would otherwise move it
 /// with every message.
 const DWELL: Duration = Duration::from_millis(50);
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// The running node that has recently sent the most.
     pub(super) fn busiest(&self) -> Option<usize> {
         (0..self.nodes.len())
@@ -26,10 +26,11 @@ impl Run<'_> {
         &mut self,
         moment: &Aim,
         node: usize,
-        fits: impl Fn(&Armed) -> bool,
+        fits: impl Fn(&ArmedFault) -> bool,
     ) -> Step {
-        let (now, leader) = (self.now(), self.leaders.current);
-        let is_due = |armed: &Armed| {
+        let now = self.now();
+        let leader = self.leaders.current;
+        let is_due = |armed: &ArmedFault| {
             let has_successor = |number: usize| {
                 let isolation = &self.nemesis.started[number];
                 leader.is_some_and(|it| !isolation.targets.contains(&it))
@@ -38,7 +39,7 @@ impl Run<'_> {
             armed.fault.aim == *moment && fits(armed) && armed.continues.is_none_or(has_successor)
         };
         let Some(position) = self.nemesis.armed.iter().position(is_due) else { return Ok(()) };
-        let Armed { mut fault, latest, continues } = self.nemesis.armed.remove(position);
+        let ArmedFault { mut fault, latest, continues } = self.nemesis.armed.remove(position);
         let Some(previous) = continues else { return self.start_fault(&fault, Some(node)) };
         self.nemesis.started[previous].report.to = now;
         self.end_faults(now)?;
@@ -54,7 +55,7 @@ impl Run<'_> {
         // Another start gives it other random choices.
         let fault = Fault { aim, at: fault.at + Duration::from_millis(1), ..fault.clone() };
         let latest = self.nemesis.started[number].report.to;
-        self.nemesis.armed.push(Armed { fault, latest, continues: Some(number) });
+        self.nemesis.armed.push(ArmedFault { fault, latest, continues: Some(number) });
     }
 
     /// A node has sent something to one peer. If it replicates a write, the other peers do not have
@@ -67,7 +68,8 @@ impl Run<'_> {
         if !pending.any(|pending| pending.request.is_update) {
             return Ok(());
         }
-        let (busiest, leader) = (self.busiest(), self.leaders.current);
+        let busiest = self.busiest();
+        let leader = self.leaders.current;
         self.strike(&Aim::MidWrite, node, |armed| {
             armed.fault.kind != FaultKind::Power
                 && Some(node) == if armed.continues.is_some() { leader } else { busiest }

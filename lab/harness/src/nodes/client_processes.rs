@@ -1,34 +1,34 @@
 //! The client processes of a test with servers.
 //!
 //! A client that is written as a loop has one request in flight, so concurrency needs several
-//! processes for each node. The first process is the [`Node`] itself. Its answer to `init` makes
-//! the node ready, and it makes the final reads. The extra processes start after that, and serve
-//! only the load.
+//! processes for each node. The first process is the [`NodeProcess`] itself. Its answer to `init`
+//! makes the node ready, and it makes the final reads. The extra processes start after that, and
+//! serve only the load.
 //!
 //! An *endpoint* is any process that gets requests. The nodes have the first numbers, and the extra
 //! clients follow, so that an endpoint's number modulo the number of nodes is its node.
 
 use super::address::Channel;
-use super::node::{Node, Stage};
-use super::run::{Run, Step};
+use super::node::{NodeProcess, Stage};
+use super::run::{ProgramRun, Step};
 use super::server_file::ServerFile;
 
 /// How many clients each node of `synod test --server` has without `--concurrency`.
 pub(super) const CLIENTS_PER_NODE: usize = 4;
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     pub(super) fn endpoint_count(&self) -> usize {
         self.nodes.len() + self.extra_clients.len()
     }
 
-    pub(super) fn endpoint(&self, endpoint: usize) -> &Node {
+    pub(super) fn endpoint(&self, endpoint: usize) -> &NodeProcess {
         match endpoint.checked_sub(self.nodes.len()) {
             Some(extra) => &self.extra_clients[extra].process,
             None => &self.nodes[endpoint],
         }
     }
 
-    pub(super) fn endpoint_mut(&mut self, endpoint: usize) -> &mut Node {
+    pub(super) fn endpoint_mut(&mut self, endpoint: usize) -> &mut NodeProcess {
         match endpoint.checked_sub(self.nodes.len()) {
             Some(extra) => &mut self.extra_clients[extra].process,
             None => &mut self.nodes[endpoint],

@@ -6,14 +6,14 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::clocks::find_bypass;
-use super::run::{Run, Step};
+use super::run::{ProgramRun, Step};
 use crate::events::Kind;
 use crate::schedule::FaultKind;
 
 /// An offset is a power of two between these, in seconds.
 const OFFSET_EXPONENTS: (u64, u64) = (2, 8);
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Gives each clock the offset that the present faults demand, and notes which faults a server
     /// has seen.
     pub(super) fn update_clocks(&mut self, now: Duration) -> Step {

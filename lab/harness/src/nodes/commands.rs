@@ -13,7 +13,7 @@ use synod_rig::log_tail;
 
 use super::execution::{Execution, Progress};
 use super::node::{describe_exit, spawn};
-use super::run::{Run, Step};
+use super::run::{ProgramRun, Step};
 use crate::events::{Kind, excerpt};
 use crate::schedule::FaultKind;
 
@@ -28,7 +28,7 @@ const EXIT_GRACE: Duration = Duration::from_millis(500);
 /// exits.
 const KILLED_STATUS: i32 = 137;
 
-impl<'a> Run<'a> {
+impl<'a> ProgramRun<'a> {
     /// Starts the `run` command of the fault with this name and number.
     pub(super) fn start_command(&mut self, name: &str, fault: usize, node: usize) -> Step {
         let file = self.program.server.as_ref().expect("only a server file defines commands");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::node::Stage;
-use super::run::{Run, Step};
+use super::run::{ProgramRun, Step};
 use crate::events::Kind;
 
 /// How long `synod test --server` waits for replicas that differ, without `--convergence-time`.
@@ -15,7 +15,7 @@ const CONVERGENCE_TIME: Duration = Duration::from_secs(30);
 /// The wait between two comparisons of the replicas.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Reads all replicas until they agree, or until `--convergence-time` has passed.
     ///
     /// A replica that still changes in the last third of that time may only need longer. Then

@@ -12,11 +12,11 @@ use synod_core::Rng;
 use synod_rig::disk::{Activity, Condition, Disk, Failing};
 use synod_rig::host::empty_directory;
 
-use super::nemesis::Armed;
+use super::nemesis::ArmedFault;
 use super::node::Stage;
-use super::run::{Phase, Run, Step};
+use super::run::{Phase, ProgramRun, Step};
 use crate::events::Kind;
-use crate::outcome::{Validity, Verdict, counted};
+use crate::outcome::{TrialVerdict, Validity, counted};
 use crate::schedule::{Aim, FaultKind};
 
 /// The range of the time that a `slow-disk` fault adds to each sync.
@@ -72,15 +72,15 @@ fn draw_free_bytes(rng: &mut Rng) -> u64 {
     if rng.chance(0.5) { 0 } else { 1 << rng.below(10) }
 }
 
-fn awaits_sync(armed: &Armed) -> bool {
+fn awaits_sync(armed: &ArmedFault) -> bool {
     armed.fault.kind == FaultKind::Power && armed.fault.aim == Aim::MidWrite
 }
 
-fn awaits_ack(armed: &Armed) -> bool {
+fn awaits_ack(armed: &ArmedFault) -> bool {
     armed.fault.kind == FaultKind::Power && armed.fault.aim == Aim::Ack
 }
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Starts a fault that waits for this acknowledgement of an update.
     ///
     /// A group commit acknowledges several writes at once, and the first one is the most likely to
@@ -259,17 +259,17 @@ impl Run<'_> {
     }
 
     /// Why the disk faults of a run prove nothing, if that is so.
-    pub(super) fn disk_objection(&self) -> Option<Verdict> {
+    pub(super) fn disk_objection(&self) -> Option<TrialVerdict> {
         let exercise = self.disk_exercise()?;
         let activities = self.disk_activities();
         if let Some(reason) = misplaced_data(&activities) {
             // Only a Maelstrom node can do without files, by using services.
             let needs_files = !self.servers.is_empty() || outside_files(&activities).is_some();
-            return needs_files.then(|| Verdict::new(Validity::Unknown, reason));
+            return needs_files.then(|| TrialVerdict::new(Validity::Unknown, reason));
         }
         let reason = "no disk fault reached the data: none delayed or failed a call, or came after a write; \
                       use a longer --time-limit, a higher --rate, or the fault power";
-        (exercise.faults_reached == 0).then(|| Verdict::new(Validity::Unknown, reason))
+        (exercise.faults_reached == 0).then(|| TrialVerdict::new(Validity::Unknown, reason))
     }
 }
 

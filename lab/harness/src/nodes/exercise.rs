@@ -3,14 +3,14 @@
 
 use serde_json::json;
 
-use super::run::Run;
-use crate::outcome::{Figure, InjectedFault, Validity, Verdict, counted};
+use super::run::ProgramRun;
+use crate::outcome::{Figure, InjectedFault, TrialVerdict, Validity, counted};
 use crate::workloads::Name;
 
 /// With fewer overlapping operations than this, a run gets a warning.
 const FEW_OVERLAPS: u64 = 10;
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Maelstrom's nodes keep Maelstrom's verdicts, and an echo shares no data with another.
     pub(super) fn needs_overlap(&self) -> bool {
         !self.servers.is_empty() && self.program.workload.name != Name::Echo
@@ -29,12 +29,12 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn overlap_objection(&self) -> Option<Verdict> {
+    pub(super) fn overlap_objection(&self) -> Option<TrialVerdict> {
         if !self.needs_overlap() || self.overlaps.count > 0 {
             return None;
         }
         let finding = "no two successful operations on the same key overlapped, so concurrency was not tested";
-        Some(Verdict::new(Validity::Unknown, format!("{finding}; {}", self.overlap_advice())))
+        Some(TrialVerdict::new(Validity::Unknown, format!("{finding}; {}", self.overlap_advice())))
     }
 
     pub(super) fn overlap_warning(&self) -> Option<String> {

@@ -4,14 +4,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::node::Node;
+use super::node::NodeProcess;
 use super::output::Log;
 use super::program::Program;
 use super::server_file::CLIENT_PROCESSES_MAX;
 
 /// A client process beyond the first one of its node.
 pub(super) struct ExtraClient {
-    pub(super) process: Node,
+    pub(super) process: NodeProcess,
     /// When it is started or initialized again after a failure. The run does not wait for a client
     /// that has failed.
     pub(super) retry_at: Option<Duration>,
@@ -27,7 +27,10 @@ impl ExtraClient {
         for endpoint in nodes..program.clients.min(per_node * nodes) {
             let name = &program.nodes[endpoint % nodes];
             let log = Log::create(&format!("{name}.client{}", endpoint / nodes + 1), run)?;
-            clients.push(ExtraClient { process: Node::create(name, log, run)?, retry_at: None });
+            clients.push(ExtraClient {
+                process: NodeProcess::create(name, log, run)?,
+                retry_at: None,
+            });
         }
         Ok(clients)
     }

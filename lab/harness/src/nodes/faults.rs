@@ -3,9 +3,11 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::nemesis::{Armed, Nemesis, Started};
+use synod_core::Rng;
+
+use super::nemesis::{ArmedFault, Nemesis, StartedFault};
 use super::node::Stage;
-use super::run::{Run, Step};
+use super::run::{ProgramRun, Step};
 use crate::events::Kind;
 use crate::outcome::InjectedFault;
 use crate::schedule::{Aim, Fault, FaultKind, Shape};
@@ -13,7 +15,7 @@ use crate::schedule::{Aim, Fault, FaultKind, Shape};
 /// How long a power loss of all servers waits for an acknowledgement.
 const ACK_WAIT: Duration = Duration::from_millis(300);
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// A server that syncs on a timer often has nothing unsynced at a random moment. So a power
     /// loss of all servers waits a little for the next acknowledgement, unless the load would end
     /// first.
@@ -31,10 +33,10 @@ impl Run<'_> {
             match fault.aim {
                 Aim::Ack | Aim::NewLeader | Aim::MidWrite => {
                     let latest = now + fault.duration.max(Duration::from_secs(1));
-                    self.nemesis.armed.push(Armed { fault, latest, continues: None });
+                    self.nemesis.armed.push(ArmedFault { fault, latest, continues: None });
                 }
                 Aim::All if self.waits_briefly_for_ack(&fault) => {
-                    self.nemesis.armed.push(Armed {
+                    self.nemesis.armed.push(ArmedFault {
                         fault,
                         latest: now + ACK_WAIT,
                         continues: None,
@@ -44,6 +46,7 @@ impl Run<'_> {
             }
         }
         self.cut_power_after_acks(now)?;
+        // A fault whose moment has not come starts anyway. A `leader` fault has started already.
         let overdue: Vec<_> =
             self.nemesis.armed.extract_if(.., |armed| armed.latest <= now).collect();
         for armed in overdue.iter().filter(|armed| armed.continues.is_none()) {
@@ -56,7 +59,7 @@ impl Run<'_> {
     /// Ends all faults, and drops the rest of the schedule.
     pub(super) fn heal(&mut self) -> Step {
         self.nemesis.planned.clear();
-        // They are reported as faults without an effect.
+        // Faults that still wait for their moment are reported as having no effect.
         for armed in
             std::mem::take(&mut self.nemesis.armed).iter().filter(|armed| armed.continues.is_none())
         {
@@ -80,7 +83,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// `awaited` is the node whose moment the fault has waited for.
+    /// Starts a fault. `awaited` is the node whose moment the fault has waited for.
     pub(super) fn start_fault(&mut self, fault: &Fault, awaited: Option<usize>) -> Step {
         if self.is_command_active(fault.kind) {
             self.record_fault(
@@ -91,32 +94,7 @@ impl Run<'_> {
             return Ok(());
         }
         let mut rng = fault.rng(self.trial.seed);
-        let count = self.nodes.len();
-        // A rotation, so that ties and the random choice depend on the seed only.
-        let first = rng.below(count as u64) as usize;
-        let needs_process = matches!(fault.kind, FaultKind::Kill | FaultKind::Pause);
-        let candidates = (0..count)
-            .map(|it| (first + it) % count)
-            .filter(|&it| !needs_process || self.nodes[it].stage != Stage::Down);
-        let (targets, reason): (Vec<usize>, _) = match (&fault.aim, awaited) {
-            (Aim::All, _) => (candidates.collect(), ""),
-            (Aim::NewLeader, Some(node)) => (vec![node], " (the new leader)"),
-            (Aim::MidWrite, Some(node)) => (vec![node], " (in the middle of a write)"),
-            (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
-            (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, _) => (
-                candidates
-                    .max_by_key(|&it| {
-                        (self.nodes[it].stage != Stage::Down, self.nodes[it].activity)
-                    })
-                    .into_iter()
-                    .collect(),
-                " (the busiest)",
-            ),
-            (Aim::Node(name), _) => {
-                (candidates.filter(|&it| self.nodes[it].name == *name).collect(), "")
-            }
-            (Aim::Ack | Aim::Random, _) => (candidates.take(1).collect(), ""),
-        };
+        let (targets, reason) = self.choose_targets(fault, awaited, &mut rng);
         let target = match targets[..] {
             [] => "no node (down already)".to_owned(),
             [node] => format!("{}{reason}", self.nodes[node].name),
@@ -132,7 +110,7 @@ impl Run<'_> {
         for node in targets {
             match fault.kind {
                 FaultKind::Partition | FaultKind::Leader => {
-                    let cuts = fault.cuts(count, node, &mut rng);
+                    let cuts = fault.cuts(self.nodes.len(), node, &mut rng);
                     let link = |(from, to): &(usize, usize)| {
                         format!("{}→{}", self.nodes[*from].name, self.nodes[*to].name)
                     };
@@ -161,17 +139,54 @@ impl Run<'_> {
                     }
                 }
                 FaultKind::Command(name) => self.start_command(name, number, node)?,
+                // The other faults take effect where messages, disks and clocks look up the active
+                // ones.
                 _ => {}
             }
         }
         Ok(())
     }
 
+    /// Returns the nodes that a fault hits, and the words with which the report explains the
+    /// choice.
+    fn choose_targets(
+        &self,
+        fault: &Fault,
+        awaited: Option<usize>,
+        rng: &mut Rng,
+    ) -> (Vec<usize>, &'static str) {
+        let count = self.nodes.len();
+        let is_up = |node: usize| self.nodes[node].stage != Stage::Down;
+        let needs_process = matches!(fault.kind, FaultKind::Kill | FaultKind::Pause);
+        // A rotation, so that ties and the random choice depend on the seed only.
+        let first = rng.below(count as u64) as usize;
+        let candidates =
+            (first..count).chain(0..first).filter(|&node| !needs_process || is_up(node));
+        match (&fault.aim, awaited) {
+            (Aim::All, _) => (candidates.collect(), ""),
+            (Aim::NewLeader, Some(node)) => (vec![node], " (the new leader)"),
+            (Aim::MidWrite, Some(node)) => (vec![node], " (in the middle of a write)"),
+            (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
+            (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, None) => {
+                let busiest =
+                    candidates.max_by_key(|&node| (is_up(node), self.nodes[node].activity));
+                (Vec::from_iter(busiest), " (the busiest)")
+            }
+            (Aim::Node(name), None) => {
+                (candidates.filter(|&node| self.nodes[node].name == *name).collect(), "")
+            }
+            (Aim::Ack | Aim::Random, None) => (candidates.take(1).collect(), ""),
+        }
+    }
+
+    /// Makes a fault active, and returns its position. `target` describes the `targets` for the
+    /// report.
     fn record_fault(&mut self, fault: &Fault, targets: Vec<usize>, target: String) -> usize {
-        let (from, number) = (self.now(), self.nemesis.started.len());
+        let from = self.now();
+        let number = self.nemesis.started.len();
         let row = if let [node] = targets[..] { Some(node) } else { None };
         self.nemesis.active.push(number);
-        self.nemesis.started.push(Started {
+        self.nemesis.started.push(StartedFault {
             kind: fault.kind,
             flaps: fault.shape == Some(Shape::Flapping),
             targets,
@@ -193,8 +208,10 @@ impl Run<'_> {
         number
     }
 
+    /// Undoes the faults that are over by `until`, and restarts the nodes that they kept down.
     pub(super) fn end_faults(&mut self, until: Duration) -> Step {
-        let (now, Nemesis { active, started, .. }) = (self.now(), &mut self.nemesis);
+        let now = self.now();
+        let Nemesis { active, started, .. } = &mut self.nemesis;
         let has_commands =
             |number: usize| self.executions.iter().any(|execution| execution.fault == number);
         let is_over =
@@ -202,8 +219,10 @@ impl Run<'_> {
         let over: Vec<usize> = active.extract_if(.., is_over).collect();
         for number in over {
             let fault = &mut self.nemesis.started[number];
-            (fault.report.to, fault.cuts) = (now, HashSet::new());
-            let (kind, targets) = (fault.kind, fault.targets.clone());
+            fault.report.to = now;
+            fault.cuts = HashSet::new();
+            let kind = fault.kind;
+            let targets = fault.targets.clone();
             self.recovery.faults_ended = now;
             self.update_disks()?;
             if kind == FaultKind::Clock {
@@ -248,7 +267,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the number of requests that it interrupts.
+    /// Kills a node, and returns the number of requests that this interrupts.
     pub(super) fn kill_node(&mut self, node: usize) -> Step<u64> {
         let now = self.now();
         self.nodes[node].down_since.get_or_insert(now);

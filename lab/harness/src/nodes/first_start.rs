@@ -3,14 +3,14 @@
 
 use super::nemesis::StartupLoss;
 use super::node::Stage;
-use super::run::{Run, Step};
+use super::run::{ProgramRun, Step};
 use crate::schedule::{Aim, Fault, FaultKind};
 
 /// The power fails after at most 2 to this power of writes and syncs. Few are more likely than
 /// many, because some servers make ten calls during their first start and others thousands.
 const CALLS_EXPONENT: f64 = 11.0;
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Chooses the nodes and moments of the schedule's `startup-power` faults. Each node gets at
     /// most one.
     pub(super) fn plan_startup_losses(&mut self) {

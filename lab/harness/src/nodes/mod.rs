@@ -90,8 +90,9 @@ impl Program {
                 common.concurrency.unwrap_or(concurrency).clients(program.nodes.len())?;
         }
         program.fault_kinds = kinds;
-        if let Some(reason) =
-            program.obstacle(Partition, &Aim::Random).filter(|_| args.latency.is_some())
+        // A latency needs control of the network, as a partition does.
+        if args.latency.is_some()
+            && let Some(reason) = program.obstacle(Partition, &Aim::Random)
         {
             anyhow::bail!("--latency is not available in this test: {reason}");
         }
@@ -164,12 +165,14 @@ impl Subject for Program {
                 .err()
                 .map(|error| format!("disk faults need seccomp notification ({error})"));
         }
-        match self.without_namespaces.as_ref().filter(|_| kind.is_of_network()) {
-            Some(why) => Some(format!(
+        if kind.is_of_network()
+            && let Some(why) = &self.without_namespaces
+        {
+            return Some(format!(
                 "namespaces are forbidden ({why}), so the nodes share this machine's network"
-            )),
-            None => (kind == FaultKind::Members).then(|| "it needs --cluster".to_owned()),
+            ));
         }
+        (kind == FaultKind::Members).then(|| "it needs --cluster".to_owned())
     }
 
     fn draw(
@@ -218,7 +221,7 @@ impl Subject for Program {
     }
 
     fn run(&self, trial: &Trial) -> anyhow::Result<Outcome> {
-        let mut run = run::Run::new(self, trial)?;
+        let mut run = run::ProgramRun::new(self, trial)?;
         let restriction = self.restriction();
         run.warnings.extend(restriction.clone());
         let ending = run.execute();

@@ -29,7 +29,7 @@ const DISTURBANCE: Duration = Duration::from_millis(500);
 const FLAP: Duration = Duration::from_millis(200);
 
 /// A fault that has started.
-pub(super) struct Started {
+pub(super) struct StartedFault {
     pub(super) kind: FaultKind,
     pub(super) flaps: bool,
     pub(super) targets: Vec<usize>,
@@ -46,7 +46,7 @@ pub(super) struct Started {
 }
 
 /// A fault that waits for the moment that its aim names.
-pub(super) struct Armed {
+pub(super) struct ArmedFault {
     pub(super) fault: Fault,
     /// When it stops waiting.
     pub(super) latest: Duration,
@@ -54,13 +54,15 @@ pub(super) struct Armed {
     pub(super) continues: Option<usize>,
 }
 
+/// The faults of a run. A fault is first `planned`, then `armed` if it waits for a moment, and then
+/// `started`. It stays in `started` for the report, so its position there identifies it.
 #[derive(Default)]
 pub(super) struct Nemesis {
     /// The remaining schedule, on the clock of the run.
     pub(super) planned: VecDeque<(Duration, Fault)>,
-    pub(super) armed: Vec<Armed>,
-    pub(super) started: Vec<Started>,
-    /// Positions in `started`.
+    pub(super) armed: Vec<ArmedFault>,
+    pub(super) started: Vec<StartedFault>,
+    /// The faults that have not ended, as positions in `started`.
     pub(super) active: Vec<usize>,
     /// Why a command or a clock fault has had no effect.
     pub(super) misses: Vec<(FaultKind, String)>,
@@ -73,6 +75,7 @@ pub(super) struct Nemesis {
 }
 
 impl Nemesis {
+    /// Schedules the faults of a load that begins at `start`.
     pub(super) fn plan(&mut self, faults: &[Fault], start: Duration) {
         let during_load = faults.iter().filter(|fault| fault.kind != FaultKind::StartupPower);
         self.planned = during_load.map(|fault| (start + fault.at, fault.clone())).collect();
@@ -86,20 +89,25 @@ impl Nemesis {
         from: usize,
         to: usize,
     ) -> Option<(Duration, Option<Duration>)> {
-        let (mut delay, mut duplicate) = (Duration::ZERO, None);
+        let mut delay = Duration::ZERO;
+        let mut duplicate = None;
         for &number in &self.active {
             let fault = &mut self.started[number];
             let is_random =
                 matches!(fault.kind, FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder);
-            if !is_random
-                || !fault.targets.iter().any(|node| [from, to].contains(node))
-                || !fault.rng.chance(PROBABILITY)
-            {
+            if !is_random || !fault.targets.iter().any(|node| [from, to].contains(node)) {
+                continue;
+            }
+            let is_hit = fault.rng.chance(PROBABILITY);
+            if !is_hit {
                 continue;
             }
             let extra = fault.rng.span(Duration::from_millis(1), DISTURBANCE);
             match fault.kind {
-                FaultKind::Reorder => (delay, envelope.held_by) = (extra, Some(number)),
+                FaultKind::Reorder => {
+                    delay = extra;
+                    envelope.held_by = Some(number);
+                }
                 FaultKind::Duplicate => {
                     fault.messages += 1;
                     duplicate = Some(extra);
@@ -136,7 +144,10 @@ impl Nemesis {
         }
         if is_tracked {
             let newest = self.newest.entry(link).or_default();
-            if let Some(number) = envelope.held_by.filter(|_| *newest > envelope.id) {
+            // A delayed message counts as reordered only if a later one has overtaken it.
+            if let Some(number) = envelope.held_by
+                && *newest > envelope.id
+            {
                 self.started[number].messages += 1;
             }
             *newest = envelope.id.max(*newest);
@@ -144,11 +155,12 @@ impl Nemesis {
         true
     }
 
+    /// Returns the position of an active fault of this kind on this node.
     pub(super) fn holding(&self, kind: FaultKind, node: usize) -> Option<usize> {
-        self.active
-            .iter()
-            .copied()
-            .find(|&it| self.started[it].kind == kind && self.started[it].targets.contains(&node))
+        self.active.iter().copied().find(|&number| {
+            let fault = &self.started[number];
+            fault.kind == kind && fault.targets.contains(&node)
+        })
     }
 
     /// Counts a message for a node that is down or paused.
@@ -161,12 +173,10 @@ impl Nemesis {
     /// What the faults did, in a run that ended at `end`. `unit` is what nodes send: "message" or
     /// "packet".
     pub(super) fn reports(&self, end: Duration, unit: &str) -> Vec<InjectedFault> {
-        let report = |fault: &Started| {
+        let report = |fault: &StartedFault| {
             let messages = counted(fault.messages, unit);
-            let (writes, names) = (
-                counted(fault.loss.writes, "unsynced write"),
-                counted(fault.loss.names, "directory change"),
-            );
+            let writes = counted(fault.loss.writes, "unsynced write");
+            let names = counted(fault.loss.names, "directory change");
             let effect = match fault.kind {
                 FaultKind::Wipe | FaultKind::Corrupt | FaultKind::Clock | FaultKind::Command(_) => {
                     fault.report.effect.clone()

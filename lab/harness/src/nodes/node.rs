@@ -42,7 +42,8 @@ pub(super) enum Stage {
     Ready,
 }
 
-pub(super) struct Node {
+/// A node's program, and what the run knows about it across its restarts.
+pub(super) struct NodeProcess {
     pub(super) name: String,
     pub(super) stage: Stage,
     pub(super) paused: bool,
@@ -62,12 +63,14 @@ pub(super) struct Node {
     pub(super) activity: u64,
     /// The time and body of the first request that has timed out since its last reply.
     pub(super) unanswered: Option<(Duration, String)>,
-    /// How many of its messages to clients answered no pending request, and the last of them.
-    pub(super) strays: (u64, String),
+    /// How many of its messages to clients answered no pending request.
+    pub(super) stray_count: u64,
+    /// An excerpt of the last such message that was not merely late; empty if there is none.
+    pub(super) last_stray: String,
     pub(super) down_since: Option<Duration>,
     pub(super) log: Log,
     pub(super) directory: PathBuf,
-    /// Only a run with disk faults has one.
+    /// The disk under `directory`, in a run with disk faults.
     pub(super) disk: Option<Disk>,
     /// The calls that have been counted for the faults.
     pub(super) disk_activity: Activity,
@@ -77,13 +80,13 @@ pub(super) struct Node {
     process: Option<Process>,
 }
 
-impl Node {
+impl NodeProcess {
     /// Creates the node's directory within the directory of a run.
-    pub(super) fn create(name: &str, log: Log, run: &Path) -> anyhow::Result<Node> {
+    pub(super) fn create(name: &str, log: Log, run: &Path) -> anyhow::Result<NodeProcess> {
         let directory = std::path::absolute(run.join("data").join(name))?;
         fs::create_dir_all(&directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
-        Ok(Node {
+        Ok(NodeProcess {
             name: name.to_owned(),
             stage: Stage::Down,
             paused: false,
@@ -97,7 +100,8 @@ impl Node {
             sent_bytes: 0,
             activity: 0,
             unanswered: None,
-            strays: (0, String::new()),
+            stray_count: 0,
+            last_stray: String::new(),
             down_since: None,
             log,
             directory,
@@ -109,6 +113,7 @@ impl Node {
         })
     }
 
+    /// Spawns the process, and registers its pipes under the endpoint's `number`.
     pub(super) fn start(
         &mut self,
         mut command: Command,
@@ -128,7 +133,8 @@ impl Node {
         let stdout = Lines::new(stdout.into(), registry, Channel::Stdout.token(number))?;
         let stderr = Lines::new(stderr.into(), registry, Channel::Stderr.token(number))?;
         self.process = Some(Process { group, stdin, writable: true, stdout, stderr });
-        (self.stage, self.held) = (Stage::Starting, Some(VecDeque::new()));
+        self.stage = Stage::Starting;
+        self.held = Some(VecDeque::new());
         Ok(())
     }
 
@@ -137,9 +143,12 @@ impl Node {
         if let Some(mut process) = self.process.take() {
             process.group.signal_descendants(Signal::KILL);
         }
-        (self.stage, self.paused, self.was_killed, self.unanswered) =
-            (Stage::Down, false, true, None);
-        (self.backlog, self.held) = (VecDeque::new(), None);
+        self.stage = Stage::Down;
+        self.paused = false;
+        self.was_killed = true;
+        self.unanswered = None;
+        self.backlog = VecDeque::new();
+        self.held = None;
     }
 
     /// Passes on the held messages, and holds no more.
@@ -179,11 +188,12 @@ impl Node {
 
     /// Whether there is output left for which no further event will come.
     pub(super) fn has_output(&self) -> bool {
-        self.process
-            .as_ref()
-            .is_some_and(|it| it.stderr.readable || (it.stdout.readable && !self.paused))
+        let Some(process) = &self.process else { return false };
+        let has_messages = process.stdout.readable && !self.paused;
+        has_messages || process.stderr.readable
     }
 
+    /// Writes as much of the backlog as the pipe takes without blocking.
     pub(super) fn write_input(&mut self, now: Duration) {
         let Some(process) = &mut self.process else { return };
         while process.writable && !self.backlog.is_empty() {
@@ -205,7 +215,9 @@ impl Node {
     }
 
     pub(super) fn read_output(&mut self) {
-        if let Some(process) = self.process.as_mut().filter(|_| !self.paused) {
+        if !self.paused
+            && let Some(process) = &mut self.process
+        {
             process.stdout.fill();
         }
     }
@@ -213,18 +225,20 @@ impl Node {
     /// The next line of standard output. A pause also holds back what the node has printed but not
     /// yet got through.
     pub(super) fn next_line(&mut self) -> Option<&[u8]> {
-        self.process.as_mut().filter(|_| !self.paused)?.stdout.next(LINE_BYTES_MAX)
+        if self.paused {
+            return None;
+        }
+        self.process.as_mut()?.stdout.next(LINE_BYTES_MAX)
     }
 
     /// Output that lacks its newline so far.
     pub(super) fn partial_line(&self) -> &[u8] {
-        self.process.as_ref().map_or(&[], |it| it.stdout.partial())
+        self.process.as_ref().map_or(&[], |process| process.stdout.partial())
     }
 
     pub(super) fn read_log(&mut self, limit: usize, each: impl FnMut(&str)) -> anyhow::Result<()> {
-        self.process
-            .as_mut()
-            .map_or(Ok(()), |process| self.log.read(&mut process.stderr, limit, each))
+        let Some(process) = &mut self.process else { return Ok(()) };
+        self.log.read(&mut process.stderr, limit, each)
     }
 
     pub(super) fn pid(&self) -> Option<u32> {

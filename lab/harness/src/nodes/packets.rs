@@ -11,7 +11,7 @@ use synod_rig::host::{Frame, Packet};
 
 use super::address::Address;
 use super::network::Envelope;
-use super::run::{Run, Step, link, print_log};
+use super::run::{ProgramRun, Step, link, print_log};
 use super::switch::Flow;
 use crate::events::Kind;
 use crate::schedule::FaultKind;
@@ -25,7 +25,7 @@ const SHOWN_BYTES: usize = 240;
 /// How many dropped TCP segments `synod test --server` keeps, to deliver them when a fault ends.
 const DROPPED_SEGMENTS_MAX: usize = 1024;
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Keeps a TCP segment that was dropped, and forgets the kept one when a later segment of its
     /// flow gets through.
     fn track_segment(
@@ -101,7 +101,8 @@ impl Run<'_> {
         packet: &Packet<'_>,
         frame: &[u8],
     ) -> Step {
-        let (now, sender) = (self.now(), Address::Node(from));
+        let now = self.now();
+        let sender = Address::Node(from);
         let (mut envelope, latency) = self.network.admit(sender, sender, Address::Node(to), now);
         if self.program.args.log_net_send {
             self.log_packet("send", (from, to), packet);

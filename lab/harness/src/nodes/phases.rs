@@ -6,8 +6,8 @@ use serde_json::json;
 use synod_rig::disk::Disk;
 
 use super::history::HISTORY_BYTES_MAX;
-use super::node::{Node, Stage};
-use super::run::{Phase, Run, Step};
+use super::node::{NodeProcess, Stage};
+use super::run::{Phase, ProgramRun, Step};
 use crate::events::Kind;
 use crate::outcome::Figure;
 use crate::workloads::{Conditions, FinalReaders};
@@ -21,9 +21,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the final reads of `synod test` may take in all.
 const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// How many rounds of requests restarted nodes get after the load, and the time after which no
-/// round starts.
-const CLOSING_ROUNDS: (usize, Duration) = (10, Duration::from_secs(2));
+/// How many rounds of requests restarted nodes get after the load.
+const CLOSING_ROUNDS: usize = 10;
+
+/// The time after which no further closing round starts.
+const CLOSING_TIME: Duration = Duration::from_secs(2);
 
 /// The pace of requests while a cluster that has refused them recovers.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,9 +39,10 @@ const BURST_REQUESTS_MAX: usize = 8;
 /// How many rounds of requests may pass beyond the recovery time, as long as none of them fails.
 const SPARE_ROUNDS: usize = 30;
 
-/// Below this share of `--rate`, and above this share of time spent waiting for a CPU, a run gets a
-/// warning.
+/// A run that reaches less than this share of `--rate` gets a warning.
 const LOW_RATE: f64 = 0.8;
+
+/// A run that waits for a CPU for more than this share of its time gets a warning.
 const BUSY_SHARE: f64 = 0.25;
 
 /// By what factor a busy machine may extend the `--recovery-time` of `synod test`.
@@ -48,11 +51,33 @@ const RECOVERY_STRETCH_MAX: u32 = 3;
 /// After servers have taken this long to restart, the history so far is checked.
 const SLOW_RESTART: Duration = Duration::from_secs(10);
 
-/// The end of a recovery time, on the clock of timeouts and at the latest.
+/// The end of a recovery time, which has passed as soon as one of its two times has.
 #[derive(Clone, Copy)]
-pub(super) struct Deadline(Duration, Duration);
+pub(super) struct Deadline {
+    /// The end on the clock of timeouts, which stands still while the nodes wait for a CPU.
+    on_timeout_clock: Duration,
+    /// The end in real time, so that a busy machine cannot extend the run without bound.
+    latest: Duration,
+}
 
-impl Run<'_> {
+/// The progress of one node's final reads.
+struct FinalReader {
+    node: usize,
+    /// How often the current read has failed.
+    failures: u32,
+    /// When the failed read is repeated.
+    retry_at: Option<Duration>,
+}
+
+enum FinalReadStatus {
+    InProgress,
+    /// Nothing is left to read, or the node has been abandoned.
+    Done,
+    /// A read has failed too often, the last time with this error.
+    Failed(String),
+}
+
+impl ProgramRun<'_> {
     /// Runs all phases. Returns why the run shows too little, if it does.
     pub(super) fn execute(&mut self) -> Step<Option<String>> {
         self.plan_startup_losses();
@@ -70,7 +95,8 @@ impl Run<'_> {
             self.recovery.expect_reads_and_writes();
         }
         self.phase = Phase::Load;
-        let (start, waited) = (self.now(), self.cpu_wait.total());
+        let start = self.now();
+        let waited = self.cpu_wait.total();
         self.load()?;
         self.measure_load(self.now() - start, self.cpu_wait.total() - waited);
         self.heal()?;
@@ -89,6 +115,12 @@ impl Run<'_> {
                 "no node runs any more, so nothing shows which data is left".to_owned(),
             ));
         }
+        self.verify_recovery()
+    }
+
+    /// Waits until the nodes serve again, and makes the final reads. Returns why the run shows too
+    /// little, if it does.
+    fn verify_recovery(&mut self) -> Step<Option<String>> {
         let readers = self.program.workload.final_readers();
         let deadline = self.deadline_after(self.program.recovery_time);
         if readers == FinalReaders::None {
@@ -103,6 +135,7 @@ impl Run<'_> {
         if readers == FinalReaders::None {
             return Ok(unrecovered);
         }
+        // Replicas get time to converge. A linearizable register must be current at once.
         let converged = self.deadline_after(self.program.recovery_time);
         while !self.program.workload.is_linearizable_register() && !self.has_passed(converged) {
             self.turn(Duration::MAX)?;
@@ -124,7 +157,8 @@ impl Run<'_> {
     /// Reports the rate that was reached and the waits for a CPU, since both distort the other
     /// figures.
     fn measure_load(&mut self, duration: Duration, waited: Duration) {
-        let (sent, wanted) = (self.history.operations as f64, self.program.rate);
+        let sent = self.history.operations as f64;
+        let wanted = self.program.rate;
         let rate = sent / duration.as_secs_f64();
         let busy = waited.div_duration_f64(duration).min(1.0);
         let waits = format!("threads waited for a CPU {:.0} % of the time", busy * 100.0);
@@ -149,13 +183,19 @@ impl Run<'_> {
     }
 
     pub(super) fn deadline_after(&self, time: Duration) -> Deadline {
-        Deadline(self.timeout_clock() + time, self.now() + time * RECOVERY_STRETCH_MAX)
+        Deadline {
+            on_timeout_clock: self.timeout_clock() + time,
+            latest: self.now() + time * RECOVERY_STRETCH_MAX,
+        }
     }
 
     pub(super) fn has_passed(&self, deadline: Deadline) -> bool {
-        self.timeout_clock() >= deadline.0 || self.now() >= deadline.1
+        self.timeout_clock() >= deadline.on_timeout_clock || self.now() >= deadline.latest
     }
 
+    /// Waits a while for the restarts. If a server is still missing then, returns whether the
+    /// history so far is invalid.
+    ///
     /// A server that has lost data often cannot rejoin. If the others show the loss, the wait for
     /// it would add nothing.
     fn is_lost_already(&mut self) -> Step<bool> {
@@ -169,19 +209,19 @@ impl Run<'_> {
         {
             return Ok(false);
         }
-        let end = self.now() + CLOSING_ROUNDS.1;
+        let end = self.now() + CLOSING_TIME;
         while self.now() < end && self.program.rate > 0.0 {
             self.send_next(|_| true)?;
             self.turn(end)?;
         }
         self.history.flush()?;
+        if self.history.operations == 0 {
+            return Ok(false);
+        }
         let conditions = Conditions { nodes_were_stopped: true, final_reads_are_complete: false };
-        Ok(self.history.operations > 0
-            && self
-                .program
-                .workload
-                .check(&self.history.path, &self.trial.directory, conditions)?
-                .is_invalid())
+        let verdict =
+            self.program.workload.check(&self.history.path, &self.trial.directory, conditions)?;
+        Ok(verdict.is_invalid())
     }
 
     fn is_settled(&self) -> bool {
@@ -200,8 +240,10 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Sends requests at `--rate` until the time limit, while the event loop injects the faults.
     fn load(&mut self) -> Step {
-        let (start, rate) = (self.now(), self.program.rate);
+        let start = self.now();
+        let rate = self.program.rate;
         let end = start + self.trial.time_limit;
         let mut faults = self.trial.schedule.0.clone();
         faults.iter_mut().for_each(|fault| self.program.apply_own_target(fault));
@@ -214,18 +256,23 @@ impl Run<'_> {
                 return Ok(());
             }
             if self.history.bytes > HISTORY_BYTES_MAX {
-                let (seconds, limit) = ((now - start).as_secs(), HISTORY_BYTES_MAX >> 20);
+                let seconds = (now - start).as_secs();
+                let limit = HISTORY_BYTES_MAX >> 20;
                 self.warnings.push(format!(
                     "the load ended after {seconds} s, when the history reached {limit} MiB"
                 ));
                 return Ok(());
             }
+            // Without this bound, all requests that a stall has delayed would follow it in one
+            // burst.
             next = next.max(now.saturating_sub(CATCH_UP));
             while next <= now {
                 let sent = self.send_burst()?;
                 if sent == 0 {
                     break;
                 }
+                // The intervals are uniform, with a mean of 1 / rate. The cap keeps a tiny rate
+                // from overflowing the duration.
                 for _ in 0..sent {
                     next += Duration::from_secs_f64((2.0 * self.rng.unit() / rate).min(1e9));
                 }
@@ -253,7 +300,7 @@ impl Run<'_> {
 
     /// Lets a random idle client send a request, if there is one whose node is ready and
     /// `eligible`.
-    fn send_next(&mut self, eligible: fn(&Node) -> bool) -> Step<bool> {
+    fn send_next(&mut self, eligible: fn(&NodeProcess) -> bool) -> Step<bool> {
         let idle = &self.clients.idle;
         if idle.is_empty() {
             return Ok(false);
@@ -268,14 +315,15 @@ impl Run<'_> {
         };
         let client = self.clients.idle.swap_remove(place);
         let request = self.workload.next(client);
-        self.request(client, request).map(|()| true)
+        self.request(client, request)?;
+        Ok(true)
     }
 
     /// A node that starts slowly may have got no request since its restart, and then nothing shows
     /// what it has lost.
     fn exercise_restarted_nodes(&mut self) -> Step {
-        let (rounds, end) = (CLOSING_ROUNDS.0, self.now() + CLOSING_ROUNDS.1);
-        for _ in 0..rounds {
+        let end = self.now() + CLOSING_TIME;
+        for _ in 0..CLOSING_ROUNDS {
             if self.now() < end && self.program.rate > 0.0 {
                 self.send_round(|node| node.was_killed)?;
             }
@@ -283,13 +331,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Sends requests until all that failed under faults, or has never succeeded, works.
+    /// Sends requests until each kind of request has succeeded, and all that failed under faults
+    /// works again, or until the time for that is over.
     fn await_recovery(&mut self, deadline: Deadline) -> Step {
         for round in 0.. {
             let lacks_success = self.history.tallies.values().any(|tally| tally.ok == 0);
-            let is_late = self.has_passed(deadline)
-                && (self.recovery.has_failures() || round >= SPARE_ROUNDS);
-            if is_late || !(lacks_success || self.recovery.is_open()) {
+            let has_recovered = !lacks_success && !self.recovery.is_open();
+            let has_spare_round = round < SPARE_ROUNDS && !self.recovery.has_failures();
+            let is_late = self.has_passed(deadline) && !has_spare_round;
+            if has_recovered || is_late {
                 break;
             }
             let next = self.now() + ROUND_INTERVAL;
@@ -300,7 +350,7 @@ impl Run<'_> {
     }
 
     /// Each client of an `eligible` node sends one request, and waits for the result.
-    fn send_round(&mut self, eligible: fn(&Node) -> bool) -> Step {
+    fn send_round(&mut self, eligible: fn(&NodeProcess) -> bool) -> Step {
         while self.send_next(eligible)? {}
         self.settle()
     }
@@ -324,7 +374,8 @@ impl Run<'_> {
         }
         // It may be waiting for a leader, which no workload requires it to find.
         let warning = |node: usize| {
-            let (name, what) = (&self.nodes[node].name, self.nodes[node].unanswered_request());
+            let name = &self.nodes[node].name;
+            let what = self.nodes[node].unanswered_request();
             format!("{name} may hang: it still sends messages, but {what}")
         };
         let warnings: Vec<String> = unresponsive().map(warning).collect();
@@ -332,13 +383,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Each node's own client makes the final reads.
+    /// Lets each node's own client make the final reads. Returns why they are incomplete, if they
+    /// are.
     fn final_reads(&mut self, readers: FinalReaders) -> Step<Option<String>> {
         let end = self.timeout_clock() + FINAL_READS_TIME_MAX;
-        // For each node that is not done: its failures, and when to try again.
-        let mut open: Vec<(usize, u32, Option<Duration>)> = (0..self.nodes.len())
+        let mut open: Vec<FinalReader> = (0..self.nodes.len())
             .filter(|&node| readers == FinalReaders::All || self.recovery.serves(node))
-            .map(|node| (node, 0, None))
+            .map(|node| FinalReader { node, failures: 0, retry_at: None })
             .collect();
         let asked = open.len();
         let mut given_up = Vec::new();
@@ -350,40 +401,20 @@ impl Run<'_> {
                     FINAL_READS_TIME_MAX.as_secs()
                 )));
             }
-            for (node, mut failures, mut retry) in std::mem::take(&mut open) {
-                if self.is_abandoned(node) {
-                    continue;
+            for mut reader in std::mem::take(&mut open) {
+                match self.advance_final_reader(&mut reader, now)? {
+                    FinalReadStatus::InProgress => open.push(reader),
+                    FinalReadStatus::Done => {}
+                    FinalReadStatus::Failed(error) => given_up.push((reader.node, error)),
                 }
-                let client = &mut self.clients.all[node];
-                match (&client.failed, retry) {
-                    _ if client.pending.is_some() || self.nodes[node].stage != Stage::Ready => {}
-                    (Some((_, error)), None) if failures + 1 == FINAL_ATTEMPTS => {
-                        given_up.push((node, error.clone()));
-                        continue;
-                    }
-                    (Some(_), None) => (failures, retry) = (failures + 1, Some(now + RETRY_DELAY)),
-                    (Some(_), Some(time)) if now < time => {}
-                    _ => {
-                        let again = client.failed.take().map(|(request, _)| request);
-                        if again.is_none() {
-                            failures = 0;
-                        }
-                        let Some(request) = again.or_else(|| self.workload.final_read(node)) else {
-                            continue;
-                        };
-                        retry = None;
-                        self.request(node, request)?;
-                    }
-                }
-                open.push((node, failures, retry));
             }
             self.turn(Duration::MAX)?;
         }
         if readers == FinalReaders::Any && given_up.len() < asked {
             return Ok(None);
         }
-        // Elsewhere a node may be waiting for a leader, or the silence may be that of a server's
-        // client.
+        // Silence proves a hang only if the workload requires every node to answer. Otherwise a
+        // node may be waiting for a leader. With `--server`, the client may be the silent one.
         let must_answer = readers == FinalReaders::All && self.servers.is_empty();
         let hanging = given_up
             .iter()
@@ -401,5 +432,47 @@ impl Run<'_> {
         let reasons: Vec<String> = given_up.iter().map(reason).collect();
         self.warnings.extend(reasons.iter().skip(1).cloned());
         Ok(reasons.into_iter().next())
+    }
+
+    /// Sends a node's next final read, or repeats the failed one after a delay.
+    fn advance_final_reader(
+        &mut self,
+        reader: &mut FinalReader,
+        now: Duration,
+    ) -> Step<FinalReadStatus> {
+        let node = reader.node;
+        if self.is_abandoned(node) {
+            return Ok(FinalReadStatus::Done);
+        }
+        let client = &mut self.clients.all[node];
+        if client.pending.is_some() || self.nodes[node].stage != Stage::Ready {
+            return Ok(FinalReadStatus::InProgress);
+        }
+        if let Some((_, error)) = &client.failed {
+            // A failure is counted once, when it is first seen.
+            if reader.retry_at.is_none() {
+                reader.failures += 1;
+                if reader.failures == FINAL_ATTEMPTS {
+                    return Ok(FinalReadStatus::Failed(error.clone()));
+                }
+                reader.retry_at = Some(now + RETRY_DELAY);
+            }
+            if reader.retry_at.is_some_and(|at| now < at) {
+                return Ok(FinalReadStatus::InProgress);
+            }
+        }
+        let request = match client.failed.take() {
+            Some((failed, _)) => failed,
+            None => {
+                reader.failures = 0;
+                let Some(next) = self.workload.final_read(node) else {
+                    return Ok(FinalReadStatus::Done);
+                };
+                next
+            }
+        };
+        reader.retry_at = None;
+        self.request(node, request)?;
+        Ok(FinalReadStatus::InProgress)
     }
 }

@@ -1,4 +1,7 @@
 //! Sends the workload's requests for the clients, matches the replies, and times them out.
+//!
+//! `at` is always a client's position in `clients.all`. The client's number, which messages carry,
+//! changes after each request with an unknown outcome.
 
 use std::time::Duration;
 
@@ -9,7 +12,7 @@ use super::clients::Pending;
 use super::history::Completion;
 use super::network::Envelope;
 use super::node::Stage;
-use super::run::{Run, Step};
+use super::run::{ProgramRun, Step};
 use crate::events::{Kind, excerpt};
 use crate::message::Object;
 use crate::schedule::{Aim, FaultKind};
@@ -22,7 +25,7 @@ const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, 20, 21, 22, 30];
 /// flooding.
 const STRAY_MESSAGES_MAX: u64 = 100_000;
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// A client's name in the history: `c7@n2`.
     fn process(&self, at: usize) -> String {
         let client = &self.clients.all[at];
@@ -51,36 +54,41 @@ impl Run<'_> {
 
     /// Lets an idle client send a request.
     pub(super) fn request(&mut self, at: usize, mut request: Request) -> Step {
-        let (now, process) = (self.now(), self.process(at));
+        let now = self.now();
+        let process = self.process(at);
         let clock = self.timeout_clock();
         let is_ready = self.endpoint(self.endpoint_of_client(at)).stage == Stage::Ready;
         let client = &mut self.clients.all[at];
-        if let Some(pause) =
-            self.nemesis.holding(FaultKind::Pause, client.node).filter(|_| !self.servers.is_empty())
+        if !self.servers.is_empty()
+            && let Some(pause) = self.nemesis.holding(FaultKind::Pause, client.node)
         {
             self.nemesis.started[pause].requests += 1;
         }
         if is_ready {
             self.history.invoke(&process, &request, now)?;
         }
-        let timeout = match self.program.server {
-            _ if is_ready => self.program.timeout,
+        let timeout = if is_ready {
+            self.program.timeout
+        } else if self.program.server.is_some() {
             // A client that hangs on a connection gets a second try.
-            Some(_) => self.program.init_timeout / 2,
-            None => self.program.init_timeout,
+            self.program.init_timeout / 2
+        } else {
+            self.program.init_timeout
         };
         client.last_msg_id += 1;
-        let body = request
-            .body
-            .as_object_mut()
-            .map(|fields| fields.insert("msg_id".into(), json!(client.last_msg_id)));
-        let body = body.map(|_| request.body.to_string());
-        let (from, to, value) =
-            (Address::Client(client.number), Address::Node(client.node), request.value.clone());
+        let mut body = None;
+        if let Some(fields) = request.body.as_object_mut() {
+            fields.insert("msg_id".into(), json!(client.last_msg_id));
+            body = Some(request.body.to_string());
+        }
+        let from = Address::Client(client.number);
+        let to = Address::Node(client.node);
+        let value = request.value.clone();
         client.pending =
             Some(Pending { request, sent: now, deadline: clock + timeout, is_startup: !is_ready });
         match body {
             Some(body) => self.send(from, from, to, &body),
+            // A request without a body concerns only the client, and succeeds at once.
             None => self.complete(at, Completion::Ok(value)),
         }
     }
@@ -125,15 +133,16 @@ impl Run<'_> {
     fn stray(&mut self, envelope: &Envelope, is_late: bool, body: &str) -> Step {
         let Address::Node(sender) = envelope.from else { return Ok(()) };
         let node = &mut self.nodes[sender];
-        node.strays.0 += 1;
-        match is_late {
-            true => node.unanswered = None,
-            false => node.strays.1 = excerpt(body),
+        node.stray_count += 1;
+        if is_late {
+            node.unanswered = None;
+        } else {
+            node.last_stray = excerpt(body);
         }
-        if node.strays.0 > STRAY_MESSAGES_MAX + 10 * self.history.operations {
+        if node.stray_count > STRAY_MESSAGES_MAX + 10 * self.history.operations {
             let what = format!(
                 "floods the clients with {} messages that answer no request: {}",
-                node.strays.0,
+                node.stray_count,
                 excerpt(body)
             );
             return Err(self.misbehaved(sender, "flood", &what));
@@ -147,7 +156,8 @@ impl Run<'_> {
         let Some(Pending { request, sent, is_startup, .. }) = &self.clients.all[at].pending else {
             return Err("answered twice".into());
         };
-        let (asked, kind) = (request.kind, body.text("type").unwrap_or_default());
+        let asked = request.kind;
+        let kind = body.text("type").unwrap_or_default();
         if kind == "error" {
             // Go's library leaves out the code 0, a timeout.
             let code = match body.raw("code") {
@@ -211,10 +221,9 @@ impl Run<'_> {
         // the others.
         let deadline = self.timeout_clock() + self.program.init_timeout;
         for (client, other) in self.clients.all.iter_mut().zip(&self.nodes) {
-            if let Some(pending) = client
-                .pending
-                .as_mut()
-                .filter(|_| other.stage == Stage::Starting && !self.nodes[node].was_killed)
+            if other.stage == Stage::Starting
+                && !self.nodes[node].was_killed
+                && let Some(pending) = &mut client.pending
             {
                 pending.deadline = deadline;
             }
@@ -231,8 +240,10 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Records the outcome of a client's request, and frees the client for its next one.
     fn complete(&mut self, at: usize, completion: Completion) -> Step {
-        let (now, process) = (self.now(), self.process(at));
+        let now = self.now();
+        let process = self.process(at);
         let Some(Pending { request, sent, .. }) = self.clients.all[at].pending.take() else {
             return Ok(());
         };
@@ -241,7 +252,8 @@ impl Run<'_> {
             self.recovery.record(self.clients.all[at].node, &request, &completion, sent);
         }
         let has_result = matches!(completion, Completion::Ok(_) | Completion::Mismatch(..));
-        if has_result && (request.is_update || request.is_query) && self.needs_overlap() {
+        let accesses_data = request.is_update || request.is_query;
+        if has_result && accesses_data && self.needs_overlap() {
             self.overlaps.record(self.endpoint_of_client(at), &request, sent, now);
         }
         let key = request.key.map(|key| format!(" key {key}")).unwrap_or_default();
@@ -252,13 +264,16 @@ impl Run<'_> {
             }
             Completion::Unknown(error) => format!("{} unknown: {error}", request.value),
         };
-        let (node, name) = (self.clients.all[at].node, request.function.unwrap_or(request.kind));
+        let node = self.clients.all[at].node;
+        let name = request.function.unwrap_or(request.kind);
         self.events.mark(
             Kind::Operation,
             Some(node),
             now,
             &format!("{process} {name}{key}: {text}"),
         );
+        // The request may still take effect. A process of the history has only one request open, so
+        // the client continues under a new name.
         if matches!(completion, Completion::Unknown(_)) {
             self.clients.rename(at);
             self.workload.forget(at);
@@ -273,6 +288,8 @@ impl Run<'_> {
             Completion::Ok(value) => client.answer = Some(value),
             Completion::Mismatch(..) => {}
         }
+        // The first clients are the nodes' own, for `init` and the final reads. The others carry
+        // the load.
         if at >= self.nodes.len() {
             match self.workload.follow_up(at) {
                 Some(request) if self.can_send(at) => return self.request(at, request),
@@ -299,7 +316,7 @@ impl Run<'_> {
         Ok(interrupted)
     }
 
-    /// `now` is on the clock of timeouts.
+    /// Ends the requests whose deadline has passed. `now` is on the clock of timeouts.
     pub(super) fn expire_requests(&mut self, now: Duration) -> Step {
         for at in 0..self.clients.all.len() {
             let number = self.endpoint_of_client(at);
@@ -308,6 +325,7 @@ impl Run<'_> {
                 Some(extra) => &mut self.extra_clients[extra].process,
                 None => &mut self.nodes[number],
             };
+            // A pause must not use up the time that a node has for its start.
             if node.stage != Stage::Ready && node.paused {
                 pending.deadline = now + self.program.init_timeout;
             }
@@ -318,14 +336,14 @@ impl Run<'_> {
             if pending.deadline > now {
                 continue;
             }
-            if self.program.server.is_some()
-                && (node.stage != Stage::Ready
-                    || node.last_output < pending.sent
-                    || !node.strays.1.is_empty())
-            {
+            // With `--server`, a client process that is silent or out of step is replaced.
+            let is_stuck = node.stage != Stage::Ready
+                || node.last_output < pending.sent
+                || !node.last_stray.is_empty();
+            if self.program.server.is_some() && is_stuck {
                 let mut what = format!("did not answer {} in time", pending.request.kind);
-                if !node.strays.1.is_empty() {
-                    what += &format!(" (this reply matches no request: {})", node.strays.1);
+                if !node.last_stray.is_empty() {
+                    what += &format!(" (this reply matches no request: {})", node.last_stray);
                 }
                 self.restart_client(number, &what)?;
                 continue;

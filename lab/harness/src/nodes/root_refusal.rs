@@ -3,7 +3,7 @@
 use anyhow::Context;
 use synod_rig::host::{NOBODY, User};
 
-use super::run::{Phase, Run, Step};
+use super::run::{Phase, ProgramRun, Step};
 use crate::events::Kind;
 
 /// Whether a line of a log complains about the user root, and does not merely name `/root` or the
@@ -15,7 +15,7 @@ fn refuses_root(line: &str) -> bool {
     words.any(|word| word == "root") && topics.iter().any(|topic| line.contains(topic))
 }
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Prepares another first start of a server that has exited because it refuses root. Returns
     /// whether it did.
     pub(super) fn retry_without_root(&mut self, node: usize) -> Step<bool> {

@@ -1,5 +1,11 @@
 //! The event loop of a run: it reads what the nodes print, routes it, and watches for nodes that
 //! misbehave.
+//!
+//! Start at [`ProgramRun::turn`]. A message passes `route`, which parses it, `send`, which may
+//! delay or lose it, and `deliver`. Timeouts, exits and faults are handled by `tick`.
+//!
+//! An *endpoint* is a process that gets requests: a node, or with `--server` one of the extra
+//! client processes of a node. All times are measured from the start of the run.
 
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
@@ -18,7 +24,7 @@ use super::history::History;
 use super::leaders::Leaders;
 use super::nemesis::{Nemesis, StartupLoss};
 use super::network::{Envelope, Network};
-use super::node::{LINE_BYTES_MAX, Node, Stage, create_disk};
+use super::node::{LINE_BYTES_MAX, NodeProcess, Stage, create_disk};
 use super::output::Log;
 use super::overlaps::Overlaps;
 use super::program::Program;
@@ -28,7 +34,7 @@ use super::services::{STORED_BYTES_MAX, Services};
 use super::switch::Switch;
 use crate::events::{EventLog, Kind, excerpt};
 use crate::message::{self, Message};
-use crate::outcome::{Figure, Verdict};
+use crate::outcome::{Figure, TrialVerdict};
 use crate::schedule::{Aim, FaultKind};
 use crate::subject::Trial;
 use crate::workloads::Workload;
@@ -45,7 +51,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// Why a run ends early.
 pub(super) enum Stop {
     /// The node or the client process with this endpoint number misbehaved.
-    Misbehaved(usize, Verdict),
+    Misbehaved(usize, TrialVerdict),
     /// The test itself cannot continue.
     Error(anyhow::Error),
 }
@@ -56,27 +62,33 @@ impl From<anyhow::Error> for Stop {
     }
 }
 
+/// The result of an action that can end the run early.
 pub(super) type Step<T = ()> = Result<T, Stop>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
+    /// The nodes start for the first time.
     Startup,
+    /// Clients send requests while the scheduled faults occur.
     Load,
+    /// All faults have ended, and the nodes must serve again.
     Recovery,
 }
 
-pub(super) struct Run<'a> {
+/// The state of one trial of a program or server. One thread owns it, and uses non-blocking pipes,
+/// so that a node that hangs cannot stall the test.
+pub(super) struct ProgramRun<'a> {
     pub(super) program: &'a Program,
     pub(super) trial: &'a Trial,
     /// The row of a node on the page is its position here.
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<NodeProcess>,
     pub(super) extra_clients: Vec<ExtraClient>,
     /// The commands of the active faults of the server file.
     pub(super) executions: Vec<Execution<'a>>,
-    /// One for each node, or none.
+    /// With `--server`, the server of each node; otherwise empty.
     pub(super) servers: Vec<Server>,
     /// How the servers have failed, each with its node.
-    pub(super) server_failures: Vec<(usize, Verdict)>,
+    pub(super) server_failures: Vec<(usize, TrialVerdict)>,
     pub(super) switch: Switch,
     pub(super) network: Network,
     pub(super) clients: Clients,
@@ -89,7 +101,7 @@ pub(super) struct Run<'a> {
     pub(super) phase: Phase,
     pub(super) leaders: Leaders,
     pub(super) recovery: Recovery,
-    /// Only a run with `clock` faults has them.
+    /// The servers' wall clocks, in a run with `clock` faults.
     pub(super) clocks: Option<Clocks>,
     pub(super) startup_losses: Vec<StartupLoss>,
     pub(super) overlaps: Overlaps,
@@ -98,31 +110,35 @@ pub(super) struct Run<'a> {
     pub(super) cpu_wait: CpuWait,
     pub(super) load_figure: Option<Figure>,
     pub(super) poll: Poll,
-    /// Only then is it worth looking into every message.
+    /// Whether a scheduled fault needs to know the leader. Only then is every message inspected.
     awaits_leaders: bool,
     services: Services,
     start: Instant,
     ready: Events,
     next_tick: Duration,
+    /// When the nodes' activity is halved next.
     next_second: Duration,
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn new(program: &'a Program, trial: &'a Trial) -> anyhow::Result<Run<'a>> {
+impl<'a> ProgramRun<'a> {
+    /// Creates the directories, logs and network of a trial. No node runs yet.
+    pub(super) fn new(program: &'a Program, trial: &'a Trial) -> anyhow::Result<ProgramRun<'a>> {
         let mut rng = Rng::new(trial.seed).fork();
         let mut events = EventLog::default();
         for name in program.nodes.iter().map(String::as_str).chain([CLIENTS_ROW]) {
             events.row(name);
         }
-        let (directory, faults) = (&trial.directory, &trial.schedule.0);
-        let (mut nodes, mut servers) = (Vec::new(), Vec::new());
+        let directory = &trial.directory;
+        let faults = &trial.schedule.0;
+        let mut nodes = Vec::new();
+        let mut servers = Vec::new();
         for name in &program.nodes {
             let mut log = name.clone();
             if program.server.is_some() {
                 servers.push(Server::create(name, directory)?);
                 log += ".client";
             }
-            let mut node = Node::create(name, Log::create(&log, directory)?, directory)?;
+            let mut node = NodeProcess::create(name, Log::create(&log, directory)?, directory)?;
             if faults.iter().any(|fault| fault.kind.is_of_disk()) {
                 node.disk = Some(
                     create_disk(&node.directory, directory)
@@ -138,7 +154,7 @@ impl<'a> Run<'a> {
             );
         }
         let poll = Poll::new().context("cannot create an event queue")?;
-        Ok(Run {
+        Ok(ProgramRun {
             program,
             trial,
             nodes,
@@ -169,7 +185,7 @@ impl<'a> Run<'a> {
             poll,
             awaits_leaders: faults
                 .iter()
-                .any(|it| it.kind == FaultKind::Leader || it.aim == Aim::NewLeader),
+                .any(|fault| fault.kind == FaultKind::Leader || fault.aim == Aim::NewLeader),
             ready: Events::with_capacity(256),
             next_tick: Duration::ZERO,
             next_second: Duration::ZERO,
@@ -186,10 +202,12 @@ impl<'a> Run<'a> {
         self.now().saturating_sub(self.cpu_wait.total())
     }
 
+    /// Whether the run has given up restarting this node's server.
     pub(super) fn is_abandoned(&self, node: usize) -> bool {
         self.servers.get(node).is_some_and(|server| server.is_abandoned)
     }
 
+    /// Starts a node's server, or else its program, without waiting until it is ready.
     pub(super) fn start_node(&mut self, number: usize) -> Step {
         self.events.mark(Kind::Note, Some(number), self.now(), "starts");
         if let Some(file) = &self.program.server {
@@ -206,7 +224,9 @@ impl<'a> Run<'a> {
     /// Kills a node, and keeps the rest of its logs.
     pub(super) fn stop_node(&mut self, node: usize) -> anyhow::Result<()> {
         let result = self.finish_logs(node);
-        self.servers.get_mut(node).into_iter().for_each(Server::kill);
+        if let Some(server) = self.servers.get_mut(node) {
+            server.kill();
+        }
         self.kill_commands(node);
         for endpoint in self.endpoints_of_node(node) {
             self.endpoint_mut(endpoint).kill();
@@ -214,11 +234,14 @@ impl<'a> Run<'a> {
         result
     }
 
+    /// Reads a node's logs now, including a last line without a newline.
     pub(super) fn finish_logs(&mut self, node: usize) -> anyhow::Result<()> {
         for endpoint in self.endpoints_of_node(node) {
             self.endpoint_mut(endpoint).wake(Channel::Stderr);
         }
-        self.servers.get_mut(node).into_iter().for_each(Server::wake);
+        if let Some(server) = self.servers.get_mut(node) {
+            server.wake();
+        }
         self.read_log(node, 0)
     }
 
@@ -231,30 +254,7 @@ impl<'a> Run<'a> {
         for endpoint in 0..self.endpoint_count() {
             self.endpoint_mut(endpoint).write_input(now);
         }
-        let due = [self.network.next_due(), self.switch.next_due(), Some(self.next_tick)];
-        let wake = due.into_iter().flatten().fold(wake, Duration::min);
-        let wait = if (0..self.endpoint_count())
-            .any(|endpoint| self.endpoint(endpoint).has_output())
-            || self.servers.iter().any(Server::has_output)
-            || self.switch.readable.contains(&true)
-        {
-            Duration::ZERO
-        } else {
-            wake.saturating_sub(self.now())
-        };
-        match self.poll.poll(&mut self.ready, Some(wait)) {
-            Err(error) if error.kind() != ErrorKind::Interrupted => {
-                return Err(anyhow!("cannot wait for the nodes: {error}").into());
-            }
-            _ => self.ready.iter().for_each(|event| match Channel::of(event.token()) {
-                (host, Channel::Cable) => self.switch.readable[host] = true,
-                (node, Channel::ServerLog) => self.servers[node].wake(),
-                (endpoint, pipe) => match endpoint.checked_sub(self.nodes.len()) {
-                    Some(extra) => self.extra_clients[extra].process.wake(pipe),
-                    None => self.nodes[endpoint].wake(pipe),
-                },
-            }),
-        }
+        self.poll_until(wake)?;
         // Taken before the reads: a reply that was there by now cannot time out, however slow this
         // loop is.
         let now = self.now();
@@ -276,6 +276,35 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Sleeps until a pipe is ready, a delivery or tick is due, or `wake`. Marks the ready pipes.
+    fn poll_until(&mut self, wake: Duration) -> Step {
+        let due = [self.network.next_due(), self.switch.next_due(), Some(self.next_tick)];
+        let wake = due.into_iter().flatten().fold(wake, Duration::min);
+        // Events are edge-triggered: none will come for output that the last turn has left unread.
+        let has_unread_output = (0..self.endpoint_count())
+            .any(|endpoint| self.endpoint(endpoint).has_output())
+            || self.servers.iter().any(Server::has_output)
+            || self.switch.readable.contains(&true);
+        let wait = if has_unread_output { Duration::ZERO } else { wake.saturating_sub(self.now()) };
+        let polled = self.poll.poll(&mut self.ready, Some(wait));
+        if let Err(error) = polled
+            && error.kind() != ErrorKind::Interrupted
+        {
+            return Err(anyhow!("cannot wait for the nodes: {error}").into());
+        }
+        for event in &self.ready {
+            match Channel::of(event.token()) {
+                (host, Channel::Cable) => self.switch.readable[host] = true,
+                (node, Channel::ServerLog) => self.servers[node].wake(),
+                (endpoint, pipe) => match endpoint.checked_sub(self.nodes.len()) {
+                    Some(extra) => self.extra_clients[extra].process.wake(pipe),
+                    None => self.nodes[endpoint].wake(pipe),
+                },
+            }
+        }
+        Ok(())
+    }
+
     /// Handles all that happens for some time.
     pub(super) fn wait(&mut self, time: Duration) -> Step {
         let end = self.now() + time;
@@ -285,12 +314,13 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Handles what no pipe announces: exits of processes, timeouts, and faults that are due.
     fn tick(&mut self, now: Duration) -> Step {
         let servers = self.servers.iter().filter_map(Server::pid);
         let extra_clients = self.extra_clients.iter().map(|client| &client.process);
         self.cpu_wait.sample(
             now,
-            self.nodes.iter().chain(extra_clients).filter_map(Node::pid).chain(servers),
+            self.nodes.iter().chain(extra_clients).filter_map(NodeProcess::pid).chain(servers),
         );
         self.cut_power_at_startup()?;
         for node in 0..self.nodes.len() {
@@ -298,24 +328,9 @@ impl<'a> Run<'a> {
                 self.supervise(file, node)?;
             }
             if let Some(how) = self.nodes[node].exit() {
-                // A line that is not JSON may be the better explanation.
-                self.nodes[node].wake(Channel::Stdout);
-                self.read_messages(node)?;
-                match self.program.server {
-                    // Its last reply may have set off a fault.
-                    Some(_) if self.nodes[node].pid().is_none() => {}
-                    Some(_) => self.client_exited(node, &how)?,
-                    None if self.had_disk_error(node) => _ = self.kill_node(node)?,
-                    None => return Err(self.crashed(node, &how)),
-                }
+                self.node_exited(node, &how)?;
             }
-            let awaits_setup = self.nodes[node].stage == Stage::Initialized
-                && self.clients.all[node].pending.is_none();
-            // At the start of the run, the setup waits until all nodes are initialized.
-            if awaits_setup
-                && (self.nodes[node].was_killed
-                    || self.nodes.iter().all(|other| other.stage != Stage::Starting))
-            {
+            if self.is_setup_due(node) {
                 self.send_setup(node)?;
             }
         }
@@ -324,6 +339,7 @@ impl<'a> Run<'a> {
         }
         if now >= self.next_second {
             self.next_second = now + Duration::from_secs(1);
+            // Faults aim at the node that is the busiest now, so old messages must count less.
             self.nodes.iter_mut().for_each(|node| node.activity /= 2);
         }
         if self.awaits_leaders && !self.servers.is_empty() {
@@ -333,8 +349,42 @@ impl<'a> Run<'a> {
         self.advance_faults(now)
     }
 
+    /// Handles the exit of a node's program, which with `--server` is only its client.
+    fn node_exited(&mut self, node: usize, how: &str) -> Step {
+        // A line that is not JSON may be the better explanation.
+        self.nodes[node].wake(Channel::Stdout);
+        self.read_messages(node)?;
+        if self.program.server.is_some() {
+            // The client's last reply may have set off a fault, which has killed the node by now.
+            if self.nodes[node].pid().is_some() {
+                self.client_exited(node, how)?;
+            }
+            return Ok(());
+        }
+        // A program is right to stop when its disk fails.
+        if self.had_disk_error(node) {
+            self.kill_node(node)?;
+            return Ok(());
+        }
+        Err(self.crashed(node, how))
+    }
+
+    /// Whether a node has answered `init`, and should now get the workload's setup.
+    fn is_setup_due(&self, node: usize) -> bool {
+        if self.nodes[node].stage != Stage::Initialized || self.clients.all[node].pending.is_some()
+        {
+            return false;
+        }
+        // At the start of the run, the setup waits until all nodes are initialized.
+        self.nodes[node].was_killed || self.nodes.iter().all(|other| other.stage != Stage::Starting)
+    }
+
+    /// Copies the new log lines of a node's processes to the page, and looks for a fatal one. An
+    /// unfinished line is taken too if it is longer than `limit` bytes.
     fn read_log(&mut self, node: usize, limit: usize) -> anyhow::Result<()> {
-        let (start, program, events) = (self.start, self.program, &mut self.events);
+        let start = self.start;
+        let program = self.program;
+        let events = &mut self.events;
         let mut show = |line: &str| {
             let now = start.elapsed();
             events.mark(Kind::Stderr, Some(node), now, line);
@@ -363,6 +413,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Routes the complete lines that an endpoint has printed.
     pub(super) fn read_messages(&mut self, endpoint: usize) -> Step {
         self.endpoint_mut(endpoint).read_output();
         let mut line = Vec::new();
@@ -377,47 +428,56 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn route(&mut self, endpoint: usize, line: &[u8]) -> Step {
-        let node = endpoint % self.nodes.len();
-        let refuse = |run: &Self, class, what: &str| {
+    /// Parses a line of an endpoint's output; `None` if it is blank. Anything but a message between
+    /// known addresses ends the run.
+    fn parse_line<'line>(
+        &self,
+        endpoint: usize,
+        line: &'line [u8],
+    ) -> Step<Option<AddressedMessage<'line>>> {
+        let refuse = |class, what: &str| {
             let start = String::from_utf8_lossy(line[..line.len().min(1024)].trim_ascii_end());
-            run.misbehaved(endpoint, class, &format!("{what}: {}", excerpt(&start)))
+            self.misbehaved(endpoint, class, &format!("{what}: {}", excerpt(&start)))
         };
         if line.len() > LINE_BYTES_MAX {
-            return Err(refuse(
-                self,
-                "flood",
-                &format!("floods its output with a line of more than {} MiB", LINE_BYTES_MAX >> 20),
-            ));
+            let what =
+                format!("floods its output with a line of more than {} MiB", LINE_BYTES_MAX >> 20);
+            return Err(refuse("flood", &what));
         }
         let Ok(text) = str::from_utf8(line) else {
-            return Err(refuse(
-                self,
-                "protocol",
-                "printed a line that is not UTF-8, and so not JSON",
-            ));
+            return Err(refuse("protocol", "printed a line that is not UTF-8, and so not JSON"));
         };
+        // Some runtimes begin their output with a byte order mark.
         let text = text.trim_start_matches('\u{feff}').trim_ascii();
         if text.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
-        let message = Message::parse(text)
-            .map_err(|what| refuse(self, "protocol", &format!("printed {what}")))?;
-        let address = |field: &str, name: &str| match self.network.address(name) {
-            Some(Address::Client(number)) if number >= self.clients.named => Err(field.to_owned()),
-            address => address.ok_or_else(|| field.to_owned()),
+        let message =
+            Message::parse(text).map_err(|what| refuse("protocol", &format!("printed {what}")))?;
+        let unknown = |field: &str| {
+            let what =
+                format!("printed a message whose \"{field}\" is not a node, client or service");
+            refuse("protocol", &what)
         };
-        let (src, dest) = address("src", &message.src)
-            .and_then(|src| Ok((src, address("dest", &message.dest)?)))
-            .map_err(|field| {
-                refuse(
-                    self,
-                    "protocol",
-                    &format!(
-                        "printed a message whose \"{field}\" is not a node, client or service"
-                    ),
-                )
-            })?;
+        let src = self.known_address(&message.src).ok_or_else(|| unknown("src"))?;
+        let dest = self.known_address(&message.dest).ok_or_else(|| unknown("dest"))?;
+        Ok(Some(AddressedMessage { src, dest, body: message.body }))
+    }
+
+    /// Resolves the name of a node, of a service, or of a client that has existed in this run.
+    fn known_address(&self, name: &str) -> Option<Address> {
+        match self.network.address(name)? {
+            Address::Client(number) if number >= self.clients.named => None,
+            address => Some(address),
+        }
+    }
+
+    /// Sends the message that an endpoint has printed, and starts a fault that has waited for it.
+    fn route(&mut self, endpoint: usize, line: &[u8]) -> Step {
+        let Some(AddressedMessage { src, dest, body }) = self.parse_line(endpoint, line)? else {
+            return Ok(());
+        };
+        let node = endpoint % self.nodes.len();
         let now = self.now();
         self.endpoint_mut(endpoint).last_output = now;
         let sender = &mut self.nodes[node];
@@ -425,17 +485,22 @@ impl<'a> Run<'a> {
         sender.sent_bytes += line.len() as u64;
         sender.activity += u64::from(!matches!(dest, Address::Client(_)));
         let Address::Node(peer) = dest else {
-            return self.send(Address::Node(node), src, dest, message.body);
+            return self.send(Address::Node(node), src, dest, body);
         };
+        // A node that writes to a peer may need the answer to finish its start.
         sender.admit_peers();
-        if self.awaits_leaders && self.leaders.observe(node, peer, message.body, now) {
-            self.strike(&Aim::NewLeader, node, |_| true)?;
+        if self.awaits_leaders {
+            let is_new_leader = self.leaders.observe(node, peer, body, now);
+            if is_new_leader {
+                self.strike(&Aim::NewLeader, node, |_| true)?;
+            }
         }
-        self.send(Address::Node(node), src, dest, message.body)?;
+        self.send(Address::Node(node), src, dest, body)?;
         self.sent_to_peer(node)
     }
 
-    /// Puts a message into the network.
+    /// Puts a message into the network. `from` is the real sender, which decides the link and its
+    /// faults; `src` is the sender that the message names.
     pub(super) fn send(&mut self, from: Address, src: Address, dest: Address, body: &str) -> Step {
         let now = self.now();
         let (mut envelope, mut delay) = self.network.admit(from, src, dest, now);
@@ -459,6 +524,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Hands a message to its node, client or service, unless a fault is in the way.
     fn deliver(&mut self, envelope: &Envelope, body: &str, now: Duration) -> Step {
         let lost = self.obstacle(envelope, now);
         self.draw(envelope, body, now, lost);
@@ -466,16 +532,21 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         self.network.traffic.delivered += 1;
-        let (src, dest) = (self.name(envelope.src), self.name(envelope.dest));
+        let src = self.name(envelope.src);
+        let dest = self.name(envelope.dest);
         if self.program.args.log_net_recv {
             print_log(now, format_args!("recv {src} → {dest} {body}"));
         }
         match envelope.dest {
             Address::Node(node) => {
                 let id = envelope.id;
-                let Node { backlog, held, .. } =
+                let NodeProcess { backlog, held, .. } =
                     self.endpoint_mut(self.receiving_endpoint(envelope, node));
-                let backlog = held.as_mut().filter(|_| link(envelope).is_some()).unwrap_or(backlog);
+                // A starting node gets `init` at once, but the messages of its peers wait.
+                let backlog = match held {
+                    Some(held) if link(envelope).is_some() => held,
+                    _ => backlog,
+                };
                 _ = writeln!(
                     backlog,
                     r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#
@@ -529,18 +600,21 @@ impl<'a> Run<'a> {
         None
     }
 
+    /// Ends the run before undelivered messages exhaust the memory. It blames the node with the
+    /// longest queue if that node neither reads nor prints, and otherwise the one that has sent the
+    /// most.
     fn check_backlog(&self, now: Duration) -> Step {
-        let queued: usize = self.nodes.iter().map(Node::queued_bytes).sum();
+        let queued: usize = self.nodes.iter().map(NodeProcess::queued_bytes).sum();
         if queued + self.network.delayed_bytes <= BACKLOG_BYTES_MAX {
             return Ok(());
         }
-        let most = |measure: fn(&Node) -> u64| {
-            (0..self.nodes.len()).max_by_key(|&it| measure(&self.nodes[it])).unwrap_or(0)
+        let most = |measure: fn(&NodeProcess) -> u64| {
+            (0..self.nodes.len()).max_by_key(|&node| measure(&self.nodes[node])).unwrap_or(0)
         };
-        let (sender, receiver) =
-            (most(|node| node.sent_bytes), most(|node| node.queued_bytes() as u64));
-        let (limit, stalled) =
-            (BACKLOG_BYTES_MAX >> 20, now.saturating_sub(self.nodes[receiver].last_input));
+        let sender = most(|node| node.sent_bytes);
+        let receiver = most(|node| node.queued_bytes() as u64);
+        let limit = BACKLOG_BYTES_MAX >> 20;
+        let stalled = now.saturating_sub(self.nodes[receiver].last_input);
         let is_silent = now.saturating_sub(self.nodes[receiver].last_output) > self.program.timeout;
         if stalled > self.program.timeout && is_silent && !self.nodes[receiver].paused {
             let what = format!(
@@ -573,13 +647,21 @@ impl<'a> Run<'a> {
             Address::Service(service) => self.events.row(SERVICES[service]),
         };
         let rows = (row(envelope.from), row(envelope.dest));
-        let (label, body) = (message::label(body), &body[..body.floor_char_boundary(512)]);
+        let label = message::label(body);
+        let body = &body[..body.floor_char_boundary(512)];
         let (kind, text) = match lost {
             Some(why) => (Kind::Lost, [label, " (lost: ", why, ") ", body].concat()),
             None => (Kind::Message, [label, " ", body].concat()),
         };
         self.events.message(kind, rows, envelope.sent, now, &text);
     }
+}
+
+/// A message whose `src` and `dest` have been resolved.
+struct AddressedMessage<'line> {
+    src: Address,
+    dest: Address,
+    body: &'line str,
 }
 
 /// The two nodes of a message that crosses the network between them.

@@ -11,10 +11,10 @@ use anyhow::anyhow;
 
 use super::address::Channel;
 use super::node::{Stage, is_fatal_signal};
-use super::run::{Phase, Run, Step};
+use super::run::{Phase, ProgramRun, Step};
 use super::server_file::ServerFile;
 use crate::events::Kind;
-use crate::outcome::{Validity, Verdict};
+use crate::outcome::{TrialVerdict, Validity};
 use crate::schedule::FaultKind;
 
 /// The interval of the checks whether a server is ready.
@@ -26,7 +26,8 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// How often a server may exit after the load before `synod test` continues without it.
 const FINAL_EXITS_MAX: u32 = 3;
 
-impl Run<'_> {
+impl ProgramRun<'_> {
+    /// Prepares a script of the server file to run on `host`, with the variables of `node`.
     pub(super) fn shell(&self, host: usize, script: &str, node: usize) -> anyhow::Result<Command> {
         let mut command = self.switch.shell(host, script, self.program, node)?;
         command.env("SYNOD_DATA_DIR", &self.nodes[node].directory);
@@ -45,20 +46,29 @@ impl Run<'_> {
         Ok(self.servers[number].start(command, node.disk.as_ref(), self.poll.registry(), token)?)
     }
 
+    /// Takes a server one step towards being ready, or gives it up after `--init-timeout`.
     pub(super) fn supervise(&mut self, file: &ServerFile, node: usize) -> Step {
         if let Some(how) = self.servers[node].exit() {
             self.server_exited(file, node, &how)?;
         }
-        let (now, clock) = (self.now(), self.timeout_clock());
-        let (stage, server) = (self.nodes[node].stage, &mut self.servers[node]);
+        let now = self.now();
+        let clock = self.timeout_clock();
+        let stage = self.nodes[node].stage;
+        let server = &mut self.servers[node];
         // Many servers are ready only with a quorum, which any fault may take away.
         if stage == Stage::Ready || !self.nemesis.active.is_empty() {
             server.excused = clock;
         }
+        if server.is_abandoned {
+            return Ok(());
+        }
+        if clock > server.excused + self.program.init_timeout {
+            return self.give_up(node);
+        }
+        if now < server.next_attempt {
+            return Ok(());
+        }
         match stage {
-            _ if server.is_abandoned => Ok(()),
-            _ if clock > server.excused + self.program.init_timeout => self.give_up(node),
-            _ if now < server.next_attempt => Ok(()),
             Stage::Down => self.restart_node(node),
             Stage::Booting => self.start_client_if_ready(file, node),
             _ => Ok(()),
@@ -109,6 +119,8 @@ impl Run<'_> {
         self.disconnect(endpoint, &format!("no reply: the client {what}")).map(drop)
     }
 
+    /// Restarts a client process that has exited. Before the load, the exit of a node's first
+    /// client is an error of the test.
     pub(super) fn client_exited(&mut self, endpoint: usize, how: &str) -> Step {
         self.restart_client(endpoint, how)?;
         let node = endpoint % self.nodes.len();
@@ -119,7 +131,8 @@ impl Run<'_> {
         // If only a second process fails, the client cannot run twice, and the first process still
         // serves.
         if self.phase == Phase::Startup && endpoint == node {
-            let (name, log) = (&self.nodes[node].name, self.nodes[node].log.quote());
+            let name = &self.nodes[node].name;
+            let log = self.nodes[node].log.quote();
             let advice =
                 "if the server is not usable yet, answer init with an error to get another try";
             return Err(anyhow!(
@@ -130,6 +143,8 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Schedules the restart of a server that has exited, and blames the server unless a fault or
+    /// the server file explains the exit.
     fn server_exited(&mut self, file: &ServerFile, node: usize, how: &str) -> Step {
         self.events.mark(Kind::Note, Some(node), self.now(), how);
         self.kill_node(node)?;
@@ -148,7 +163,8 @@ impl Run<'_> {
             return Ok(());
         }
         if self.is_first_start(node) {
-            let (name, log) = (&self.nodes[node].name, self.servers[node].log.quote());
+            let name = &self.nodes[node].name;
+            let log = self.servers[node].log.quote();
             let advice = "start must stay in the foreground, and runs in the node's empty directory ($HERE is the file's)";
             return Err(anyhow!("{name} {how} before the load began; {advice}\n{log}").into());
         }
@@ -161,7 +177,9 @@ impl Run<'_> {
         } else if !file.may_exit && !self.had_disk_error(node) {
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
         }
-        self.servers[node].final_exits += u32::from(self.phase != Phase::Load);
+        if self.phase != Phase::Load {
+            self.servers[node].final_exits += 1;
+        }
         if self.servers[node].final_exits == FINAL_EXITS_MAX {
             self.servers[node].is_abandoned = true;
             self.blame_server(
@@ -189,6 +207,7 @@ impl Run<'_> {
         })
     }
 
+    /// Blames a server for a line that matches `fatal-log`. After damage to its data it only warns.
     pub(super) fn logged_fatal_line(&mut self, node: usize, line: &str) {
         let what = format!("logged a line that matches fatal-log: {line}");
         if !self.is_damaged(node) {
@@ -201,6 +220,7 @@ impl Run<'_> {
         }
     }
 
+    /// Warns of the first exit of a server with damaged data, and abandons it after several.
     fn damaged_server_exited(&mut self, node: usize, how: &str) {
         let server = &mut self.servers[node];
         server.final_exits += 1;
@@ -217,6 +237,7 @@ impl Run<'_> {
         ));
     }
 
+    /// Abandons a server that has not become ready in time.
     fn give_up(&mut self, node: usize) -> Step {
         self.kill_node(node)?;
         let is_first_start = self.is_first_start(node);
@@ -250,7 +271,7 @@ impl Run<'_> {
         {
             return;
         }
-        let mut verdict = Verdict::new(validity, format!("{} {what}", self.nodes[node].name));
+        let mut verdict = TrialVerdict::new(validity, format!("{} {what}", self.nodes[node].name));
         verdict.at = Some(self.now());
         verdict.evidence = self.servers[node].log.quote();
         self.server_failures.push((node, verdict));

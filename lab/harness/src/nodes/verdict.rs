@@ -6,11 +6,11 @@ use std::time::Duration;
 use serde_json::{Map, json};
 
 use super::history::Tally;
-use super::node::{Node, Stage};
+use super::node::{NodeProcess, Stage};
 use super::output::LOG_BYTES_MAX;
-use super::run::{Run, Step, Stop};
+use super::run::{ProgramRun, Step, Stop};
 use crate::events::excerpt;
-use crate::outcome::{Figure, Outcome, Validity, Verdict, counted};
+use crate::outcome::{Figure, Outcome, TrialVerdict, Validity, counted};
 
 /// From this many messages or log lines a second, on average, a node gets a warning for flooding.
 const FLOOD_RATE: f64 = 10_000.0;
@@ -18,7 +18,7 @@ const FLOOD_RATE: f64 = 10_000.0;
 /// So many compare-and-sets cannot all find another value.
 const CONCLUSIVE_MISMATCHES: u64 = 100;
 
-impl Node {
+impl NodeProcess {
     /// "; its last line: ...", if it has printed one.
     pub(super) fn last_message(&self) -> String {
         match self.last_line.trim_ascii() {
@@ -33,15 +33,15 @@ impl Node {
     }
 }
 
-impl Run<'_> {
+impl ProgramRun<'_> {
     /// Ends the run because of a node or a client process. `what` continues a sentence that starts
     /// with the node's name.
     pub(super) fn misbehaved(&self, endpoint: usize, class: &'static str, what: &str) -> Stop {
-        let verdict = Verdict::new(
+        let verdict = TrialVerdict::new(
             Validity::Invalid(class),
             format!("{} {what}", self.endpoint(endpoint).name),
         );
-        Stop::Misbehaved(endpoint, Verdict { at: Some(self.now()), ..verdict })
+        Stop::Misbehaved(endpoint, TrialVerdict { at: Some(self.now()), ..verdict })
     }
 
     pub(super) fn crashed(&self, node: usize, how: &str) -> Stop {
@@ -65,13 +65,13 @@ impl Run<'_> {
             }
             _ => node.unanswered_request(),
         };
-        let hint = match (node.partial_line(), &node.strays.1) {
+        let hint = match (node.partial_line(), &node.last_stray) {
             ([], _) if node.sent == 0 => {
                 "; it has printed nothing (flush standard output after each message)".to_owned()
             }
             _ if node.sent > 0
                 && self.now() < node.last_output + Duration::from_secs(1)
-                && node.strays.1.is_empty() =>
+                && node.last_stray.is_empty() =>
             {
                 format!(
                     "; it keeps printing, {} so far{}",
@@ -104,7 +104,7 @@ impl Run<'_> {
             Ok(incomplete) => self.judge(incomplete)?,
             Err(Stop::Error(error)) => return Err(error),
             Err(Stop::Misbehaved(node, verdict)) if self.servers.is_empty() => {
-                Verdict { evidence: self.nodes[node].log.quote(), ..verdict }
+                TrialVerdict { evidence: self.nodes[node].log.quote(), ..verdict }
             }
             Err(Stop::Misbehaved(endpoint, verdict)) => {
                 anyhow::bail!(
@@ -117,12 +117,14 @@ impl Run<'_> {
         if self.program.discards_valid_data && verdict.validity == Validity::Valid {
             self.nodes.iter().for_each(|node| _ = std::fs::remove_dir_all(&node.directory));
         }
-        let (seconds, limit) =
-            (end.as_secs_f64().max(1.0), FLOOD_RATE.max(10.0 * self.program.rate));
+        let seconds = end.as_secs_f64().max(1.0);
+        let limit = FLOOD_RATE.max(10.0 * self.program.rate);
         for node in &self.nodes {
-            let (name, rate) = (&node.name, node.sent as f64 / seconds);
+            let name = &node.name;
+            let rate = node.sent as f64 / seconds;
             if rate > limit {
-                let (sent, last) = (node.sent, node.last_message());
+                let sent = node.sent;
+                let last = node.last_message();
                 self.warnings.push(format!(
                     "{name} floods the network with {sent} messages, {rate:.0} a second{last}"
                 ));
@@ -130,8 +132,9 @@ impl Run<'_> {
             if node.log.bytes > LOG_BYTES_MAX || node.log.lines as f64 / seconds > limit {
                 // The very last line may be incomplete.
                 let line = node.log.tail.iter().rev().nth(1).map_or("", String::as_str);
-                let (lines, size, kept) =
-                    (counted(node.log.lines, "line"), node.log.bytes >> 20, LOG_BYTES_MAX >> 20);
+                let lines = counted(node.log.lines, "line");
+                let size = node.log.bytes >> 20;
+                let kept = LOG_BYTES_MAX >> 20;
                 self.warnings.push(format!("{name} floods its standard error with {lines}, {size} MiB (the log keeps up to {kept}): {line}"));
             }
         }
@@ -169,12 +172,15 @@ impl Run<'_> {
 
     /// The first of the worst findings. The other findings that speak against the run become
     /// warnings.
-    fn judge(&mut self, incomplete: Option<String>) -> anyhow::Result<Verdict> {
-        let mut findings: Vec<Verdict> =
+    fn judge(&mut self, incomplete: Option<String>) -> anyhow::Result<TrialVerdict> {
+        let mut findings: Vec<TrialVerdict> =
             self.server_failures.iter().map(|(_, failure)| failure.clone()).collect();
         if self.history.operations == 0 {
             if findings.is_empty() {
-                findings.push(Verdict::new(Validity::Unknown, "no request was sent; raise --rate"));
+                findings.push(TrialVerdict::new(
+                    Validity::Unknown,
+                    "no request was sent; raise --rate",
+                ));
             }
         } else {
             let checked = self.check_history(incomplete.is_none())?;
@@ -194,7 +200,7 @@ impl Run<'_> {
         Ok(verdict)
     }
 
-    fn check_history(&self, final_reads_are_complete: bool) -> anyhow::Result<Verdict> {
+    fn check_history(&self, final_reads_are_complete: bool) -> anyhow::Result<TrialVerdict> {
         let all = self.history.operations;
         let succeeded = self.history.succeeded;
         let faults = &self.trial.schedule.0;
@@ -213,9 +219,9 @@ impl Run<'_> {
                 let sentence = format!(
                     "{name} was still catching up when the final reads began; raise --convergence-time"
                 );
-                return Ok(Verdict {
+                return Ok(TrialVerdict {
                     evidence: checked.sentence,
-                    ..Verdict::new(Validity::Unknown, sentence)
+                    ..TrialVerdict::new(Validity::Unknown, sentence)
                 });
             }
         }
@@ -243,7 +249,7 @@ impl Run<'_> {
     }
 
     /// What speaks against the run besides its history and the failures of its servers.
-    fn objections(&self, incomplete: Option<String>) -> Vec<Verdict> {
+    fn objections(&self, incomplete: Option<String>) -> Vec<TrialVerdict> {
         let all = self.history.operations;
         let succeeded = self.history.succeeded;
         let share = self.share_of_successes();
@@ -261,9 +267,9 @@ impl Run<'_> {
                 "not available enough: {share}, but --availability requires {} %",
                 (required * 1e4).round() / 1e2
             );
-            Verdict {
+            TrialVerdict {
                 evidence: evidence.join("\n"),
-                ..Verdict::new(Validity::Invalid("availability"), sentence)
+                ..TrialVerdict::new(Validity::Invalid("availability"), sentence)
             }
         });
         let never = self
@@ -271,23 +277,26 @@ impl Run<'_> {
             .tallies
             .iter()
             .filter_map(|(kind, tally)| self.never_succeeded(kind, tally));
-        let incomplete = incomplete.map(|reason| Verdict::new(Validity::Unknown, reason));
-        let failed_undos =
-            self.nemesis.failed_undos.iter().map(|reason| Verdict::new(Validity::Unknown, reason));
+        let incomplete = incomplete.map(|reason| TrialVerdict::new(Validity::Unknown, reason));
+        let failed_undos = self
+            .nemesis
+            .failed_undos
+            .iter()
+            .map(|reason| TrialVerdict::new(Validity::Unknown, reason));
         let objections = self.workload.objection().into_iter().chain(failed_undos);
         objections.chain(never).chain(unavailable).chain(incomplete).collect()
     }
 
     /// Why a run without a violation has not tested what it was meant to test.
-    fn exercise_objections(&self) -> Vec<Verdict> {
-        let mut objections: Vec<Verdict> = self.disk_objection().into_iter().collect();
+    fn exercise_objections(&self) -> Vec<TrialVerdict> {
+        let mut objections: Vec<TrialVerdict> = self.disk_objection().into_iter().collect();
         let mut reported = Vec::new();
         for (kind, reason) in &self.nemesis.misses {
             let mut faults = self.nemesis.started.iter().filter(|fault| fault.kind == *kind);
             if faults.all(|fault| fault.report.effect.is_none()) && !reported.contains(kind) {
                 reported.push(*kind);
                 let sentence = format!("no {} fault took effect: {reason}", kind.name());
-                objections.push(Verdict::new(Validity::Unknown, sentence));
+                objections.push(TrialVerdict::new(Validity::Unknown, sentence));
             }
         }
         objections.extend(self.overlap_objection());
@@ -296,14 +305,14 @@ impl Run<'_> {
         if has_missed && objections.is_empty() && !self.servers.is_empty() {
             let sentence = "no fault had any effect; network faults need several nodes that talk to each other, so raise \
                             --node-count, --rate or --time-limit, or choose another --nemesis";
-            objections.push(Verdict::new(Validity::Unknown, sentence));
+            objections.push(TrialVerdict::new(Validity::Unknown, sentence));
         }
         objections
     }
 
     /// A program that refuses every request of a type has a consistent history, but has not passed
     /// the test.
-    fn never_succeeded(&self, kind: &str, tally: &Tally) -> Option<Verdict> {
+    fn never_succeeded(&self, kind: &str, tally: &Tally) -> Option<TrialVerdict> {
         if tally.ok > 0 {
             return None;
         }
@@ -316,11 +325,15 @@ impl Run<'_> {
         let validity =
             if is_conclusive { Validity::Invalid("no success") } else { Validity::Unknown };
         let requests = counted(tally.total(), &format!("{kind} request"));
-        Some(Verdict::new(validity, format!("none of {requests} succeeded; {}", tally.last_error)))
+        Some(TrialVerdict::new(
+            validity,
+            format!("none of {requests} succeeded; {}", tally.last_error),
+        ))
     }
 
     fn figures(&self, seconds: f64) -> Vec<Figure> {
-        let (mut lines, mut by_type) = (Vec::new(), Map::new());
+        let mut lines = Vec::new();
+        let mut by_type = Map::new();
         for (kind, tally) in &self.history.tallies {
             let Tally { ok, unknown, latencies, .. } = tally;
             let failed = tally.failed + tally.mismatched;
@@ -336,8 +349,9 @@ impl Run<'_> {
             );
         }
         let traffic = &self.network.traffic;
-        let (servers, clients, operations) =
-            (traffic.servers, traffic.clients, self.history.operations);
+        let servers = traffic.servers;
+        let clients = traffic.clients;
+        let operations = self.history.operations;
         let per_operation = (operations > 0).then(|| servers as f64 / operations as f64);
         let ratio =
             per_operation.map(|ratio| format!(" ({ratio:.2} per operation)")).unwrap_or_default();

@@ -12,7 +12,7 @@ use synod_core::Rng;
 use super::keys::KeyPool;
 use super::offsets::OffsetChecker;
 use super::workload::{Missing, Reply, Request, Workload};
-use crate::outcome::{Validity, Verdict};
+use crate::outcome::{TrialVerdict, Validity};
 
 /// How many keys a final poll asks for, so that it does not time out.
 const FINAL_POLL_KEYS: usize = 8;
@@ -100,7 +100,8 @@ impl Kafka {
                 None if *stale_polls < STALE_POLLS => {}
                 None => {
                     positions.remove(key);
-                    let (process, last) = (reply.process, self.existing[key]);
+                    let process = reply.process;
+                    let last = self.existing[key];
                     self.shortfall.get_or_insert(format!("the final polls by {process} never reached offset {last} of key {key:?}, which was acknowledged"));
                 }
             }
@@ -139,7 +140,8 @@ fn poll(offsets: &impl serde::Serialize) -> Request {
 impl Workload for Kafka {
     fn next(&mut self, client: usize) -> Request {
         let positions = &self.consumers.entry(client).or_default().positions;
-        let (consumes, reassigns) = (self.rng.chance(0.5), self.rng.chance(0.2));
+        let consumes = self.rng.chance(0.5);
+        let reassigns = self.rng.chance(0.2);
         if consumes && !reassigns && !positions.is_empty() {
             return poll(positions);
         }
@@ -208,9 +210,9 @@ impl Workload for Kafka {
         self.consumers.remove(&client);
     }
 
-    fn objection(&self) -> Option<Verdict> {
+    fn objection(&self) -> Option<TrialVerdict> {
         let shortfall =
-            self.shortfall.as_ref().map(|reason| Verdict::new(Validity::Unknown, reason));
+            self.shortfall.as_ref().map(|reason| TrialVerdict::new(Validity::Unknown, reason));
         self.checker.violation.clone().or(shortfall)
     }
 

@@ -29,7 +29,7 @@ pub(crate) use self::models::ConsistencyModel;
 pub(crate) use self::topology::Topology;
 pub(crate) use self::workload::{Reply, Request, Workload};
 use crate::judge::{self, judge};
-use crate::outcome::{Validity, Verdict};
+use crate::outcome::{TrialVerdict, Validity};
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
@@ -185,7 +185,7 @@ impl Options {
         file: &Path,
         directory: &Path,
         conditions: Conditions,
-    ) -> anyhow::Result<Verdict> {
+    ) -> anyhow::Result<TrialVerdict> {
         let mut reader = Reader::default();
         reader.options.format = Format::by_name("events");
         reader.keys = Some(Keys::One);
@@ -225,7 +225,7 @@ impl Options {
             Name::Echo if conditions.nodes_were_stopped => {
                 level(Level::Linearizable).map(|verdict| match verdict.validity {
                     Validity::Valid => {
-                        Verdict::new(Validity::Valid, "every reply echoes its request")
+                        TrialVerdict::new(Validity::Valid, "every reply echoes its request")
                     }
                     _ => verdict,
                 })
@@ -241,7 +241,7 @@ impl Options {
                     return Ok(invariants);
                 }
                 Ok(Some(guarantee(Guarantee::Delivered)?)
-                    .filter(Verdict::is_invalid)
+                    .filter(TrialVerdict::is_invalid)
                     .unwrap_or(invariants))
             }
             _ if self.models.is_empty() => level(Level::Linearizable),

@@ -10,7 +10,7 @@ use synod_check::guarantees::Guarantee;
 use synod_check::verdict::Level;
 
 use crate::judge::judge;
-use crate::outcome::{Validity, Verdict};
+use crate::outcome::{TrialVerdict, Validity};
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConsistencyModel(Bracket);
@@ -55,7 +55,7 @@ impl ConsistencyModel {
         !matches!(self.0.stronger, Requirement::Level(level) if !Level::TRANSACTIONS.contains(&level))
     }
 
-    fn check(&self, recording: &Recording, directory: &Path) -> anyhow::Result<Verdict> {
+    fn check(&self, recording: &Recording, directory: &Path) -> anyhow::Result<TrialVerdict> {
         let mut sentences = Vec::new();
         for &weaker in &self.0.weaker {
             let weaker = judge(recording, weaker, directory)?;
@@ -66,7 +66,7 @@ impl ConsistencyModel {
         }
         let stronger = judge(recording, self.0.stronger, directory)?;
         Ok(match stronger.validity {
-            Validity::Valid => Verdict::new(
+            Validity::Valid => TrialVerdict::new(
                 Validity::Valid,
                 format!("{}, which implies {self}", stronger.sentence),
             ),
@@ -74,7 +74,7 @@ impl ConsistencyModel {
                 let sentence =
                     format!("the checker cannot decide {self}, which lies between these levels");
                 let evidence = format!("{}\n{}", sentences.join("\n"), stronger.sentence);
-                Verdict { evidence, ..Verdict::new(Validity::Unknown, sentence) }
+                TrialVerdict { evidence, ..TrialVerdict::new(Validity::Unknown, sentence) }
             }
         })
     }
@@ -85,8 +85,9 @@ pub(super) fn check_all(
     models: &[ConsistencyModel],
     recording: &Recording,
     directory: &Path,
-) -> anyhow::Result<Verdict> {
-    let (mut satisfied, mut unknown) = (Vec::new(), None);
+) -> anyhow::Result<TrialVerdict> {
+    let mut satisfied = Vec::new();
+    let mut unknown = None;
     for model in models {
         let verdict = model.check(recording, directory)?;
         match verdict.validity {
@@ -95,7 +96,7 @@ pub(super) fn check_all(
             Validity::Valid => satisfied.push(verdict.sentence),
         }
     }
-    Ok(unknown.unwrap_or_else(|| Verdict::new(Validity::Valid, satisfied.join(", "))))
+    Ok(unknown.unwrap_or_else(|| TrialVerdict::new(Validity::Valid, satisfied.join(", "))))
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::workload::Reply;
-use crate::outcome::{CitedOperation, Validity, Verdict};
+use crate::outcome::{CitedOperation, TrialVerdict, Validity};
 
 #[derive(Default)]
 struct Log {
@@ -23,7 +23,7 @@ struct Log {
 pub(super) struct OffsetChecker {
     logs: HashMap<String, Log>,
     /// The first violation.
-    pub(super) violation: Option<Verdict>,
+    pub(super) violation: Option<TrialVerdict>,
 }
 
 fn cite(reply: &Reply<'_>, did: &str) -> CitedOperation {
@@ -105,10 +105,10 @@ impl OffsetChecker {
 
     fn accuse(&mut self, operation: CitedOperation, cause: Option<CitedOperation>, reason: &str) {
         let sentence = format!("violates Kafka invariants: {}, {reason}", operation.text);
-        self.violation.get_or_insert(Verdict {
+        self.violation.get_or_insert(TrialVerdict {
             at: Some(operation.completed),
             operations: cause.into_iter().chain([operation]).collect(),
-            ..Verdict::new(Validity::Invalid("consistency"), sentence)
+            ..TrialVerdict::new(Validity::Invalid("consistency"), sentence)
         });
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::message::Object;
-use crate::outcome::{Figure, Verdict};
+use crate::outcome::{Figure, TrialVerdict};
 
 /// A request, and its invocation in the history.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ pub(crate) trait Workload {
     }
 
     /// What speaks against the run, besides its history.
-    fn objection(&self) -> Option<Verdict> {
+    fn objection(&self) -> Option<TrialVerdict> {
         None
     }
 
