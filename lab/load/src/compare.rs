@@ -39,48 +39,58 @@ pub struct Options {
     pub warms_memory: bool,
 }
 
+impl Options {
+    /// Whether a row is measured. The rows whose names begin with `huge` run only on request.
+    fn selects(&self, row: &Row) -> bool {
+        if self.only.is_empty() {
+            return !row.name.starts_with("huge");
+        }
+        self.only.iter().any(|name| row.name.starts_with(name.as_str()))
+    }
+}
+
+/// Groups the rows that can share a cluster. Clusters without TLS come first, and among those the
+/// usual size of three members.
+fn group_by_cluster(rows: &[Row]) -> Vec<Vec<&Row>> {
+    let mut groups: BTreeMap<_, Vec<&Row>> = BTreeMap::new();
+    for row in rows {
+        groups.entry((row.has_tls, row.members != 3, row.members)).or_default().push(row);
+    }
+    groups.into_values().collect()
+}
+
 /// Runs the selected experiments; `say` gets progress messages.
 ///
 /// # Errors
 /// If a cluster cannot be started. A failed experiment is recorded as failed, and the others
 /// continue.
 pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Results> {
-    let wanted: Vec<Row> = rows()
-        .into_iter()
-        .filter(|row| match options.only.is_empty() {
-            true => !row.name.starts_with("huge"),
-            false => options.only.iter().any(|name| row.name.starts_with(name.as_str())),
-        })
-        .collect();
+    let wanted: Vec<Row> = rows().into_iter().filter(|row| options.selects(row)).collect();
     let names = options.contenders.iter().map(|contender| contender.name.clone()).collect();
     let mut results = Results::new(names);
-    // etcd keeps working long after a load. Synod soon falls idle, and a pause would cost it an
-    // election in each turn.
+    // etcd keeps working long after a load, so beside it the clusters are paused between their
+    // turns. Synod soon falls idle, and a pause would cost it an election in each turn.
     let pauses = results.has_etcd();
-    let mut by_cluster: BTreeMap<(bool, usize), Vec<&Row>> = BTreeMap::new();
-    for row in &wanted {
-        by_cluster.entry((row.has_tls, row.members)).or_default().push(row);
-    }
-    // Three members first: the usual size.
-    let mut groups: Vec<_> = by_cluster.into_iter().collect();
-    groups.sort_by_key(|((has_tls, members), _)| (*has_tls, *members != 3, *members));
+    let groups = group_by_cluster(&wanted);
     for round in 1..=options.rounds {
-        // The load of the half-rate experiment depends on it.
+        // The half-rate experiment takes its load from etcd's best rate of puts in this round.
         let mut best_etcd_put = 0f64;
-        for (_, group) in &groups {
+        for group in &groups {
             let mut clusters: Vec<Option<Cluster>> =
                 options.contenders.iter().map(|_| None).collect();
             for row in group {
                 if options.turns > 1 {
-                    // The stores grow with every turn.
+                    // The stores grow with every turn, so each row starts with new clusters.
                     clusters.fill_with(|| None);
                 }
                 let turns = if row.needs_new_cluster() { 1 } else { options.turns };
                 for (turn, at) in order(clusters.len(), round * turns..(round + 1) * turns) {
                     let name = &options.contenders[at].name;
                     say(&format!("round {round}: {name}: {}", row.name));
-                    let kept = clusters[at].take().filter(|_| !row.needs_new_cluster());
-                    let cluster = match kept {
+                    if row.needs_new_cluster() {
+                        clusters[at] = None;
+                    }
+                    let cluster = match clusters[at].take() {
                         Some(cluster) => cluster,
                         None => start(&options.contenders[at], row, &options.directory).await?,
                     };
@@ -103,8 +113,8 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
                             say(&failure);
                             results.failed(failure);
                             drop(cluster);
-                            // The next server's cluster runs already, so nothing else waits for
-                            // this.
+                            // The next server's cluster runs already, so no `start` will wait until
+                            // the memory of this one is given back.
                             tokio::time::sleep(memory::GIVING_BACK).await;
                         }
                     }
@@ -115,7 +125,7 @@ pub async fn compare(options: &Options, mut say: impl FnMut(&str)) -> Result<Res
     Ok(results)
 }
 
-/// Each turn with each server; a different one goes first each time.
+/// Returns the pairs of turn and server. In each turn another server goes first.
 fn order(servers: usize, turns: Range<usize>) -> impl Iterator<Item = (usize, usize)> {
     turns.flat_map(move |turn| (0..servers).map(move |place| (turn, (turn + place) % servers)))
 }
@@ -137,9 +147,10 @@ async fn take_turn(
     }
     let figures =
         experiment(cluster, row, options.measure, options.compact_every, etcd_put).await?;
-    match pauses {
-        true => cluster.pause(),
-        false => settle(cluster).await?,
+    if pauses {
+        cluster.pause();
+    } else {
+        settle(cluster).await?;
     }
     Ok(figures)
 }

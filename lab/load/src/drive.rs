@@ -3,6 +3,13 @@
 //! Each request ends as succeeded, failed, dropped before its start, or without a response at the
 //! end. A lost connection is replaced by one to the next endpoint, so that a run continues through
 //! a failover and shows it.
+//!
+//! In a *closed loop* each response starts the next request. In an *open loop* requests are due at
+//! a fixed rate, and latency counts from the time when a request was due. Otherwise a stalled
+//! server would delay the very requests that should measure the stall.
+//!
+//! Each connection is driven by a `Lane`, and all lanes share one thread. A request is identified
+//! by a *token*: its start in nanoseconds since the start of the run. Odd tokens belong to writes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use synod_api::Method;
+use tokio::task::JoinSet;
 
 use crate::compact::Compactions;
 use crate::connection::Connection;
@@ -32,9 +40,9 @@ const GRACE: Duration = Duration::from_secs(10);
 /// How long after the end requests may still start that were due before it.
 const LATE_MAX: Duration = Duration::from_secs(1);
 /// The pause before a lost connection is replaced.
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// The timeout for that connection.
-const AGAIN_MAX: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+/// The timeout for replacing a lost connection.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state shared by all connections of a run.
 pub struct Shared {
@@ -45,8 +53,9 @@ pub struct Shared {
     /// Whether requests are counted by their (intended) start and awaited at the end; otherwise by
     /// their end.
     by_start: bool,
-    /// The number of measured requests that may still start.
+    /// The number of measured requests that may still start; `u64::MAX` if there is no limit.
     left: AtomicU64,
+    /// When [`Shared::stop`] was first called.
     stopped: OnceLock<Instant>,
     /// Requests that have succeeded so far, for a progress bar.
     pub done: AtomicU64,
@@ -55,6 +64,21 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// Creates the state of a run whose measured part starts at `begin`.
+    fn new(plan: &Plan, begin: Instant) -> Shared {
+        Shared {
+            begin,
+            end: begin
+                .checked_add(plan.end.after)
+                .unwrap_or(begin + Duration::from_secs(86_400 * 365)),
+            by_start: plan.pace != Pace::Closed || plan.end.requests != u64::MAX,
+            left: AtomicU64::new(plan.end.requests),
+            stopped: OnceLock::new(),
+            done: AtomicU64::new(0),
+            sleeping: Mutex::default(),
+        }
+    }
+
     /// Ends the run early; the results until then are valid.
     pub fn stop(&self) {
         self.stopped.get_or_init(Instant::now);
@@ -68,6 +92,11 @@ impl Shared {
 
     fn is_over(&self, now: Instant) -> bool {
         now >= self.end || self.stopped.get().is_some() || self.left.load(Relaxed) == 0
+    }
+
+    /// Whether the requests in flight at the end are awaited, and fail if no response comes.
+    fn awaits_responses(&self) -> bool {
+        self.by_start && self.stopped.get().is_none()
     }
 
     /// Whether a request with this (intended) start that ends now is counted.
@@ -94,7 +123,7 @@ impl Shared {
 /// What the connections of a run have measured together: a histogram for each would take a quarter
 /// of a megabyte.
 #[derive(Clone)]
-struct Measured {
+struct Measurements {
     meter: Meter,
     /// The same for the writes only, in a mixed load.
     writes: Option<Meter>,
@@ -137,7 +166,7 @@ pub struct Waiting {
 /// # Errors
 /// If the plan is invalid, no connection can be made, or every connection was lost before the
 /// measured part.
-pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outcome> {
+pub async fn run(plan: &Plan, watching: impl FnMut(&Shared)) -> Result<Outcome> {
     plan.check().map_err(|why| anyhow!(why))?;
     let mut lost = BTreeMap::new();
     let opened = Connection::connect_all(&plan.endpoints, plan.connections, &mut lost).await?;
@@ -147,7 +176,8 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
         }
         None => None,
     };
-    // Before the clock starts: making long values, or many timers, is no wait for the server.
+    // Creating long values or many timers takes time. It must not count as the server's latency, so
+    // it happens before the clock starts.
     let mut lanes = Vec::with_capacity(opened.len());
     for (lane, connection) in opened.into_iter().enumerate() {
         let alarm = (plan.pace != Pace::Closed).then(Alarm::new).transpose()?;
@@ -155,27 +185,19 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
     }
     let start = Instant::now();
     let begin = start + plan.warmup;
-    let shared = Arc::new(Shared {
-        begin,
-        end: begin.checked_add(plan.end.after).unwrap_or(begin + Duration::from_secs(86_400 * 365)),
-        by_start: plan.pace != Pace::Closed || plan.end.requests != u64::MAX,
-        left: AtomicU64::new(plan.end.requests),
-        stopped: OnceLock::new(),
-        done: AtomicU64::new(0),
-        sleeping: Mutex::default(),
-    });
-    let measured = Rc::new(RefCell::new(Measured {
+    let shared = Arc::new(Shared::new(plan, begin));
+    let measured = Rc::new(RefCell::new(Measurements {
         meter: Meter::default(),
         writes: matches!(plan.kind, Kind::Mixed { .. }).then(Meter::default),
         timeline: Timeline::new(plan.end.after),
     }));
     let tasks = tokio::task::LocalSet::new();
-    let mut running = tokio::task::JoinSet::new();
+    let mut running = JoinSet::new();
     for (lane, (connection, workload, alarm)) in lanes.into_iter().enumerate() {
-        let run = Run {
+        let run = Lane {
             connection: Some(connection),
             plan: plan.clone(),
-            lane,
+            endpoint_index: lane,
             workload,
             history: book.clone().map(History::new),
             shared: shared.clone(),
@@ -185,6 +207,7 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
                 Pace::Closed => None,
                 Pace::Open { rate } => alarm.map(|alarm| Schedule {
                     alarm,
+                    // The lanes take turns, so that their requests are evenly spaced.
                     next: start + Duration::from_secs_f64(lane as f64 / rate),
                     every: Duration::from_secs_f64(plan.connections as f64 / rate),
                     backlog: VecDeque::new(),
@@ -197,44 +220,14 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
         };
         running.spawn_local_on(tokio::task::unconstrained(run.drive()), &tasks);
     }
-    let mut last = begin;
-    let mut ends = Ends { waiting: Waiting::default(), lost, connected: 0 };
-    let mut compactions = Compactions::default();
-    tasks
-        .run_until(async {
-            let mut compacting =
-                std::pin::pin!(compactions.repeat(&plan.endpoints, plan.compact_every));
-            let mut beat = tokio::time::interval(Duration::from_millis(100));
-            let warm = tokio::time::sleep_until(begin.into());
-            tokio::pin!(warm);
-            let mut is_warm = false;
-            loop {
-                tokio::select! {
-                    () = &mut warm, if !is_warm => {
-                        is_warm = true;
-                        watching(&shared);
-                    }
-                    never = &mut compacting => match never {},
-                    _ = beat.tick() => {
-                        watching(&shared);
-                        if shared.is_over(Instant::now()) {
-                            shared.wake_all();
-                        }
-                    }
-                    ended = running.join_next() => match ended {
-                        None => break,
-                        Some(part) => last = last.max(ends.add(part?)),
-                    },
-                }
-            }
-            anyhow::Ok(())
-        })
-        .await?;
+    let mut ends = LaneTotals { waiting: Waiting::default(), lost, connected: 0, last: begin };
+    let compactions =
+        tasks.run_until(supervise(plan, &shared, running, &mut ends, watching)).await?;
     if let (Some(book), Some(path)) = (book, &plan.history) {
         book.borrow_mut().finish().with_context(|| format!("cannot write {}", path.display()))?;
     }
-    let Measured { meter, writes, timeline } = measured.borrow().clone();
-    let Ends { waiting, lost, connected } = ends;
+    let Measurements { meter, writes, timeline } = measured.borrow().clone();
+    let LaneTotals { waiting, lost, connected, last } = ends;
     if connected == 0 && meter.succeeded() == 0 {
         let reasons: Vec<String> = lost.into_keys().collect();
         bail!("every connection was lost: {}", reasons.join("; "));
@@ -249,48 +242,101 @@ pub async fn run(plan: &Plan, mut watching: impl FnMut(&Shared)) -> Result<Outco
     Ok(Outcome { meter, writes, timeline, elapsed, waiting, lost, connected, compactions })
 }
 
+/// Compacts and calls `watching` until all lanes have ended, and adds each lane to `ends`.
+async fn supervise(
+    plan: &Plan,
+    shared: &Shared,
+    mut lanes: JoinSet<Lane>,
+    ends: &mut LaneTotals,
+    mut watching: impl FnMut(&Shared),
+) -> Result<Compactions> {
+    let mut compactions = Compactions::default();
+    {
+        let mut compacting =
+            std::pin::pin!(compactions.repeat(&plan.endpoints, plan.compact_every));
+        let mut ticks = tokio::time::interval(Duration::from_millis(100));
+        let mut warm_up = std::pin::pin!(tokio::time::sleep_until(shared.begin.into()));
+        let mut is_warm = false;
+        loop {
+            tokio::select! {
+                () = &mut warm_up, if !is_warm => {
+                    is_warm = true;
+                    watching(shared);
+                }
+                never = &mut compacting => match never {},
+                _ = ticks.tick() => {
+                    watching(shared);
+                    if shared.is_over(Instant::now()) {
+                        shared.wake_all();
+                    }
+                }
+                ended = lanes.join_next() => match ended {
+                    None => break,
+                    Some(lane) => ends.add(lane?),
+                },
+            }
+        }
+    }
+    Ok(compactions)
+}
+
 /// How the connections of a run have ended.
-struct Ends {
+struct LaneTotals {
     waiting: Waiting,
     lost: BTreeMap<String, u64>,
     connected: usize,
+    /// The time of the last counted response on any connection.
+    last: Instant,
 }
 
-impl Ends {
-    /// Adds one connection; returns the time of its last response.
-    fn add(&mut self, part: Run) -> Instant {
-        for (why, count) in part.lost {
+impl LaneTotals {
+    fn add(&mut self, lane: Lane) {
+        self.last = self.last.max(lane.last);
+        for (why, count) in lane.lost {
             *self.lost.entry(why).or_default() += count;
         }
-        let Some(connection) = part.connection else { return part.last };
+        let Some(connection) = lane.connection else { return };
         self.connected += 1;
         // If responses were awaited, the missing ones have been counted as failed.
-        let awaited = part.shared.by_start && part.shared.stopped.get().is_none();
+        if lane.shared.awaits_responses() {
+            return;
+        }
         let now = Instant::now();
-        let end = part.shared.stopped.get().copied().unwrap_or(part.shared.end).min(now);
-        for token in connection.wire.tokens().filter(|_| !awaited) {
+        let end = lane.shared.stopped.get().copied().unwrap_or(lane.shared.end).min(now);
+        for token in connection.wire.tokens() {
             self.waiting.count += 1;
-            let waited = end.saturating_duration_since(part.start + Duration::from_nanos(token));
+            let waited = end.saturating_duration_since(lane.start + Duration::from_nanos(token));
             self.waiting.longest = self.waiting.longest.max(waited);
         }
-        part.last
     }
 }
 
-/// The part of a run on one connection.
-struct Run {
+/// A request that has ended.
+struct Completion {
+    token: u64,
+    failure: Option<String>,
+    /// The size of the response.
+    bytes: u64,
+}
+
+/// The part of a run on one connection, and on the connections that replace it.
+struct Lane {
     /// `None` after the connection was lost.
     connection: Option<Connection>,
     plan: Plan,
-    lane: usize,
+    /// The position among the endpoints, modulo their number. Each attempt to reconnect advances
+    /// it.
+    endpoint_index: usize,
     workload: Workload,
     /// The recorder of the history.
     history: Option<History>,
     shared: Arc<Shared>,
-    measured: Rc<RefCell<Measured>>,
-    pending: Vec<(u64, Option<String>, u64)>,
+    measured: Rc<RefCell<Measurements>>,
+    /// The requests that have ended and are not counted yet.
+    pending: Vec<Completion>,
+    /// `None` in a closed loop.
     schedule: Option<Schedule>,
-    /// A token is the time since then in nanoseconds; odd ones belong to writes.
+    /// The start of the warm-up, from which tokens count.
     start: Instant,
     /// The time of the last counted response.
     last: Instant,
@@ -308,8 +354,9 @@ struct Schedule {
     backlog: VecDeque<Instant>,
 }
 
-impl Run {
-    async fn drive(mut self) -> Run {
+impl Lane {
+    /// Sends requests until the run is over, and returns the lane for its final counts.
+    async fn drive(mut self) -> Lane {
         let shared = self.shared.clone();
         poll_fn(|context| {
             let mut sleeping = shared.sleeping.lock().unwrap_or_else(PoisonError::into_inner);
@@ -322,28 +369,28 @@ impl Run {
             let outcome = poll_fn(|context| self.poll(&mut connection, context)).await;
             let Err(why) = outcome else {
                 self.history.iter_mut().for_each(History::give_up);
-                self.give_up_what_waits(&connection);
+                self.fail_unanswered(&connection);
                 self.connection = Some(connection);
                 break;
             };
             self.lose(&connection, &format!("{}: {why:#}", connection.endpoint));
             // Gives up an endpoint that has never responded.
             if self.has_heard {
-                self.connection = self.connect_again().await;
+                self.connection = self.reconnect().await;
             }
         }
-        self.drop_what_never_began();
+        self.drop_unsent();
         self
     }
 
     /// Connects to the next reachable endpoint, unless the run ends first.
-    async fn connect_again(&mut self) -> Option<Connection> {
+    async fn reconnect(&mut self) -> Option<Connection> {
         while !self.shared.is_over(Instant::now()) {
-            tokio::time::sleep(AGAIN_AFTER).await;
-            self.lane += 1;
-            let endpoint = self.plan.endpoints[self.lane % self.plan.endpoints.len()];
+            tokio::time::sleep(RECONNECT_DELAY).await;
+            self.endpoint_index += 1;
+            let endpoint = self.plan.endpoints[self.endpoint_index % self.plan.endpoints.len()];
             if let Ok(Ok(connection)) =
-                tokio::time::timeout(AGAIN_MAX, Connection::connect(endpoint)).await
+                tokio::time::timeout(RECONNECT_TIMEOUT, Connection::connect(endpoint)).await
             {
                 return Some(connection);
             }
@@ -351,6 +398,8 @@ impl Run {
         None
     }
 
+    /// Sends requests and counts responses. It is ready when the run is over, or with an error when
+    /// the connection is lost.
     fn poll(&mut self, connection: &mut Connection, context: &mut Context<'_>) -> Poll<Result<()>> {
         // Yields to other tasks of this thread after some reads.
         for _ in 0..16 {
@@ -358,13 +407,11 @@ impl Run {
             if self.shared.is_over(now) && self.has_finished(connection, now) {
                 return Poll::Ready(Ok(()));
             }
-            if let Err(error) = self.begin(connection, now, context) {
-                return Poll::Ready(Err(error));
-            }
-            if let Err(error) = connection.poll_write(context) {
-                return Poll::Ready(Err(error));
-            }
-            let (pending, history, start) = (&mut self.pending, &mut self.history, self.start);
+            self.begin(connection, now, context)?;
+            connection.poll_write(context)?;
+            let pending = &mut self.pending;
+            let history = &mut self.history;
+            let start = self.start;
             let read = connection.poll_read(context, &mut |received| {
                 if let Received::Ended { token, failure, bytes, message } = received {
                     if let Some(history) = history {
@@ -375,15 +422,15 @@ impl Run {
                             start.elapsed().as_nanos() as u64,
                         );
                     }
-                    pending.push((token, failure, bytes));
+                    pending.push(Completion { token, failure, bytes });
                 }
             });
             self.has_heard |= !self.pending.is_empty();
+            // Responses that arrived before an error still count.
             self.account();
-            match read {
-                Err(error) => return Poll::Ready(Err(error)),
-                Ok(true) => {}
-                Ok(false) => return Poll::Pending,
+            let may_read_more = read?;
+            if !may_read_more {
+                return Poll::Pending;
             }
         }
         context.waker().wake_by_ref();
@@ -392,17 +439,14 @@ impl Run {
 
     /// Whether the end has passed and no response is awaited.
     fn has_finished(&self, connection: &Connection, now: Instant) -> bool {
-        if !self.shared.by_start
-            || self.shared.stopped.get().is_some()
-            || now > self.shared.end + GRACE
-        {
+        if !self.shared.awaits_responses() || now > self.shared.end + GRACE {
             return true;
         }
         let may_begin = self.shared.left.load(Relaxed) > 0 && now < self.shared.end + LATE_MAX;
         let is_due =
             |schedule: &Schedule| !schedule.backlog.is_empty() || schedule.next < self.shared.end;
-        connection.wire.under_way() == 0
-            && !(may_begin && self.schedule.as_ref().is_some_and(is_due))
+        let has_more_to_send = may_begin && self.schedule.as_ref().is_some_and(is_due);
+        connection.wire.in_flight() == 0 && !has_more_to_send
     }
 
     /// Starts the requests that are due, as far as streams are available.
@@ -412,10 +456,12 @@ impl Run {
         now: Instant,
         context: &mut Context<'_>,
     ) -> Result<()> {
-        if connection.wire.is_used_up() && connection.wire.under_way() == 0 {
+        if connection.wire.is_used_up() && connection.wire.in_flight() == 0 {
             bail!("the connection ran out of stream IDs");
         }
-        let (start, workload, history) = (self.start, &mut self.workload, &mut self.history);
+        let start = self.start;
+        let workload = &mut self.workload;
+        let history = &mut self.history;
         let mut next = |moment: Instant| {
             let nanos = moment.saturating_duration_since(start).as_nanos() as u64;
             match history {
@@ -431,9 +477,10 @@ impl Run {
             }
         };
         let has_room = |connection: &Connection| {
-            connection.wire.under_way() < self.plan.streams && connection.wire.has_room()
+            connection.wire.in_flight() < self.plan.streams && connection.wire.has_room()
         };
         let Some(schedule) = &mut self.schedule else {
+            // A closed loop fills every free stream.
             while now < self.shared.end && has_room(connection) && self.shared.take_one(now) {
                 let (ask, token, wants) = next(now);
                 connection.wire.begin(&ask, token, wants);
@@ -447,7 +494,7 @@ impl Run {
             schedule.backlog.pop_front();
         }
         self.measured.borrow_mut().meter.dropped +=
-            schedule.come_to(now, &self.shared, self.plan.backlog_max);
+            schedule.advance_to(now, &self.shared, self.plan.backlog_max);
         while now < self.shared.end + LATE_MAX
             && has_room(connection)
             && let Some(intended) = schedule.backlog.front().copied()
@@ -470,8 +517,8 @@ impl Run {
         }
         let now = Instant::now();
         let since = now.saturating_duration_since(self.shared.begin);
-        let Measured { meter, writes, timeline } = &mut *self.measured.borrow_mut();
-        for (token, failure, bytes) in self.pending.drain(..) {
+        let Measurements { meter, writes, timeline } = &mut *self.measured.borrow_mut();
+        for Completion { token, failure, bytes } in self.pending.drain(..) {
             let began = self.start + Duration::from_nanos(token);
             if !self.shared.counts(began, now) {
                 continue;
@@ -479,16 +526,17 @@ impl Run {
             self.last = now;
             match failure {
                 None => {
-                    meter.well(since, now - began, bytes);
-                    timeline.well(since, now - began);
-                    if let Some(writes) = writes.as_mut().filter(|_| token & 1 == 1) {
-                        writes.well(since, now - began, bytes);
+                    meter.record_success(since, now - began, bytes);
+                    timeline.record_success(since, now - began);
+                    let is_write = token & 1 == 1;
+                    if is_write && let Some(writes) = writes {
+                        writes.record_success(since, now - began, bytes);
                     }
                     self.shared.done.fetch_add(1, Relaxed);
                 }
                 Some(what) => {
-                    meter.badly(&what);
-                    timeline.badly(since);
+                    meter.record_failure(&what);
+                    timeline.record_failure(since);
                 }
             }
         }
@@ -499,32 +547,37 @@ impl Run {
         self.history.iter_mut().for_each(History::give_up);
         *self.lost.entry(why.to_owned()).or_default() += 1;
         let what = format!("the connection was lost ({why})");
-        self.pending.extend(connection.wire.tokens().map(|token| (token, Some(what.clone()), 0)));
+        for token in connection.wire.tokens() {
+            self.pending.push(Completion { token, failure: Some(what.clone()), bytes: 0 });
+        }
         self.account();
         self.workload.forget_leases();
     }
 
     /// Counts requests that were awaited in vain as failed.
-    fn give_up_what_waits(&mut self, connection: &Connection) {
-        if !self.shared.by_start || self.shared.stopped.get().is_some() {
+    fn fail_unanswered(&mut self, connection: &Connection) {
+        if !self.shared.awaits_responses() {
             return;
         }
         for token in connection.wire.tokens() {
             if self.start + Duration::from_nanos(token) >= self.shared.begin {
-                self.measured.borrow_mut().meter.badly("no response within ten seconds of the end");
+                self.measured
+                    .borrow_mut()
+                    .meter
+                    .record_failure("no response within ten seconds of the end");
             }
         }
     }
 
     /// Counts requests that were due and did not start as dropped.
-    fn drop_what_never_began(&mut self) {
+    fn drop_unsent(&mut self) {
         let Some(schedule) = &mut self.schedule else { return };
         if self.shared.left.load(Relaxed) == 0 {
             return;
         }
         let until = self.shared.stopped.get().copied().unwrap_or(self.shared.end);
         let meter = &mut self.measured.borrow_mut().meter;
-        meter.dropped += schedule.come_to(until, &self.shared, 0);
+        meter.dropped += schedule.advance_to(until, &self.shared, 0);
         let begin = self.shared.begin;
         meter.dropped +=
             schedule.backlog.iter().filter(|intended| **intended >= begin).count() as u64;
@@ -534,7 +587,7 @@ impl Run {
 impl Schedule {
     /// Adds the requests due by now to the backlog; returns the number of measured ones that did
     /// not fit.
-    fn come_to(&mut self, now: Instant, shared: &Shared, backlog_max: usize) -> u64 {
+    fn advance_to(&mut self, now: Instant, shared: &Shared, backlog_max: usize) -> u64 {
         let mut dropped = 0;
         while self.next <= now && self.next < shared.end {
             if self.backlog.len() < backlog_max {

@@ -171,7 +171,7 @@ async fn connecting(endpoint: ServerAddress, time: Duration) -> Result<(Meter, D
         while began.elapsed() < time {
             let started = Instant::now();
             call::<pb::StatusResponse>(endpoint, Method::Status, &pb::StatusRequest {}).await?;
-            meter.well(began.elapsed(), started.elapsed(), 0);
+            meter.record_success(began.elapsed(), started.elapsed(), 0);
         }
         Ok(meter)
     };

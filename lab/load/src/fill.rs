@@ -55,14 +55,17 @@ pub async fn fill_with(
     let tasks = tokio::task::LocalSet::new();
     let mut running = tokio::task::JoinSet::new();
     for _ in 0..LINES {
-        let (batches, answered) = (batches.clone(), answered.clone());
-        let (value, lengths) = (value.clone(), lengths.clone());
+        let batches = batches.clone();
+        let answered = answered.clone();
+        let value = value.clone();
+        let lengths = lengths.clone();
         let filling = async move {
             let mut connection = Connection::connect(endpoint).await?;
-            let (mut failed, mut exhausted) = (None, false);
+            let mut failed = None;
+            let mut exhausted = false;
             poll_fn(|context| -> Poll<Result<()>> {
                 loop {
-                    while connection.wire.under_way() < UNDER_WAY && !exhausted {
+                    while connection.wire.in_flight() < UNDER_WAY && !exhausted {
                         let first = batches.fetch_add(1, Relaxed) * per;
                         exhausted = first >= keys;
                         if !exhausted {
@@ -85,7 +88,7 @@ pub async fn fill_with(
                     }
                     match read {
                         Err(error) => return Poll::Ready(Err(error)),
-                        Ok(_) if exhausted && connection.wire.under_way() == 0 => {
+                        Ok(_) if exhausted && connection.wire.in_flight() == 0 => {
                             return Poll::Ready(Ok(()));
                         }
                         Ok(true) => {}

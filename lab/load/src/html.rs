@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn server_text_is_escaped() {
         let (mut meter, timeline) = (Meter::default(), Timeline::new(Duration::from_secs(1)));
-        meter.badly("<script>");
+        meter.record_failure("<script>");
         let chapter = Chapter {
             title: "put",
             about: String::new(),

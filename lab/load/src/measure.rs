@@ -35,7 +35,7 @@ impl Default for Meter {
 
 impl Meter {
     /// Counts a successful request that ended at this time of the measured part.
-    pub fn well(&mut self, at: Duration, latency: Duration, bytes: u64) {
+    pub fn record_success(&mut self, at: Duration, latency: Duration, bytes: u64) {
         let nanos = u64::try_from(latency.as_nanos()).unwrap_or(LATENCY_MAX_NS);
         self.latencies.saturating_record(nanos.clamp(1, LATENCY_MAX_NS));
         let second = at.as_secs() as usize;
@@ -47,7 +47,7 @@ impl Meter {
     }
 
     /// Counts a failed request.
-    pub fn badly(&mut self, what: &str) {
+    pub fn record_failure(&mut self, what: &str) {
         let known = self.errors.len() < ERRORS_MAX || self.errors.contains_key(what);
         *self.errors.entry(if known { what } else { "others" }.to_owned()).or_default() += 1;
     }

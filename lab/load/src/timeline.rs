@@ -59,12 +59,12 @@ impl Timeline {
     }
 
     /// Counts a successful request that ended at this time of the measured part.
-    pub fn well(&mut self, at: Duration, latency: Duration) {
+    pub fn record_success(&mut self, at: Duration, latency: Duration) {
         self.at(at).bins[bin(latency)] += 1;
     }
 
     /// Counts a failed request.
-    pub fn badly(&mut self, at: Duration) {
+    pub fn record_failure(&mut self, at: Duration) {
         self.at(at).failed += 1;
     }
 
@@ -139,7 +139,7 @@ mod tests {
         {
             let (latency, mut timeline) =
                 (Duration::from_nanos(nanos), Timeline::new(Duration::from_secs(1)));
-            timeline.well(Duration::ZERO, latency);
+            timeline.record_success(Duration::ZERO, latency);
             let told = timeline.slices[0].percentile(99.0).unwrap();
             let off = told.as_secs_f64() / latency.as_secs_f64();
             assert!((0.9..=1.1).contains(&off), "{latency:?} became {told:?}");
@@ -153,13 +153,13 @@ mod tests {
     fn slices_are_in_order() {
         let mut timeline = Timeline::new(Duration::from_secs(10));
         let tenth = |count: u64| Duration::from_millis(100 * count);
-        timeline.well(tenth(7), tenth(5));
-        timeline.badly(tenth(3));
+        timeline.record_success(tenth(7), tenth(5));
+        timeline.record_failure(tenth(3));
         let told: Vec<_> =
             timeline.slices.iter().map(|slice| (slice.answered(), slice.failed)).collect();
         assert_eq!((told.len(), told[3], told[7]), (8, (0, 1), (1, 0)));
         assert_eq!(timeline.slices[3].percentile(50.0), None);
-        timeline.badly(Duration::from_secs(1 << 40));
+        timeline.record_failure(Duration::from_secs(1 << 40));
         assert_eq!(timeline.slices.len(), SLICES_MAX);
     }
 }

@@ -193,7 +193,8 @@ pub async fn follow(
     let writer = Connection::connect(opened[0].endpoint).await?;
     for (at, connection) in opened.into_iter().enumerate() {
         let own = plan.watchers / connections + usize::from(at < plan.watchers % connections);
-        let (state, prefix) = (state.clone(), prefix.clone());
+        let state = state.clone();
+        let prefix = prefix.clone();
         tasks.spawn_local(async move {
             if let Err(error) = listen(connection, own, &prefix, &state).await {
                 state.borrow_mut().cut.get_or_insert(format!("{error:#}"));
@@ -317,7 +318,8 @@ async fn listen(
         request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
     };
     let ask = framed(Method::Watch, &request);
-    let (mut begun, mut created) = (0, 0);
+    let mut begun = 0;
+    let mut created = 0;
     poll_fn(|context| -> Poll<Result<()>> {
         for _ in 0..16 {
             while begun < watchers && begun - created < CREATING_MAX {
@@ -360,8 +362,8 @@ impl State {
         let since = now.saturating_duration_since(begin);
         for moment in moments(message) {
             let late = now.saturating_duration_since(self.start + Duration::from_nanos(moment));
-            self.meter.well(since, late, message.len() as u64);
-            self.timeline.well(since, late);
+            self.meter.record_success(since, late, message.len() as u64);
+            self.timeline.record_success(since, late);
             self.last = now;
             has_events = true;
         }
@@ -432,7 +434,7 @@ fn put(
     loop {
         let mut state = state.borrow_mut();
         let now = Instant::now();
-        if now >= end && connection.wire.under_way() == 0 {
+        if now >= end && connection.wire.in_flight() == 0 {
             return Poll::Ready(Ok(()));
         }
         loop {
@@ -441,7 +443,7 @@ fn put(
                 .rate
                 .map_or(now, |rate| begin + Duration::from_secs_f64(state.begun as f64 / rate));
             let under_way_max = if plan.puts.rate.is_some() { PUTS_MAX } else { 1 };
-            if now >= end || connection.wire.under_way() >= under_way_max {
+            if now >= end || connection.wire.in_flight() >= under_way_max {
                 break;
             }
             if due > now {
@@ -459,8 +461,8 @@ fn put(
         connection.poll_write(context)?;
         let read = connection.poll_read(context, &mut |received| match received {
             Received::Ended { failure: Some(why), .. } => {
-                state.meter.badly(&why);
-                state.timeline.badly(now.duration_since(begin));
+                state.meter.record_failure(&why);
+                state.timeline.record_failure(now.duration_since(begin));
             }
             Received::Ended { failure: None, .. } => state.puts += 1,
             Received::Message { .. } => {}

@@ -133,7 +133,7 @@ impl Wire {
     }
 
     /// The number of calls in flight.
-    pub(crate) fn under_way(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.streams.len()
     }
 

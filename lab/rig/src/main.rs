@@ -88,6 +88,7 @@ struct Settings {
 struct Session {
     cluster: Cluster,
     is_relayed: bool,
+    /// The slow disks in effect. Dropping one would end its fault.
     slow_disks: RefCell<Vec<SlowDisk>>,
 }
 
@@ -115,6 +116,7 @@ impl Session {
         })
     }
 
+    /// Returns the answer to `create`.
     fn describe(&self) -> Value {
         let describe = |member: &Arc<Member>| {
             json!({
@@ -143,6 +145,7 @@ impl Session {
         Ok(self.cluster.member(number))
     }
 
+    /// Returns the cluster, if its links can be cut.
     fn relayed(&self) -> Result<&Cluster> {
         ensure!(self.is_relayed, "cuts need a cluster that was created with \"relayed\": true");
         Ok(&self.cluster)
@@ -194,11 +197,12 @@ fn identify(path: &Path) -> Result<Program> {
         .with_context(|| format!("{} is neither Synod nor etcd", path.display()))
 }
 
-/// Also notices a member that has exited by itself.
+/// Whether a member is running. It also notices a member that has exited by itself.
 fn is_running(member: &Member) -> bool {
     member.take_exit().is_none() && member.is_running()
 }
 
+/// Executes one line of input. The first command creates the session.
 fn answer(session: &mut Option<Session>, line: &str) -> Result<Value> {
     let command = serde_json::from_str(line).context("invalid command")?;
     match (&session, command) {

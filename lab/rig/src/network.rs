@@ -83,7 +83,8 @@ impl Network {
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let _context = self.runtime.enter();
-        let (listener, routes) = (TcpListener::from_std(listener)?, self.routes.clone());
+        let listener = TcpListener::from_std(listener)?;
+        let routes = self.routes.clone();
         self.runtime.spawn(async move {
             loop {
                 match listener.accept().await {
@@ -133,9 +134,10 @@ impl Routes {
         let socket = Socket::find(source, relay)?;
         let pids = self.pids.lock().clone();
         let direct = pids.iter().find(|(_, pid)| socket.is_open_in(**pid));
-        direct
-            .or_else(|| pids.iter().find(|(_, pid)| socket.is_open_below(**pid)))
-            .map(|(member, _)| *member)
+        // A member's program may be a wrapper, whose descendant has the socket.
+        let (member, _) =
+            direct.or_else(|| pids.iter().find(|(_, pid)| socket.is_open_below(**pid)))?;
+        Some(*member)
     }
 }
 
@@ -146,10 +148,12 @@ async fn serve(
     port: SocketAddr,
     routes: Arc<Routes>,
 ) -> io::Result<()> {
-    // First, because a member that is down is dialed often, and finding the dialer takes
-    // milliseconds.
+    // Connect before looking for the dialer, which takes milliseconds: a member that is down is
+    // dialed often, and then this fails at once.
     let mut callee = TcpStream::connect(port).await?;
-    let (source, relay, lookup) = (caller.peer_addr()?, caller.local_addr()?, routes.clone());
+    let source = caller.peer_addr()?;
+    let relay = caller.local_addr()?;
+    let lookup = routes.clone();
     let Some(from) = tokio::task::spawn_blocking(move || lookup.dialer(source, relay)).await?
     else {
         return Ok(());
@@ -189,6 +193,7 @@ async fn forward(
     Ok(())
 }
 
+/// Reads until the stream ends or fails, and gives each chunk the time at which it is due.
 async fn read_chunks(
     mut from: ReadHalf<'_>,
     chunks: mpsc::Sender<Chunk>,
@@ -201,12 +206,14 @@ async fn read_chunks(
         let delay =
             rng.span(latency.delay.saturating_sub(latency.jitter), latency.delay + latency.jitter);
         let chunk = Chunk { bytes: buffer[..length].to_vec(), due: Instant::now() + delay };
-        if chunks.send(chunk).await.is_err() || length == 0 {
+        let is_writer_gone = chunks.send(chunk).await.is_err();
+        if is_writer_gone || length == 0 {
             return Ok(());
         }
     }
 }
 
+/// Writes each chunk once it is due and the link is not cut.
 async fn write_chunks(
     mut chunks: mpsc::Receiver<Chunk>,
     mut to: WriteHalf<'_>,

@@ -1,4 +1,8 @@
 //! A slow or hanging disk for an unchanged process: `strace` attaches to it, and delays its syncs.
+//!
+//! The seccomp filter of [`disk`](crate::disk) can delay syncs too, but it must be installed when
+//! the process starts, and then stops every write to a file. That would distort a measurement of
+//! failover. `strace` costs nothing before and after the fault.
 
 use std::fs;
 use std::path::{Path, PathBuf};

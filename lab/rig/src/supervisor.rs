@@ -45,14 +45,18 @@ impl Drop for Supervisor {
     fn drop(&mut self) {
         // The children of a killed process are adopted in turn.
         loop {
-            let mut orphans = children();
-            orphans.retain(|pid| {
-                !self.inherited.contains(pid) && kill_process(*pid, Signal::KILL).is_ok()
-            });
-            if orphans.is_empty() {
+            let mut killed = Vec::new();
+            for pid in children().into_iter().filter(|pid| !self.inherited.contains(pid)) {
+                // Waiting for a process that cannot be killed would hang.
+                let signalled = kill_process(pid, Signal::KILL);
+                if signalled.is_ok() {
+                    killed.push(pid);
+                }
+            }
+            if killed.is_empty() {
                 return;
             }
-            for pid in orphans {
+            for pid in killed {
                 _ = rustix::process::waitpid(Some(pid), WaitOptions::empty());
             }
         }
@@ -67,7 +71,9 @@ fn children() -> Vec<Pid> {
         let stat = std::fs::read(entry.path().join("stat")).ok()?;
         // The state and the parent follow the name, which is in parentheses.
         let stat = String::from_utf8_lossy(&stat);
-        (stat.rsplit_once(')')?.1.split_whitespace().nth(1)? == own).then_some(pid)
+        let (_, after_name) = stat.rsplit_once(')')?;
+        let parent = after_name.split_whitespace().nth(1)?;
+        (parent == own).then_some(pid)
     };
     std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(child).collect()
 }

@@ -76,8 +76,8 @@ pub async fn run(plan: &Plan, cluster: Option<&Cluster>, say: impl Fn(&str)) -> 
         return Ok(Report { plan: plan.clone(), creating, load, generator_cpu, costs: None });
     };
     let after = costs::counters(cluster)?;
-    (costs.cpu, costs.written) =
-        (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
+    costs.cpu = after.0.saturating_sub(before.0);
+    costs.written = after.1.saturating_sub(before.1);
     costs.disk =
         (0..pids.len()).map(|at| costs::disk_bytes(&cluster.rig.member(at).data)).collect();
     if let Some(at) = (0..pids.len()).find(|at| cluster.rig.member(*at).take_exit().is_some()) {
@@ -93,6 +93,7 @@ pub async fn run(plan: &Plan, cluster: Option<&Cluster>, say: impl Fn(&str)) -> 
     Ok(Report { plan: plan.clone(), creating, load, generator_cpu, costs: Some(costs) })
 }
 
+/// Creates the pods and the node leases. `peaks` gets the highest memory use of each of the `pids`.
 async fn create(
     plan: &Plan,
     pids: &[u32],
@@ -111,7 +112,8 @@ async fn create(
         plan.lease_rate(),
         false,
     );
-    let (mut sampled, mut reported) = (Instant::now(), Instant::now());
+    let mut sampled = Instant::now();
+    let mut reported = Instant::now();
     for (resource, name, count) in
         [(&mut pods, "pods", plan.pods), (&mut leases, "leases", plan.nodes)]
     {
@@ -132,6 +134,8 @@ async fn create(
     Ok([pods, leases])
 }
 
+/// Runs the updates, watchers and lists for the plan's duration, and then lets the watchers catch
+/// up.
 async fn load(
     plan: &Plan,
     writer: Writer,
@@ -146,7 +150,8 @@ async fn load(
         list_end: Cell::new(None),
         listed: Cell::new(None),
     };
-    let (writer, mut lister) = (RefCell::new(writer), Lister::default());
+    let writer = RefCell::new(writer);
+    let mut lister = Lister::default();
     let mut samples = tokio::time::interval(SAMPLE_EVERY);
     samples.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let writing = poll_fn(|context| {
@@ -168,7 +173,7 @@ async fn load(
         let is_done = watchers.iter().all(|watcher| watcher.is_done(&writes.acknowledged));
         if is_done { Poll::Ready(()) } else { Poll::Pending }
     });
-    // Events that are still missing then are counted.
+    // Events that are still missing after the timeout are counted in the report.
     let _ = tokio::time::timeout(GRACE, draining).await;
     sample();
     let mut events = Events::default();
@@ -193,7 +198,8 @@ async fn show_progress(
             .get()
             .map(|pods| format!("; listing, {pods} pods so far"))
             .unwrap_or_default();
-        let (seconds, p99) = (clock.begin.elapsed().as_secs(), short(meter.percentile(99.0)));
+        let seconds = clock.begin.elapsed().as_secs();
+        let p99 = short(meter.percentile(99.0));
         say(&format!(
             "{seconds} s: {rate} writes/s; p99 since the start {p99}, {} failed{list}",
             meter.failed()

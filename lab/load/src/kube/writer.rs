@@ -40,11 +40,14 @@ const STRIDE: u64 = 2_654_435_761;
 /// One kind of object.
 pub(super) struct Resource {
     objects: Objects,
-    /// Each object's last known revision; negative while it is being updated.
+    /// Each object's last known revision. While an update is in flight the bits are inverted, so
+    /// the value is negative. A second update must wait then, because its compare would fail.
     revisions: Vec<i64>,
     /// Updates per second.
     rate: f64,
+    /// The distance between the objects of two consecutive updates.
     stride: u64,
+    /// The number of updates that have been sent.
     started: u64,
     in_flight: usize,
 }
@@ -75,9 +78,11 @@ impl Resource {
         let count = self.revisions.len();
         let mut connection = Connection::connect(endpoint).await?;
         let mut ids = 0..count as u64;
-        let (mut again, mut retries, mut done) = (Vec::new(), 0, 0);
+        let mut again = Vec::new();
+        let mut retries = 0;
+        let mut done = 0;
         while done < count {
-            while connection.wire.under_way() < CREATING
+            while connection.wire.in_flight() < CREATING
                 && connection.wire.has_room()
                 && let Some(id) = again.pop().or_else(|| ids.next())
             {
@@ -113,7 +118,8 @@ impl Resource {
 
     /// The put of an object, and the length of its value.
     fn put(&mut self, id: u64, revision: i64) -> (pb::RequestOp, usize) {
-        let (key, value) = (self.objects.key(id), self.objects.value(id, revision));
+        let key = self.objects.key(id);
+        let value = self.objects.value(id, revision);
         let length = value.len();
         (op(Request::RequestPut(pb::PutRequest { key, value, ..Default::default() })), length)
     }
@@ -132,14 +138,18 @@ impl Resource {
     /// When the next update is due, unless it must wait for a response.
     fn next_due(&self, begin: Instant) -> Option<Instant> {
         let due = self.due(begin, self.started)?;
-        (self.in_flight < IN_FLIGHT_MAX && self.revisions[self.id(self.started)] >= 0)
-            .then_some(due)
+        if self.in_flight >= IN_FLIGHT_MAX {
+            return None;
+        }
+        let is_being_updated = self.revisions[self.id(self.started)] < 0;
+        if is_being_updated { None } else { Some(due) }
     }
 
     /// The next update, and the length of its value.
     fn start(&mut self) -> (Ask, usize) {
         let id = self.id(self.started);
-        let (revision, key) = (self.revisions[id], self.objects.key(id as u64));
+        let revision = self.revisions[id];
+        let key = self.objects.key(id as u64);
         self.revisions[id] = !revision;
         self.started += 1;
         self.in_flight += 1;
@@ -168,7 +178,7 @@ impl Resource {
         }
         // An earlier update that timed out was applied after all.
         if let Some(Response::ResponseRange(range)) =
-            answer.responses.first().and_then(|it| it.response.as_ref())
+            answer.responses.first().and_then(|op| op.response.as_ref())
         {
             self.revisions[id] = range.kvs.first().map_or(0, |pair| pair.mod_revision);
         }
@@ -190,11 +200,11 @@ fn collect(received: Received<'_>, answers: &mut Vec<(u64, Answer)>) {
 #[derive(Default)]
 pub(super) struct Writes {
     pub(super) all: Meter,
-    /// Those that overlapped a list.
+    /// The updates that overlapped a list.
     pub(super) during_list: Meter,
     /// Bytes of the values that were sent.
     pub(super) bytes: u64,
-    /// The revisions of the successful ones.
+    /// The revisions of the successful updates, which every watcher must see.
     pub(super) acknowledged: Revisions,
     /// From the start to the last response.
     pub(super) elapsed: Duration,
@@ -223,7 +233,8 @@ impl Writer {
             connections.push(Connection::connect(*endpoint).await?);
         }
         let writes = Writes { acknowledged: Revisions::after(revision), ..Writes::default() };
-        let (alarm, next_tick) = (Alarm::new()?, Instant::now());
+        let alarm = Alarm::new()?;
+        let next_tick = Instant::now();
         Ok(Writer { resources, connections, alarm, next_tick, answers: Vec::new(), writes })
     }
 
@@ -234,14 +245,18 @@ impl Writer {
                 connection.poll_turn(context, &mut |received| collect(received, &mut self.answers));
             turn.map_err(|error| anyhow!("{}: {error:#}", connection.endpoint))?;
         }
-        let (now, end) = (Instant::now(), clock.end.get());
+        let now = Instant::now();
+        let end = clock.end.get();
         self.account(clock, now);
         let may_start = now < end + LATE_MAX;
-        if may_start && now >= self.next_tick && self.start_due(clock.begin, now, end) {
-            self.next_tick = now + TICK;
-            self.connections
-                .iter_mut()
-                .try_for_each(|connection| connection.poll_write(context))?;
+        if may_start && now >= self.next_tick {
+            let was_any_due = self.start_due(clock.begin, now, end);
+            if was_any_due {
+                self.next_tick = now + TICK;
+                for connection in &mut self.connections {
+                    connection.poll_write(context)?;
+                }
+            }
         }
         let next =
             self.resources.iter().filter_map(|resource| resource.next_due(clock.begin)).min();
@@ -251,15 +266,18 @@ impl Writer {
         }
         let is_idle =
             next.is_none() && self.resources.iter().all(|resource| resource.in_flight == 0);
-        Ok(now >= end + GRACE || now >= end && is_idle)
+        let has_finished = now >= end && is_idle;
+        Ok(has_finished || now >= end + GRACE)
     }
 
-    /// Whether any update was started.
+    /// Starts the updates that are due, as far as the connections have room. Returns whether any
+    /// was due.
     fn start_due(&mut self, begin: Instant, now: Instant, end: Instant) -> bool {
         let mut has_started = false;
         for (kind, resource) in self.resources.iter_mut().enumerate() {
             while resource.next_due(begin).is_some_and(|due| due <= now && due < end) {
-                let (number, count) = (resource.started, self.connections.len());
+                let number = resource.started;
+                let count = self.connections.len();
                 let mut in_turn = (0..count).map(|step| (number as usize + step) % count);
                 let Some(at) = in_turn.find(|at| self.connections[*at].wire.has_room()) else {
                     return true;
@@ -273,21 +291,23 @@ impl Writer {
         has_started
     }
 
+    /// Counts the responses. A latency begins when its update was due, even if it was sent later.
     fn account(&mut self, clock: &Clock, now: Instant) {
         for (token, answer) in self.answers.drain(..) {
-            let (resource, number) = (&mut self.resources[token as usize & 1], token >> 1);
-            let (due, writes) =
-                (resource.due(clock.begin, number).unwrap_or(now), &mut self.writes);
+            let resource = &mut self.resources[token as usize & 1];
+            let number = token >> 1;
+            let due = resource.due(clock.begin, number).unwrap_or(now);
+            let writes = &mut self.writes;
             writes.elapsed = now - clock.begin;
             match resource.finish(number, answer) {
                 Ok(revision) => {
                     writes.acknowledged.insert(revision);
-                    writes.all.well(writes.elapsed, now - due, 0);
+                    writes.all.record_success(writes.elapsed, now - due, 0);
                     if clock.list_end.get().is_some_and(|list_end| due <= list_end) {
-                        writes.during_list.well(writes.elapsed, now - due, 0);
+                        writes.during_list.record_success(writes.elapsed, now - due, 0);
                     }
                 }
-                Err(why) => writes.all.badly(&why),
+                Err(why) => writes.all.record_failure(&why),
             }
         }
     }
@@ -296,8 +316,9 @@ impl Writer {
     /// not sent as dropped.
     pub(super) fn finish(mut self, begin: Instant, end: Instant) -> Writes {
         for resource in &self.resources {
-            (0..resource.in_flight)
-                .for_each(|_| self.writes.all.badly("no response by the end of the run"));
+            for _ in 0..resource.in_flight {
+                self.writes.all.record_failure("no response by the end of the run");
+            }
             let due = ((end - begin).as_secs_f64() * resource.rate) as u64;
             self.writes.all.dropped += due.saturating_sub(resource.started);
         }

@@ -107,9 +107,11 @@ impl Store {
         let mut loads = Vec::new();
         for ask in [Ask::Put, Ask::Get] {
             run(&mut sessions, ask, &value, WARM_UP).await?;
-            let (before, began) = (used(&pids)?, Instant::now());
+            let before = used(&pids)?;
+            let began = Instant::now();
             let meter = run(&mut sessions, ask, &value, lasts).await?;
-            let (cpu, took) = (used(&pids)? - before, began.elapsed());
+            let cpu = used(&pids)? - before;
+            let took = began.elapsed();
             ensure!(meter.succeeded() > 0, "no request completed within {lasts:?}");
             loads.push(Load { meter, cpu, took });
         }
@@ -174,7 +176,8 @@ fn name(key: u64) -> String {
 async fn run(sessions: &mut [Session], ask: Ask, value: &[u8], lasts: Duration) -> Result<Meter> {
     let began = Instant::now();
     let clients = sessions.iter_mut().enumerate().map(async |(at, session)| -> Result<Meter> {
-        let (mut meter, mut rng) = (Meter::default(), Rng::new(at as u64 + 1));
+        let mut meter = Meter::default();
+        let mut rng = Rng::new(at as u64 + 1);
         loop {
             let asked = began.elapsed();
             if asked >= lasts {
@@ -193,7 +196,7 @@ async fn run(sessions: &mut [Session], ask: Ask, value: &[u8], lasts: Duration) 
                 }
             }
             let now = began.elapsed();
-            meter.well(now, now - asked, value.len() as u64);
+            meter.record_success(now, now - asked, value.len() as u64);
         }
     });
     let mut all = Meter::default();
