@@ -38,10 +38,11 @@ pub(crate) struct Process {
 pub(crate) struct Member {
     pub(crate) machine: Arc<Machine>,
     pub(crate) link: Arc<Link>,
-    /// Those of its next start.
+    /// The options with which the member starts next.
     pub(crate) options: RefCell<Options>,
     pub(crate) is_connected: Cell<bool>,
     process: RefCell<Option<Rc<Process>>>,
+    /// Stops the uploader when its process is killed or replaced.
     changed: Notify,
 }
 
@@ -66,7 +67,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// No member runs yet.
+    /// Creates a cluster in which no member runs yet.
     pub(crate) fn new(
         bucket: &Arc<Mutex<Bucket>>,
         size: usize,
@@ -102,7 +103,7 @@ impl Cluster {
                     };
                     synod_backup::upload(
                         &process.backup,
-                        &Seat { cluster: self, member, process },
+                        &UploaderSource { cluster: self, member, process },
                         stopping,
                     )
                     .await;
@@ -115,14 +116,14 @@ impl Cluster {
         futures_util::StreamExt::collect::<()>(tasks).await;
     }
 
-    /// Starts a member again from a snapshot of so many batches; it replays the rest.
+    /// Starts a member again from a snapshot of the first `snapshot` batches; it replays the rest.
     pub(crate) fn start(&self, number: usize, snapshot: usize) {
-        let (member, mut store) = (&self.members[number], Store::new());
+        let member = &self.members[number];
+        let mut store = Store::new();
         for (index, commit) in (1..).zip(&self.log.borrow()[..snapshot]) {
-            commit
-                .commands
-                .iter()
-                .for_each(|it| drop(store.apply(Index(index), it, Audience::None)));
+            for command in &commit.commands {
+                drop(store.apply(Index(index), command, Audience::None));
+            }
         }
         let options = member.options.borrow().clone();
         let backup = Backup::new(
@@ -153,9 +154,10 @@ impl Cluster {
     }
 
     pub(crate) fn revision(&self) -> u64 {
-        self.log.borrow().last().map_or(1, |it| it.revision)
+        self.log.borrow().last().map_or(1, |commit| commit.revision)
     }
 
+    /// Appends and applies a batch. The leader's state after it is recorded for the oracle.
     pub(crate) fn commit(&self, payloads: impl IntoIterator<Item = Bytes>) {
         let id = || CommandId { origin: NodeId(1), number: self.scheduler.rng.lock().next_u64() };
         let commands = payloads.into_iter().map(|payload| Command { id: id(), payload }).collect();
@@ -166,9 +168,12 @@ impl Cluster {
             digest: 0,
         });
         self.replicate();
-        let (leader, mut log) = (self.leader(), self.log.borrow_mut());
-        let (store, last) = (leader.store.borrow(), log.last_mut().expect("it was just added"));
-        (last.revision, last.digest) = (store.revision().unsigned_abs(), store.digest());
+        let leader = self.leader();
+        let mut log = self.log.borrow_mut();
+        let store = leader.store.borrow();
+        let last = log.last_mut().expect("it was just added");
+        last.revision = store.revision().unsigned_abs();
+        last.digest = store.digest();
     }
 
     /// Frees the commands of the last batch, in a run without restarts.
@@ -178,21 +183,22 @@ impl Cluster {
 
     /// Connected members learn who the leader is, and catch up.
     pub(crate) fn replicate(&self) {
-        for (number, member) in
-            self.members.iter().enumerate().filter(|(_, it)| it.is_connected.get())
-        {
+        for (number, member) in self.members.iter().enumerate() {
+            if !member.is_connected.get() {
+                continue;
+            }
             let Some(process) = member.process() else { continue };
             let is_leader = number == self.leader.get();
             process
                 .is_leader
                 .send_if_modified(|was| std::mem::replace(was, is_leader) != is_leader);
-            let (mut store, journal) = (process.store.borrow_mut(), &process.backup.journal);
+            let mut store = process.store.borrow_mut();
+            let journal = &process.backup.journal;
             while let Some(commit) = self.log.borrow().get(store.applied().0 as usize) {
                 let at = store.applied().next();
-                commit
-                    .commands
-                    .iter()
-                    .for_each(|it| drop(journal.apply(&mut store, at, it, Audience::None)));
+                for command in &commit.commands {
+                    drop(journal.apply(&mut store, at, command, Audience::None));
+                }
                 while store.scrub(1 << 16) {}
                 journal.end_batch(&store);
             }
@@ -201,35 +207,33 @@ impl Cluster {
 }
 
 /// A process as its uploader sees it.
-struct Seat<'a> {
+struct UploaderSource<'a> {
     cluster: &'a Cluster,
     member: &'a Member,
     process: &'a Process,
 }
 
-impl Source for Seat<'_> {
+impl Source for UploaderSource<'_> {
     fn cluster(&self) -> u64 {
         1
     }
 
     async fn elected(&self) {
-        drop(self.process.is_leader.subscribe().wait_for(|it| *it).await);
+        drop(self.process.is_leader.subscribe().wait_for(|is_leader| *is_leader).await);
     }
 
     async fn deposed(&self) {
-        drop(self.process.is_leader.subscribe().wait_for(|it| !*it).await);
+        drop(self.process.is_leader.subscribe().wait_for(|is_leader| !*is_leader).await);
     }
 
     async fn barrier(&self) -> Result<(), Error> {
-        self.cluster
-            .scheduler
-            .sleep_ms(if self.member.is_connected.get() { 2 } else { 3000 })
-            .await;
-        self.member
-            .is_connected
-            .get()
-            .then_some(())
-            .ok_or_else(|| Error::Other("no quorum".to_owned()))
+        let delay_ms = if self.member.is_connected.get() { 2 } else { 3000 };
+        self.cluster.scheduler.sleep_ms(delay_ms).await;
+        // The member may have been cut off or reconnected meanwhile.
+        if !self.member.is_connected.get() {
+            return Err(Error::Other("no quorum".to_owned()));
+        }
+        Ok(())
     }
 
     async fn commit(&self, op: Op) -> Result<(), Error> {

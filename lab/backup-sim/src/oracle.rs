@@ -23,9 +23,11 @@ const TOLERANCE: Duration = Duration::from_secs(3);
 /// A time so shortly before a jump may be taken for one within it.
 const CLOCK_MARGIN: Duration = Duration::from_secs(25);
 
-pub(crate) type Verdict = Result<(), String>;
+/// The result of a check; the error describes the violation.
+pub(crate) type CheckResult = Result<(), String>;
 
-/// Reads a bucket in a time of its own.
+/// Reads a bucket on a scheduler of its own, so that a check uses neither the time nor the random
+/// numbers of the run.
 pub(crate) struct Reader {
     pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) link: Arc<Link>,
@@ -55,7 +57,7 @@ impl Reader {
         Ok(self.scheduler.block_on(restore.run(scratch))?.store)
     }
 
-    /// Values are short, so no file is created.
+    /// Restores without naming a branch. Values are short, so it needs no scratch directory.
     fn state(&self, target: Target) -> Result<Store, Error> {
         self.restore(target, None, Path::new(""))
     }
@@ -64,35 +66,38 @@ impl Reader {
         self.scheduler.block_on(Catalog::read(&self.bucket.clone()?, QUIET))
     }
 
-    /// The state on each branch.
+    /// Restores the target on each branch that has it.
     fn states(&self, target: Target) -> Vec<Store> {
         let branches = self
             .catalog()
-            .and_then(|it| self.scheduler.block_on(it.branches()))
+            .and_then(|catalog| self.scheduler.block_on(catalog.branches()))
             .unwrap_or_default();
         branches
             .iter()
-            .filter_map(|it| self.restore(target, Some(&it.id()), Path::new("")).ok())
+            .filter_map(|branch| self.restore(target, Some(&branch.id()), Path::new("")).ok())
             .collect()
     }
 }
 
+/// The checks, and the faults so far that excuse a restore from some of them.
 pub(crate) struct Oracle {
     pub(crate) bucket: Arc<Mutex<Bucket>>,
     pub(crate) options: Options,
     /// The highest revision that a member has reported, by directory.
     pub(crate) reported: BTreeMap<String, u64>,
-    /// Whether an object was ever lost, and whether the audit may not have found that yet.
+    /// Whether an object was ever lost or damaged.
     pub(crate) has_losses: bool,
+    /// Whether there is a loss that the audit may not have found yet.
     pub(crate) has_recent_loss: bool,
-    /// Whether the newest objects were among them.
+    /// Whether the newest object of changes is among those recent losses.
     pub(crate) has_lost_tail: bool,
     /// When the first clock jumped.
     pub(crate) first_jump: Option<Timestamp>,
+    /// Whether a copy of the cluster has ever run, so that the bucket may hold two histories.
     pub(crate) has_copy: bool,
 }
 
-fn require(holds: bool, violation: impl FnOnce() -> String) -> Verdict {
+fn require(holds: bool, violation: impl FnOnce() -> String) -> CheckResult {
     if holds { Ok(()) } else { Err(violation()) }
 }
 
@@ -101,20 +106,25 @@ fn revision(store: &Store) -> u64 {
 }
 
 fn covers(ranges: &[Range], revision: u64) -> bool {
-    ranges.iter().any(|it| (it.from.revision..=it.to.revision).contains(&revision))
+    ranges.iter().any(|range| (range.from.revision..=range.to.revision).contains(&revision))
 }
 
 /// Whether the cluster has been in this state.
 fn is_state_of(cluster: &Cluster, store: &Store) -> bool {
-    let place = (store.applied().0 as usize).checked_sub(1);
-    place
-        .is_none_or(|at| cluster.log.borrow().get(at).is_some_and(|it| it.digest == store.digest()))
+    // Every cluster begins with the empty state.
+    let Some(position) = (store.applied().0 as usize).checked_sub(1) else { return true };
+    cluster.log.borrow().get(position).is_some_and(|commit| commit.digest == store.digest())
 }
 
 /// Whether the store has the cluster's keys and values at this revision.
 fn has_revision(cluster: &Cluster, store: &Store, wanted: u64) -> bool {
-    let hash = |store: &Store| store.view().hash_kv(wanted as i64).ok().map(|it| it.hash);
+    let hash = |store: &Store| store.view().hash_kv(wanted as i64).ok().map(|result| result.hash);
     revision(store) >= wanted && hash(store) == hash(&cluster.leader().store.borrow())
+}
+
+/// Whether the store has the cluster's keys and values at this revision, and nothing later.
+fn is_at_revision(cluster: &Cluster, store: &Store, wanted: u64) -> bool {
+    revision(store) == wanted && has_revision(cluster, store, wanted)
 }
 
 impl Oracle {
@@ -126,28 +136,31 @@ impl Oracle {
         self.bucket.lock().machine.scheduler.true_time()
     }
 
-    /// Notes and returns what the members report.
+    /// Notes and returns the directory and revision that each member reports as backed up.
     pub(crate) fn observe(&mut self, cluster: &Cluster) -> Vec<(String, u64)> {
-        let healths = cluster.members.iter().filter_map(|it| Some(it.process()?.backup.health()));
-        let reports: Vec<_> =
-            healths.filter(|it| it.revision > 0).map(|it| (it.cluster, it.revision)).collect();
-        for (directory, revision) in &reports {
-            self.reported
-                .entry(directory.clone())
-                .and_modify(|it| *it = *revision.max(it))
-                .or_insert(*revision);
+        let mut reports = Vec::new();
+        for member in &cluster.members {
+            let Some(process) = member.process() else { continue };
+            let health = process.backup.health();
+            if health.revision > 0 {
+                let highest = self.reported.entry(health.cluster.clone()).or_default();
+                *highest = health.revision.max(*highest);
+                reports.push((health.cluster, health.revision));
+            }
         }
         reports
     }
 
     /// Every reported revision can be restored, and a restore without options gives the newest of
     /// them or fails.
-    pub(crate) fn check_reports(&mut self, cluster: &Cluster) -> Verdict {
+    pub(crate) fn check_reports(&mut self, cluster: &Cluster) -> CheckResult {
         for (directory, wanted) in self.observe(cluster) {
-            let (reader, highest) =
-                (self.reader(&directory, Quality::Good), self.reported[&directory]);
+            let reader = self.reader(&directory, Quality::Good);
+            let highest = self.reported[&directory];
             if let Ok(newest) = reader.state(Target::Newest) {
-                let is_hidden = self.has_recent_loss && (self.has_lost_tail || self.has_copy);
+                // A restore cannot notice a loss that leaves a bucket which looks complete.
+                let may_look_complete = self.has_lost_tail || self.has_copy;
+                let is_hidden = self.has_recent_loss && may_look_complete;
                 require(is_hidden || has_revision(cluster, &newest, highest), || {
                     format!(
                         "revision {highest} was reported, but the newest state lacks it, and has revision {}",
@@ -165,8 +178,7 @@ impl Oracle {
                 continue;
             }
             let target = Target::Revision(wanted);
-            let is_right =
-                |store: &Store| revision(store) == wanted && has_revision(cluster, store, wanted);
+            let is_right = |store: &Store| is_at_revision(cluster, store, wanted);
             match reader.state(target) {
                 Ok(store) => require(is_right(&store), || {
                     format!("revision {wanted} is restored with other contents")
@@ -182,8 +194,9 @@ impl Oracle {
 
     /// The leader's lag covers the oldest write that is in no object, once a leader has had the
     /// time to notice it.
-    pub(crate) fn check_lag(&self, cluster: &Cluster, missing_since: Timestamp) -> Verdict {
-        let (health, age) = (cluster.leader().backup.health(), self.now().since(missing_since));
+    pub(crate) fn check_lag(&self, cluster: &Cluster, missing_since: Timestamp) -> CheckResult {
+        let health = cluster.leader().backup.health();
+        let age = self.now().since(missing_since);
         require(self.first_jump.is_some() || health.lag() + TOLERANCE >= age, || {
             format!("the backup has lacked a write for {age:?}, but the status is: {health}")
         })
@@ -194,9 +207,15 @@ impl Oracle {
         let reader = self.reader(&cluster.leader().backup.health().cluster, Quality::Good);
         let Ok(store) = reader.state(Target::Time(at)) else { return Ok(false) };
         let revision_at = |time| {
-            cluster.log.borrow().iter().rfind(|it| it.time <= time).map_or(1, |it| it.revision)
+            cluster
+                .log
+                .borrow()
+                .iter()
+                .rfind(|commit| commit.time <= time)
+                .map_or(1, |commit| commit.revision)
         };
-        let (found, expected) = (revision(&store), revision_at(at));
+        let found = revision(&store);
+        let expected = revision_at(at);
         // If only the objects of a slow clock are left, the time seems to be after their end; the
         // restore warns of that.
         if self.first_jump.is_some() && found == cluster.revision() {
@@ -204,26 +223,23 @@ impl Oracle {
         }
         let is_right = (revision_at(at.minus(TOLERANCE))..=expected).contains(&found)
             && is_state_of(cluster, &store);
-        require(
-            is_right
-                || self.first_jump.is_some_and(|it| it.minus(CLOCK_MARGIN) < at)
-                || self.has_copy,
-            || format!("at {at} the revision was {expected}, but {found} is restored"),
-        )?;
+        let has_wrong_clock = self.first_jump.is_some_and(|jump| jump.minus(CLOCK_MARGIN) < at);
+        require(is_right || has_wrong_clock || self.has_copy, || {
+            format!("at {at} the revision was {expected}, but {found} is restored")
+        })?;
         Ok(true)
     }
 
     /// A revision that a listing shows is restored exactly, also from the middle of a batch.
-    pub(crate) fn check_revision(&self, cluster: &Cluster, wanted: u64) -> Verdict {
+    pub(crate) fn check_revision(&self, cluster: &Cluster, wanted: u64) -> CheckResult {
         let reader = self.reader(&cluster.leader().backup.health().cluster, Quality::Good);
         match reader.state(Target::Revision(wanted)) {
-            Ok(store) => require(
-                self.has_copy
-                    || revision(&store) == wanted && has_revision(cluster, &store, wanted),
-                || format!("revision {wanted} is restored with other contents"),
-            ),
+            Ok(store) => require(self.has_copy || is_at_revision(cluster, &store, wanted), || {
+                format!("revision {wanted} is restored with other contents")
+            }),
             Err(error) => {
-                let is_listed = reader.catalog().is_ok_and(|it| covers(&it.ranges(), wanted));
+                let is_listed =
+                    reader.catalog().is_ok_and(|catalog| covers(&catalog.ranges(), wanted));
                 require(!is_listed || self.has_losses || self.has_copy, || {
                     format!("it is listed, but {error}")
                 })
@@ -232,9 +248,10 @@ impl Oracle {
     }
 
     /// The deletions since the last call have cost no revision of the retention period.
-    pub(crate) fn check_retention(&self, cluster: &Cluster) -> Verdict {
+    pub(crate) fn check_retention(&self, cluster: &Cluster) -> CheckResult {
         let deleted = std::mem::take(&mut self.bucket.lock().deleted);
-        let Some((directory, _)) = deleted.keys().next().and_then(|it| it.split_once('/')) else {
+        let Some((directory, _)) = deleted.keys().next().and_then(|name| name.split_once('/'))
+        else {
             return Ok(());
         };
         let before = Bucket::new(&self.bucket.lock().machine.scheduler);
@@ -243,13 +260,12 @@ impl Oracle {
         let [before, after] = [&before, &self.bucket].map(|bucket| {
             Reader::new(bucket, directory, None, Quality::Good)
                 .catalog()
-                .map(|it| it.ranges())
+                .map(|catalog| catalog.ranges())
                 .unwrap_or_default()
         });
         let start = self.now().minus(self.options.retention.saturating_sub(TOLERANCE));
-        for wanted in
-            cluster.log.borrow().iter().filter(|it| it.time >= start).map(|it| it.revision)
-        {
+        for commit in cluster.log.borrow().iter().filter(|commit| commit.time >= start) {
+            let wanted = commit.revision;
             require(self.has_copy || !covers(&before, wanted) || covers(&after, wanted), || {
                 format!("the retention has deleted revision {wanted}, which is within its period")
             })?;
@@ -258,7 +274,7 @@ impl Oracle {
     }
 
     /// Nothing can be restored from an encrypted backup without its key.
-    pub(crate) fn check_encryption(&self, cluster: &Cluster) -> Verdict {
+    pub(crate) fn check_encryption(&self, cluster: &Cluster) -> CheckResult {
         let directory = cluster.leader().backup.health().cluster;
         let is_readable = || {
             Reader::new(&self.bucket, &directory, None, Quality::Good).state(Target::Newest).is_ok()
@@ -269,8 +285,9 @@ impl Oracle {
     }
 
     /// After a time without faults, the backup is complete and says so.
-    pub(crate) fn check_recovery(&self, cluster: &Cluster) -> Verdict {
-        let (health, wanted) = (cluster.leader().backup.health(), cluster.revision());
+    pub(crate) fn check_recovery(&self, cluster: &Cluster) -> CheckResult {
+        let health = cluster.leader().backup.health();
+        let wanted = cluster.revision();
         let is_ok = health.revision == wanted && health.error().is_none();
         require(is_ok, || {
             format!("without faults, at revision {wanted}, the status stays: {health}")
@@ -288,7 +305,7 @@ impl Oracle {
         require(self.has_copy || self.reported.len() == 1, || {
             "the directory has changed without a copy".to_owned()
         })?;
-        let problems = reader.catalog().map_err(|it| it.to_string())?.problems();
+        let problems = reader.catalog().map_err(|error| error.to_string())?.problems();
         require(self.has_losses || problems.is_empty(), || {
             format!("nothing was lost, but: {}", problems.join("; "))
         })

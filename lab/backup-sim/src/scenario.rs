@@ -11,11 +11,13 @@ use synod_kv::op::{DeleteRange, Op, Put};
 
 use crate::bucket::{Bucket, Quality};
 use crate::cluster::Cluster;
-use crate::oracle::{Oracle, Verdict};
+use crate::oracle::{CheckResult, Oracle};
 use crate::scheduler::Scheduler;
 
+/// The number of steps in a run. Each step has some writes, a check, and perhaps a fault.
 const STEPS: usize = 24;
-/// Longer than a request can hang, and than the first audit takes.
+/// The quiet time after the faults. It is longer than a request can hang, and than the first audit
+/// takes.
 const RECOVERY: Duration = Duration::from_secs(45);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +35,9 @@ enum Fault {
     LostObject,
     DamagedObject,
     ClockJump,
+    /// A second cluster starts from a prefix of the log and writes to the same bucket, or stops.
     Copy,
+    /// A member without the encryption key is the leader for a while.
     MissingKey,
 }
 
@@ -63,9 +67,12 @@ pub struct Outcome {
     pub trace: Vec<String>,
 }
 
-struct Run<'a> {
+/// The writes, faults and checks of one seed. All draw from the scheduler's one random generator,
+/// so a change in the order of the draws changes every seed.
+struct Scenario<'a> {
     scheduler: &'a Arc<Scheduler>,
     cluster: &'a Cluster,
+    /// The cluster of one member that [`Fault::Copy`] starts.
     copy: &'a Cluster,
     oracle: Oracle,
     /// Whether an object has changed but kept its size, which only reading it shows.
@@ -77,18 +84,10 @@ struct Run<'a> {
 #[must_use]
 pub fn run(seed: u64) -> Outcome {
     let scheduler = &Scheduler::new(seed);
-    let (bucket, is_write_once) = (Bucket::new(scheduler), scheduler.chance(0.2));
+    let bucket = Bucket::new(scheduler);
+    let is_write_once = scheduler.chance(0.2);
     bucket.lock().is_write_once = is_write_once;
-    let options = Options {
-        url: "s3://simulated".to_owned(),
-        interval: Duration::from_millis(scheduler.pick(&[400, 1000, 3000])),
-        retention: if is_write_once {
-            Duration::MAX
-        } else {
-            Duration::from_secs(scheduler.pick(&[30, 40, 120, 86_400]))
-        },
-        key: Key::parse(&[1; 32]).filter(|_| scheduler.chance(0.3)),
-    };
+    let options = draw_options(scheduler, is_write_once);
     let journal_bytes = scheduler.pick(&[4 << 10, 1 << 20]);
     let [cluster, copy] = &[3, 1].map(|size| Cluster::new(&bucket, size, &options, journal_bytes));
     let trace =
@@ -103,7 +102,7 @@ pub fn run(seed: u64) -> Outcome {
         first_jump: None,
         has_copy: false,
     };
-    let mut run = Run {
+    let mut run = Scenario {
         scheduler,
         cluster,
         copy,
@@ -119,36 +118,60 @@ pub fn run(seed: u64) -> Outcome {
         }
     });
     run.note("end");
-    run.outcome.trace.extend(
-        bucket.lock().objects.iter().map(|(name, it)| format!("{name}: {} bytes", it.0.len())),
-    );
+    for (name, (bytes, _)) in &bucket.lock().objects {
+        run.outcome.trace.push(format!("{name}: {} bytes", bytes.len()));
+    }
     Outcome { violation: verdict.err(), ..run.outcome }
 }
 
-impl Run<'_> {
+fn draw_options(scheduler: &Scheduler, is_write_once: bool) -> Options {
+    let interval = Duration::from_millis(scheduler.pick(&[400, 1000, 3000]));
+    let retention = if is_write_once {
+        Duration::MAX
+    } else {
+        Duration::from_secs(scheduler.pick(&[30, 40, 120, 86_400]))
+    };
+    let is_encrypted = scheduler.chance(0.3);
+    let key = is_encrypted.then(|| Key::parse(&[1; 32]).expect("a key has 32 bytes"));
+    Options { url: "s3://simulated".to_owned(), interval, retention, key }
+}
+
+impl Scenario<'_> {
     fn count(&mut self, event: &str) {
         *self.outcome.counts.entry(event.to_owned()).or_default() += 1;
     }
 
+    /// Adds an event to the trace, with the status of each running member's backup.
     fn note(&mut self, event: &str) {
         let members = self.cluster.members.iter().chain(&self.copy.members);
-        let status: Vec<_> =
-            members.filter_map(|it| Some(it.process()?.backup.health().to_string())).collect();
-        let (time, index, revision) =
-            (self.scheduler.elapsed(), self.cluster.log.borrow().len(), self.cluster.revision());
+        let status: Vec<_> = members
+            .filter_map(|member| Some(member.process()?.backup.health().to_string()))
+            .collect();
+        let time = self.scheduler.elapsed();
+        let index = self.cluster.log.borrow().len();
+        let revision = self.cluster.revision();
         self.outcome.trace.push(format!(
             "{time:.3?} index {index} revision {revision}: {event} [{}]",
             status.join(" | ")
         ));
     }
 
-    async fn drive(&mut self) -> Verdict {
-        let Run { scheduler, cluster, .. } = *self;
-        let mut faults: Vec<_> = FAULTS.into_iter().filter(|_| scheduler.chance(0.35)).collect();
+    /// Runs the steps and the quiet time, and then restores to random times and a random revision.
+    async fn drive(&mut self) -> CheckResult {
+        let Scenario { scheduler, cluster, .. } = *self;
+        // With only some kinds in a seed, each kind recurs often enough to meet its own
+        // consequences.
+        let mut faults = Vec::new();
+        for fault in FAULTS {
+            if scheduler.chance(0.35) {
+                faults.push(fault);
+            }
+        }
         faults.push(Fault::BadLink);
         (0..3).for_each(|number| cluster.start(number, 0));
         cluster.elect(0);
         for step in 0..STEPS {
+            // The oracle excuses failed restores after a loss. A recovery makes it strict again.
             if step == STEPS / 2 && self.oracle.has_recent_loss {
                 self.recover().await?;
             }
@@ -169,7 +192,8 @@ impl Run<'_> {
                 self.inject(fault).await?;
             }
         }
-        let (busy, end) = (scheduler.elapsed(), scheduler.true_time());
+        let busy = scheduler.elapsed();
+        let end = scheduler.true_time();
         self.recover().await?;
         for _ in 0..3 {
             let at = end.minus(Duration::from_millis(scheduler.below(busy.as_millis() as u64)));
@@ -180,26 +204,32 @@ impl Run<'_> {
     }
 
     /// Ends all faults, and gives the audit the time that the manual promises.
-    async fn recover(&mut self) -> Verdict {
+    async fn recover(&mut self) -> CheckResult {
         self.note("faults end");
         self.copy.members[0].kill();
         self.reconnect();
         self.set_links(Quality::Good);
         self.write();
-        let rounds = match self.oracle.has_recent_loss || self.oracle.has_copy {
-            true if self.has_flipped_bit => 4 + self.oracle.bucket.lock().objects.len() as u32 / 6,
-            true => 2,
-            false => 0,
+        let needs_audit = self.oracle.has_recent_loss || self.oracle.has_copy;
+        let rounds = if !needs_audit {
+            0
+        } else if self.has_flipped_bit {
+            // The audit finds such damage only by reading the objects, a few in each round.
+            4 + self.oracle.bucket.lock().objects.len() as u32 / 6
+        } else {
+            2
         };
         let period = Duration::from_secs(60).min(self.oracle.options.retention / 4);
         for _ in 0..(RECOVERY + period * rounds).as_secs().div_ceil(3) {
             self.pass(3000).await?;
         }
-        (self.oracle.has_recent_loss, self.oracle.has_lost_tail) = (false, false);
+        self.oracle.has_recent_loss = false;
+        self.oracle.has_lost_tail = false;
         self.oracle.check_recovery(self.cluster)
     }
 
-    async fn pass(&mut self, milliseconds: u64) -> Verdict {
+    /// Lets the uploaders work for some simulated time, and checks what they have deleted.
+    async fn pass(&mut self, milliseconds: u64) -> CheckResult {
         self.scheduler.sleep_ms(milliseconds).await;
         self.oracle.observe(self.cluster);
         if self.cluster.leader().backup.health().error() == Some(&Error::Panicked) {
@@ -208,6 +238,8 @@ impl Run<'_> {
         self.oracle.check_retention(self.cluster)
     }
 
+    /// Commits a random batch, which ends with a put so that the revision advances. A running copy
+    /// commits other batches, and so diverges.
     fn write(&self) {
         let scheduler = self.scheduler;
         let key = || format!("k{}", scheduler.below(8)).into();
@@ -232,23 +264,28 @@ impl Run<'_> {
     }
 
     fn reconnect(&self) {
-        self.cluster.members.iter().for_each(|it| it.is_connected.set(true));
+        for member in &self.cluster.members {
+            member.is_connected.set(true);
+        }
         self.cluster.replicate();
     }
 
     fn set_links(&self, quality: Quality) {
-        self.cluster.members.iter().for_each(|it| *it.link.quality.lock() = quality);
+        for member in &self.cluster.members {
+            *member.link.quality.lock() = quality;
+        }
     }
 
-    /// The start of the log, its end, or any index.
+    /// Draws the start of the log, its end, or any index.
     fn some_index(&self) -> usize {
         let last = self.cluster.log.borrow().len();
         self.scheduler.pick(&[0, last, self.scheduler.below(last as u64) as usize])
     }
 
-    async fn inject(&mut self, fault: Fault) -> Verdict {
-        let Run { scheduler, cluster, copy, .. } = *self;
-        let (leader, any) = (cluster.leader.get(), scheduler.below(3) as usize);
+    async fn inject(&mut self, fault: Fault) -> CheckResult {
+        let Scenario { scheduler, cluster, copy, .. } = *self;
+        let leader = cluster.leader.get();
+        let any = scheduler.below(3) as usize;
         let follower = (leader + 1 + scheduler.below(2) as usize) % 3;
         match fault {
             Fault::Handover => cluster.elect(follower),
@@ -262,14 +299,17 @@ impl Run<'_> {
                 cluster.elect(follower);
                 self.pass(scheduler.below(300)).await?;
                 cluster.members[follower].is_connected.set(scheduler.chance(0.5));
-                cluster.elect(3 - leader - follower);
+                let third = 3 - leader - follower;
+                cluster.elect(third);
             }
             Fault::Restart => {
                 cluster.start(any, self.some_index());
                 cluster.elect(scheduler.pick(&[any, leader]));
             }
             Fault::RestartAll => {
-                cluster.members.iter().for_each(|it| it.kill());
+                for member in &cluster.members {
+                    member.kill();
+                }
                 scheduler.sleep_ms(scheduler.below(20_000)).await;
                 (0..3).for_each(|number| cluster.start(number, self.some_index()));
                 cluster.elect(any);
@@ -320,7 +360,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn outage(&mut self, successor: usize) -> Verdict {
+    /// Replaces the leader while the bucket is down. The successor has restarted, and must still
+    /// report the lag since the outage began.
+    async fn outage(&mut self, successor: usize) -> CheckResult {
         self.set_links(Quality::Down);
         let since = self.scheduler.true_time();
         for _ in 0..3 {
@@ -334,18 +376,17 @@ impl Run<'_> {
         self.oracle.check_lag(self.cluster, since)
     }
 
+    /// Deletes or damages one of the last ten objects of a random kind.
     fn spoil_object(&mut self, fault: Fault) {
         let mut bucket = self.oracle.bucket.lock();
         let kind = self.scheduler.pick(&["/changes/", "/changes/", "/parts/", "/bases/"]);
         let names: Vec<_> =
-            bucket.objects.keys().rev().filter(|it| it.contains(kind)).cloned().collect();
+            bucket.objects.keys().rev().filter(|name| name.contains(kind)).cloned().collect();
         let place = self.scheduler.below(names.len().clamp(1, 10) as u64) as usize;
-        let Some((name, (bytes, time))) =
-            names.get(place).and_then(|it| bucket.objects.remove_entry(it))
-        else {
-            return;
-        };
-        (self.oracle.has_losses, self.oracle.has_recent_loss) = (true, true);
+        let Some(name) = names.get(place) else { return };
+        let (name, (bytes, time)) = bucket.objects.remove_entry(name).expect("it was just listed");
+        self.oracle.has_losses = true;
+        self.oracle.has_recent_loss = true;
         self.outcome.trace.push(format!("  {name}"));
         if fault == Fault::LostObject {
             self.oracle.has_lost_tail |= place == 0 && kind == "/changes/";
@@ -357,10 +398,13 @@ impl Run<'_> {
             0 => bytes.clear(),
             1 => bytes.truncate(middle),
             _ => {
-                bytes.iter_mut().skip(middle).take(1).for_each(|byte| *byte = byte.wrapping_add(1))
+                if let Some(byte) = bytes.get_mut(middle) {
+                    *byte = byte.wrapping_add(1);
+                }
             }
         }
-        // A later leader does not know the size of changes either.
+        // A truncation counts too, because a later leader does not know the size of an object of
+        // changes.
         self.has_flipped_bit |= !bytes.is_empty();
         bucket.objects.insert(name, (bytes.into(), time));
     }

@@ -21,22 +21,34 @@ const EPOCH_MS: u64 = 1_767_225_600_000;
 /// The time and the randomness of one run.
 pub(crate) struct Scheduler {
     now_ms: AtomicU64,
-    timers: Mutex<BTreeMap<(u64, u64), Waker>>,
+    timers: Mutex<BTreeMap<TimerKey, Waker>>,
     next_timer: AtomicU64,
     pub(crate) rng: Mutex<Rng>,
 }
 
-struct Timer(Arc<Scheduler>, (u64, u64));
+/// Orders timers by their time, and then by their creation, so that a run is deterministic.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct TimerKey {
+    due_ms: u64,
+    number: u64,
+}
+
+/// A sleep in progress. Dropping it cancels its timer.
+struct Timer {
+    scheduler: Arc<Scheduler>,
+    key: TimerKey,
+}
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        self.0.timers.lock().remove(&self.1);
+        self.scheduler.timers.lock().remove(&self.key);
     }
 }
 
-struct Woken(AtomicBool);
+/// Says whether the future of [`Scheduler::block_on`] must be polled again.
+struct WakeFlag(AtomicBool);
 
-impl Wake for Woken {
+impl Wake for WakeFlag {
     fn wake(self: Arc<Self>) {
         self.0.store(true, Relaxed);
     }
@@ -72,13 +84,14 @@ impl Scheduler {
         self: &Arc<Self>,
         milliseconds: u64,
     ) -> impl Future<Output = ()> + use<> {
-        let timer = Timer(
-            self.clone(),
-            (self.now_ms.load(Relaxed) + milliseconds, self.next_timer.fetch_add(1, Relaxed)),
-        );
+        let key = TimerKey {
+            due_ms: self.now_ms.load(Relaxed) + milliseconds,
+            number: self.next_timer.fetch_add(1, Relaxed),
+        };
+        let timer = Timer { scheduler: self.clone(), key };
         poll_fn(move |context| {
-            let Timer(scheduler, key) = &timer;
-            if scheduler.now_ms.load(Relaxed) >= key.0 {
+            let Timer { scheduler, key } = &timer;
+            if scheduler.now_ms.load(Relaxed) >= key.due_ms {
                 return Poll::Ready(());
             }
             scheduler.timers.lock().insert(*key, context.waker().clone());
@@ -88,16 +101,17 @@ impl Scheduler {
 
     /// Runs a future, and advances the time whenever it waits.
     pub(crate) fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
-        let (mut work, woken) = (pin!(work), Arc::new(Woken(AtomicBool::new(false))));
+        let mut work = pin!(work);
+        let woken = Arc::new(WakeFlag(AtomicBool::new(false)));
         let waker = Waker::from(woken.clone());
         loop {
             if let Poll::Ready(outcome) = work.as_mut().poll(&mut Context::from_waker(&waker)) {
                 return outcome;
             }
             while !woken.0.swap(false, Relaxed) {
-                let ((at, _), waker) =
+                let (key, waker) =
                     self.timers.lock().pop_first().expect("a task waits for a timer");
-                self.now_ms.fetch_max(at, Relaxed);
+                self.now_ms.fetch_max(key.due_ms, Relaxed);
                 waker.wake();
             }
         }

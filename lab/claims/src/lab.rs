@@ -1,5 +1,5 @@
-//! A laboratory: a simulated cluster that is the same for every seed but for its luck, and clients
-//! who do as they are told.
+//! What the simulated experiments share: a cluster with fixed options, an agenda for clients that
+//! the experiment controls, and the check of their history.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -20,7 +20,7 @@ pub use synod_sim::swarm::RunOptionsError;
 pub use synod_sim::world::ReadLevel;
 pub use synod_store_sim::protocols::{Simulator, World};
 
-/// At which level a client asks to read, as `synod-consistency` has it.
+/// The level at which a client reads: a value of the header `synod-consistency`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Reading {
@@ -28,14 +28,14 @@ pub enum Reading {
     Linearizable,
     /// Sees all that the client itself has written and read.
     Sequential,
-    /// The same, for all that the client has heard of.
+    /// Sees all writes that the client has heard of.
     Causal,
     /// Sees what the replica has.
     Eventual,
 }
 
 impl Reading {
-    /// From strong to weak.
+    /// All levels, from strong to weak.
     pub const ALL: [Reading; 4] =
         [Reading::Linearizable, Reading::Sequential, Reading::Causal, Reading::Eventual];
 
@@ -50,7 +50,7 @@ impl Reading {
         }
     }
 
-    /// What the replica waits for.
+    /// Returns the simulator's level for such a read, which decides what the replica waits for.
     #[must_use]
     pub fn sees(self) -> ReadLevel {
         match self {
@@ -75,7 +75,8 @@ impl Reading {
 /// The heartbeat interval among the usual options.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(50);
 
-/// The same pace and roomy limits for everybody: what differs is the protocol.
+/// The options of all experiments. Similar timeouts and generous limits make sure that a difference
+/// in the results comes from the protocols.
 const USUAL: [(&str, &str); 31] = [
     ("election_timeout", "300ms"),
     ("election_jitter", "300ms"),
@@ -122,11 +123,11 @@ const MESSAGES: [(&str, &str); 9] = [
     ("proposal_bytes_max", "1048576"),
 ];
 
-/// A quiet cluster: nothing goes wrong but what the experiment does. `set` are options of the
-/// protocol over the usual ones.
+/// Plans a cluster with a fast network and fast disks, whose only faults are those that the
+/// experiment injects. `set` overrides options of the protocol.
 ///
 /// # Errors
-/// When the protocol cannot run so.
+/// If the protocol refuses the options or the number of nodes.
 pub fn plan(
     simulator: &Simulator,
     seed: u64,
@@ -141,10 +142,10 @@ pub fn plan(
     Ok(plan)
 }
 
-/// A cluster to which everything happens that the seed draws of `faults`, for so long.
+/// Plans a cluster with random `faults` for the duration `lasts`.
 ///
 /// # Errors
-/// When the protocol cannot run so.
+/// If the protocol refuses the options or the number of nodes.
 pub fn rough_plan(
     simulator: &Simulator,
     seed: u64,
@@ -162,11 +163,16 @@ pub fn rough_plan(
     let wishes =
         RunOptions { nodes: Some(nodes), faults, safety: lasts, options, ..RunOptions::default() };
     let mut plan = simulator.draw(seed, &wishes)?;
-    (plan.clients, plan.watchers, plan.passers, plan.loyal) = (0, 0, false, false);
+    // The experiment brings its own clients.
+    plan.clients = 0;
+    plan.watchers = 0;
+    plan.passers = false;
+    plan.loyal = false;
     // The experiments tell a refusal from a timeout.
     plan.waits_for_leader = false;
     // The claims are about the protocols with their own timeouts.
-    (plan.detection, plan.preferred) = (Detection::Off, Vec::new());
+    plan.detection = Detection::Off;
+    plan.preferred = Vec::new();
     plan.snapshot_every = 1 << 40;
     plan.applies_max = 8192;
     plan.patience = plan.answer * 2;
@@ -185,20 +191,21 @@ pub fn took(record: &Record) -> Duration {
     record.completed.since(record.invoked)
 }
 
-/// When each client continues.
+/// The times at which the clients send their next requests.
 #[derive(Default)]
 pub struct Agenda {
     due: BinaryHeap<Reverse<(Time, usize)>>,
 }
 
 impl Agenda {
-    /// This client goes on at that time.
+    /// Schedules a client's next request.
     pub fn add(&mut self, at: Time, client: usize) {
         self.due.push(Reverse((at, client)));
     }
 
-    /// Lets the world go on until a client is due, or `end`; `hear` is told what clients hear
-    /// meanwhile, and says when they continue.
+    /// Runs the simulation until a client is due, and returns that client; `None` at `end` or after
+    /// a violation. `hear` gets each operation that ends meanwhile, and returns when its client is
+    /// due again.
     pub fn next(
         &mut self,
         world: &mut World,
@@ -221,14 +228,14 @@ impl Agenda {
     }
 }
 
-/// What the checker makes of these operations, with a register for each key.
+/// Checks the operations at each level of consistency, with a register for each key.
 #[must_use]
 pub fn judge(name: &str, records: &[Record]) -> Report {
     let history = synod_store_sim::store::history::build(name, records, &[], ModelKind::Register);
     ladder::check(&history, &Budget { steps_max: 3_000_000, ..Budget::default() })
 }
 
-/// What the checker finds a history to be.
+/// The consistency that the checker has found in a history.
 #[derive(Clone, Debug, Serialize)]
 pub struct Consistency {
     /// The strongest level, in words that fit a narrow column.
@@ -238,7 +245,7 @@ pub struct Consistency {
 }
 
 impl Consistency {
-    /// As a report says it.
+    /// Summarizes the checker's report.
     #[must_use]
     pub fn of(report: &Report) -> Consistency {
         Consistency { in_fact: in_fact(report), linearizable: decided(report, Level::Linearizable) }
@@ -251,6 +258,7 @@ pub fn decided(report: &Report, level: Level) -> Option<bool> {
     report.finding(level)?.verdict.decided()
 }
 
+/// Names the strongest level that holds, with "or stronger" if the level above it is undecided.
 fn in_fact(report: &Report) -> String {
     let (name, stronger) = match report.strongest() {
         Some(Level::Linearizable) => return "linearizable".to_owned(),
@@ -277,7 +285,7 @@ pub fn why(report: &Report, level: Level) -> Option<String> {
     }
 }
 
-/// The whole cluster.
+/// Returns the IDs of all members of a cluster of this size.
 #[must_use]
 pub fn everybody(nodes: u64) -> Vec<NodeId> {
     (1..=nodes).map(NodeId).collect()

@@ -76,7 +76,8 @@ impl Staleness {
             keys.entry(write.key).or_default().insert(write.number, write.acknowledged);
         }
         let mut seen: BTreeMap<(usize, u64), u64> = BTreeMap::new();
-        let (mut backward, mut behind) = (0, Vec::with_capacity(reads.len()));
+        let mut backward = 0;
+        let mut behind = Vec::with_capacity(reads.len());
         for read in reads {
             let newest = seen.entry((read.reader, read.key)).or_default();
             backward += usize::from(read.number < *newest);
@@ -196,7 +197,8 @@ pub fn run(
     world.hush();
     world.run_for(unit * 4);
     let mut rng = Rng::new(seed ^ 0x3ead);
-    let (start, readings) = (world.now(), Reading::given_by(simulator));
+    let start = world.now();
+    let readings = Reading::given_by(simulator);
     let end = start + lasts;
     let mut agenda = Agenda::default();
     let readers = readings.len() * READERS;

@@ -72,7 +72,7 @@ pub(crate) struct Frame {
     #[serde(flatten)]
     pub(crate) step: Explanation,
     /// The replicas.
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<ReplicaView>,
     /// The network between them.
     #[serde(flatten)]
     pub(crate) network: Network,
@@ -138,7 +138,7 @@ pub(crate) struct Lie {
 
 /// A replica in a frame.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Node {
+pub(crate) struct ReplicaView {
     /// Its name.
     pub(crate) id: String,
     /// `up`, `down` or `paused`.
@@ -300,7 +300,7 @@ fn frame<S: Shown>(
 }
 
 /// Marks what will be lost, and keeps the latest cells of each log.
-pub(super) fn compared<S: Shown>(mut nodes: Vec<Node>) -> Vec<Node> {
+pub(super) fn compared<S: Shown>(mut nodes: Vec<ReplicaView>) -> Vec<ReplicaView> {
     if S::SCRIPTS == Order::Total {
         doom(&mut nodes, S::TERMS_TELL_APART);
     }
@@ -317,12 +317,12 @@ fn lie(told: &ToldLie) -> Lie {
     Lie { from: format!("{from:?}"), to: format!("{to:?}"), said: short(said), truth: short(truth) }
 }
 
-fn node<S: Shown>(cluster: &Cluster, id: NodeId) -> Node {
+fn node<S: Shown>(cluster: &Cluster, id: NodeId) -> ReplicaView {
     let node = &cluster.nodes[&id];
     let replica = node.replica.as_ref();
     let drawn = draw::<S, _>(id, replica, &node.disk.records, node.disk.pending());
     let timer = replica.and_then(|replica| S::election_timer(replica.protocol().typed()));
-    Node {
+    ReplicaView {
         is: if replica.is_some() && node.paused { "paused" } else { drawn.is },
         lies: cluster.liars.nodes.contains(&id),
         stuck: node.disk.stuck,
@@ -339,7 +339,7 @@ pub(super) fn draw<'a, S: Shown, M: Machine>(
     replica: Option<&Replica<M>>,
     written: impl IntoIterator<Item = &'a AnyRecord>,
     pending: impl IntoIterator<Item = &'a AnyRecord>,
-) -> Node {
+) -> ReplicaView {
     let mut picture = Picture { is_written: true, ..Picture::default() };
     written.into_iter().for_each(|record| S::draw(record.typed(), &mut picture));
     picture.is_written = false;
@@ -350,7 +350,7 @@ pub(super) fn draw<'a, S: Shown, M: Machine>(
     for cell in picture.cells.values_mut().filter(|cell| cell.branch == 0 && cell.at <= decided) {
         cell.state = State::Decided;
     }
-    Node {
+    ReplicaView {
         id: format!("{id:?}"),
         is: if replica.is_some() { "up" } else { "down" },
         lies: false,
@@ -391,7 +391,7 @@ fn role(role: Role) -> String {
 }
 
 /// Marks entries that will be overwritten: another one was decided at that position.
-fn doom(nodes: &mut [Node], by_term: bool) {
+fn doom(nodes: &mut [ReplicaView], by_term: bool) {
     let name =
         |cell: &Cell| (if by_term { cell.mark.clone() } else { String::new() }, cell.text.clone());
     let decided: BTreeMap<u64, (String, String)> = nodes

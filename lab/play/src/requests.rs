@@ -6,7 +6,7 @@ use crate::frames::COMMANDS_MAX;
 use crate::lessons;
 use crate::protocols::{ROWS, WHYS};
 
-/// What the page can open: protocols with their first scripts, and the lessons.
+/// Lists what the page can open: protocols with their first scripts, and the lessons.
 pub(crate) fn contents() -> Value {
     let protocols = ROWS
         .iter()

@@ -33,7 +33,7 @@ pub(crate) const EXCHANGES_MAX: usize = 100;
 #[derive(Clone)]
 pub(crate) struct Cluster<P: Searchable> {
     /// The members and the spare node, starting with `n1`.
-    nodes: Vec<Node<P>>,
+    nodes: Vec<ClusterMember<P>>,
     /// The messages in flight, oldest first. On each link they arrive in that order.
     in_flight: Vec<Rc<Packet<P>>>,
     /// The messages that were set aside.
@@ -49,8 +49,9 @@ pub(crate) struct Cluster<P: Searchable> {
     script: Option<Rc<RefCell<String>>>,
 }
 
+/// A member's state, which copies of the cluster share, and its progress in applying the log.
 #[derive(Clone)]
-struct Node<P: Searchable> {
+struct ClusterMember<P: Searchable> {
     member: Rc<Member<P>>,
     /// The last position that the member has applied since it started.
     applied: Index,
@@ -152,7 +153,7 @@ impl<P: Searchable> Cluster<P> {
     fn start(&mut self, config: Config<P::Options>) {
         let id = config.id;
         let member = Rc::new(Member::new(config, self.now));
-        self.nodes.push(Node { member, applied: Index::ZERO });
+        self.nodes.push(ClusterMember { member, applied: Index::ZERO });
         self.finish_input(id);
     }
 
@@ -384,7 +385,7 @@ impl<P: Searchable> Cluster<P> {
         self.write_down(format_args!("restart {id:?}"));
         self.oracle.on_crash(id);
         let member = Rc::new(self.member(id).restarted(self.now));
-        self.nodes[id.0 as usize - 1] = Node { member, applied: Index::ZERO };
+        self.nodes[id.0 as usize - 1] = ClusterMember { member, applied: Index::ZERO };
         self.finish_input(id);
     }
 

@@ -120,8 +120,11 @@ impl<P: Searchable> Search<P> {
     /// Tries a blackout with each candidate and each set of voters. Many states have the same
     /// disks, and share the check.
     fn check_durability(&mut self, state: &State<P>) -> Result<(), Failure> {
-        let has_commits = !state.cluster.oracle.committed().is_empty();
-        if has_commits && self.checked_disks.insert(blackout::fingerprint(&state.cluster)) {
+        if state.cluster.oracle.committed().is_empty() {
+            return Ok(());
+        }
+        let are_disks_new = self.checked_disks.insert(blackout::fingerprint(&state.cluster));
+        if are_disks_new {
             for election in Election::all(&state.cluster) {
                 state.after(&Step::Blackout(election))?;
             }

@@ -66,7 +66,8 @@ pub struct Fared {
 
 impl Fared {
     fn of<'a>(records: impl Iterator<Item = &'a Record>) -> Fared {
-        let (mut asked, mut times) = (0, Vec::new());
+        let mut asked = 0;
+        let mut times = Vec::new();
         for record in records {
             asked += 1;
             if is_answered(record) {
@@ -231,7 +232,8 @@ struct Client {
 /// When the protocol cannot run on so many members.
 pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
     let plan = lab::plan(simulator, trial.seed, trial.nodes, trial.set)?;
-    let (unit, patience) = (plan.answer, plan.patience);
+    let unit = plan.answer;
+    let patience = plan.patience;
     let mut world = simulator.world(trial.seed, plan, Default::default());
     world.hush();
     let mut rng = Rng::new(trial.seed ^ 0xcab);
@@ -256,7 +258,8 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
             agenda.add(start + rng.span(Duration::ZERO, unit / 10), visitor);
         }
     }
-    let (mut values, mut receipts) = (1u64 << 40, 0u64);
+    let mut values = 1u64 << 40;
+    let mut receipts = 0u64;
     let mut asked: Vec<(usize, usize)> = Vec::new();
     let mut is_apart = false;
     let mut switching: Option<Switching> = None;

@@ -62,6 +62,7 @@ pub fn run(command: &Command) -> ExitCode {
     })
 }
 
+/// Prints an experiment's result, writes the requested files, and returns the exit status.
 fn show(common: &Common, sheet: &Sheet) -> anyhow::Result<ExitCode> {
     if common.json {
         println!("{:#}", sheet.json());

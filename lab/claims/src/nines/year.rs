@@ -179,7 +179,8 @@ impl Year {
     /// Applies a change, and lives through the `gap` until the next one. An error is a violated
     /// property.
     fn live_through(&mut self, change: &Change, gap: Duration) -> Result<(), String> {
-        let (began, elected) = (self.world.now(), self.world.elected());
+        let began = self.world.now();
+        let elected = self.world.elected();
         let term = elected.map_or(0, |(.., term)| term);
         let mut lost_leader = self.world.leader().filter(|leader| {
             change.edge != Edge::Ends && change.cause != Cause::Common && change.member == *leader
@@ -190,7 +191,8 @@ impl Year {
         if !self.is_down() || had_quorum && quorum.is_none() {
             self.cause = change.cause;
         }
-        let (end, mut noticed) = (began + gap, None);
+        let end = began + gap;
+        let mut noticed = None;
         while self.world.now() < end {
             let now = self.world.now();
             if !self.faults.has_pause() && self.answers.is_steady(quorum.as_deref(), began, now) {
@@ -258,7 +260,8 @@ pub fn live(
     )?;
     plan.patience = Duration::from_millis(400);
     // As in the server, a request waits through an election.
-    (plan.detection, plan.waits_for_leader) = (detection, true);
+    plan.detection = detection;
+    plan.waits_for_leader = true;
     // Without snapshots each restart would replay the whole year.
     plan.snapshot_every = 1000;
     let mut world = simulator.world(seed, plan, Default::default());
@@ -266,7 +269,8 @@ pub fn live(
     world.run_for(STEADY * 4);
     let mut rng = Rng::new(seed ^ 0x91_9e5);
     let changes = calendar(nodes, rates, &mut rng);
-    let (mut agenda, start) = (Agenda::default(), world.now());
+    let mut agenda = Agenda::default();
+    let start = world.now();
     for _ in 0..nodes {
         agenda.add(start, world.invite());
     }

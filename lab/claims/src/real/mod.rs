@@ -1,8 +1,7 @@
 //! The same experiments with real members, on the cluster rig: processes, disks, sockets,
 //! `kill -9`, and partitions.
 //!
-//! What clients do and hear is written down as the simulator does it, so the same code measures
-//! both.
+//! Operations are recorded in the simulator's format, so the same code measures both.
 
 pub mod histories;
 mod http;
@@ -17,14 +16,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use synod_core::{NodeId, Rng, Time};
 use synod_rig::{Cluster, Program, interrupted};
-use synod_store_sim::store::{Answer as Told, Ask, Pair, Said};
+use synod_store_sim::store::{Answer as StoreAnswer, Ask, Pair, Said};
 use synod_store_sim::store::{Ended, Record};
 
 use crate::lab::Reading;
 use crate::reads;
 use http::{Answer, Client};
 
-/// What one client does.
+/// The role of one client in an experiment.
 #[derive(Clone, Debug)]
 pub struct Part {
     /// The key that it alone writes, counting up; a reader has none.
@@ -33,31 +32,33 @@ pub struct Part {
     pub reading: Reading,
     /// The members that it asks, numbered from 0.
     pub near: Vec<usize>,
-    /// What it thinks between two questions, at most.
+    /// The longest pause between two of its requests.
     pub think: Duration,
 }
 
-/// What all clients share.
+/// The clock, the limits and the stop signal that the clients of an experiment share.
 pub struct Stage {
     began: Instant,
     over: AtomicBool,
     asked: AtomicU64,
-    /// No more than this is asked.
+    /// The number of operations after which the clients stop.
     limit: u64,
     keys: u64,
+    /// The timeout of a request.
     patience: Duration,
     seed: u64,
 }
 
 impl Stage {
-    /// A stage on which so many operations on so many keys take place.
+    /// Starts the clock of an experiment with `limit` operations on `keys` keys.
     #[must_use]
     pub fn new(keys: u64, limit: u64, patience: Duration, seed: u64) -> Stage {
-        let (over, asked) = (AtomicBool::new(false), AtomicU64::new(0));
+        let over = AtomicBool::new(false);
+        let asked = AtomicU64::new(0);
         Stage { began: Instant::now(), over, asked, limit, keys, patience, seed }
     }
 
-    /// The time since it began.
+    /// The time since the experiment began.
     #[must_use]
     pub fn now(&self) -> Time {
         Time(u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX))
@@ -75,9 +76,9 @@ impl Stage {
         self.over.load(Relaxed) || interrupted() || self.asked() >= self.limit
     }
 
-    /// Sleeps; less, when it is over before.
-    pub fn wait(&self, span: Duration) {
-        let end = Instant::now() + span;
+    /// Sleeps for `duration`, or until the experiment is over.
+    pub fn wait(&self, duration: Duration) {
+        let end = Instant::now() + duration;
         while Instant::now() < end && !self.is_over() {
             thread::sleep(
                 Duration::from_millis(5).min(end.saturating_duration_since(Instant::now())),
@@ -86,8 +87,8 @@ impl Stage {
     }
 }
 
-/// Clients play their parts while `nemesis` does what it likes to the members; what each heard, by
-/// its place among the parts.
+/// Runs a client for each of the `parts` until `nemesis`, which injects the faults, returns.
+/// Returns all operations, each with the position of its client in `parts`.
 ///
 /// # Errors
 /// When the nemesis fails, or the user interrupts the run.
@@ -99,7 +100,7 @@ pub fn play(
     nemesis: impl FnOnce(&Stage) -> Result<()>,
 ) -> Result<Vec<(usize, Record)>> {
     let processes = AtomicU64::new(0);
-    let told = thread::scope(|scope| {
+    let records = thread::scope(|scope| {
         let clients: Vec<_> = parts
             .iter()
             .enumerate()
@@ -108,6 +109,7 @@ pub fn play(
                 scope.spawn(move || perform(place, part, stage, program, cluster, processes))
             })
             .collect();
+        // The clients must be stopped even if the nemesis fails, or the scope would wait for them.
         let done = nemesis(stage);
         stage.over.store(true, Relaxed);
         let mut all = Vec::new();
@@ -120,7 +122,7 @@ pub fn play(
     if interrupted() {
         bail!("interrupted; all members were stopped");
     }
-    Ok(told)
+    Ok(records)
 }
 
 /// A key's name in the store.
@@ -128,6 +130,7 @@ fn name(key: u64) -> String {
     format!("k{key}")
 }
 
+/// Runs one client until the experiment is over, and returns its operations.
 fn perform(
     place: usize,
     part: &Part,
@@ -139,7 +142,8 @@ fn perform(
     let mut rng = Rng::new(stage.seed ^ (place as u64 + 1) << 32);
     let mut client = Client::new(program, stage.patience);
     let mut process = processes.fetch_add(1, Relaxed);
-    let (mut records, mut number) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut number = 0;
     while !stage.is_over() {
         stage.asked.fetch_add(1, Relaxed);
         let member = part.near[rng.below(part.near.len() as u64) as usize];
@@ -159,11 +163,15 @@ fn perform(
         let completed = stage.now();
         let said = |answer| Ended::Said(Said { revision: 0, answer });
         let ended = match (answer, ask) {
-            (Answer::Said(_), Ask::Put { .. }) => said(Told::Done),
-            (Answer::Said(0), _) => said(Told::Read(None)),
-            (Answer::Said(value), _) => {
-                said(Told::Read(Some(Pair { value, create: 0, modified: 0, version: 0, lease: 0 })))
-            }
+            (Answer::Said(_), Ask::Put { .. }) => said(StoreAnswer::Done),
+            (Answer::Said(0), _) => said(StoreAnswer::Read(None)),
+            (Answer::Said(value), _) => said(StoreAnswer::Read(Some(Pair {
+                value,
+                create: 0,
+                modified: 0,
+                version: 0,
+                lease: 0,
+            }))),
             (Answer::Refused, _) => Ended::Refused,
             (Answer::Unknown, _) => Ended::Unknown,
         };
@@ -178,9 +186,10 @@ fn perform(
             floor: 0,
         });
         if ended == Ended::Unknown {
-            // The client goes on as a new process: the old request may still take effect.
+            // The client continues as a new process: the old request may still take effect.
             process = processes.fetch_add(1, Relaxed);
         }
+        // A member that is down refuses at once, and must not use up the experiment's operations.
         let think = if matches!(ended, Ended::Said(_)) {
             part.think
         } else {

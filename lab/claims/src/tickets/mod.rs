@@ -215,7 +215,8 @@ fn open(
 
 fn closed(show: &Show, world: &World, sales: Vec<Sale>, pauses: u64, opened: Time) -> Sold {
     let customers = sales.len() as u64;
-    let (mut seats, mut resold) = (BTreeSet::new(), None);
+    let mut seats = BTreeSet::new();
+    let mut resold = None;
     for sale in &sales {
         if !seats.insert(sale.seat) {
             resold.get_or_insert(sale.seat);

@@ -20,7 +20,9 @@ use synod_store_sim::protocols::Simulator;
 use synod_store_sim::store::StoreSubject;
 
 use crate::excerpt::short;
-use crate::frames::{EFFECTS_MAX, Explanation, Frame, Network, Node, Packet, compared, draw};
+use crate::frames::{
+    EFFECTS_MAX, Explanation, Frame, Network, Packet, ReplicaView, compared, draw,
+};
 use crate::picture::Shown;
 use crate::whys::Whys;
 
@@ -168,11 +170,11 @@ fn step<S: Shown>(
     Step { title: violated.unwrap_or_else(|| title(happenings)), frame }
 }
 
-fn node<S: Shown>(still: &MachineView<'_, StoreSubject>) -> Node {
+fn node<S: Shown>(still: &MachineView<'_, StoreSubject>) -> ReplicaView {
     let (written, unsynced) = still.records.split_at(still.durable);
     let pending = unsynced.iter().chain(still.waiting.iter().copied());
     let drawn = draw::<S, _>(still.id, still.replica, written, pending);
-    Node {
+    ReplicaView {
         is: if still.paused { "paused" } else { drawn.is },
         lies: still.lies,
         stuck: still.stuck,

@@ -50,6 +50,7 @@ pub fn run(options: &Options) -> ExitCode {
     }
 }
 
+/// Prints the offline page, or serves the page with a lesson or with the end of a simulated run.
 fn serve(options: &Options) -> anyhow::Result<()> {
     if let Some(path) = &options.embed {
         let module =

@@ -25,12 +25,15 @@ pub(super) fn film(args: &RunArgs) -> anyhow::Result<Bytes> {
             )
         })?;
     println!("Running seed {} of {name} ...", args.seed);
-    // An assertion that fails is a finding, and the page tells it.
+    // A failed assertion is a finding, which the page shows. It needs no backtrace in the terminal.
     std::panic::set_hook(Box::new(|_| {}));
     let film = camera(args.seed, &wishes, &WHYS);
     let _ = std::panic::take_hook();
     let film = film?;
-    let (mut room, mut is_cut, mut steps) = (STEPS_BYTES_MAX, film.cut, VecDeque::new());
+    // If not all steps fit, the latest ones are kept: they lead to the violation.
+    let mut room = STEPS_BYTES_MAX;
+    let mut is_cut = film.cut;
+    let mut steps = VecDeque::new();
     for step in film.steps.iter().rev() {
         let step = serde_json::to_string(step)?;
         if step.len() > room {

@@ -11,7 +11,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::page;
@@ -44,30 +44,31 @@ pub(super) fn serve(port: u16, fragment: &str, run: Option<Bytes>) -> anyhow::Re
         let games = Arc::new(Semaphore::new(GAMES_MAX));
         loop {
             let Ok((stream, _)) = listener.accept().await else {
-                // Too many open files, for instance: it passes.
+                // The error is temporary, such as too many open files. The pause avoids a busy
+                // loop.
                 tokio::time::sleep(std::time::Duration::from_millis(50)).await;
                 continue;
             };
-            let (games, run) = (games.clone(), run.clone());
-            tokio::spawn(async move {
-                let answer = hyper::service::service_fn(move |request| {
-                    let (games, run) = (games.clone(), run.clone());
-                    async move { Ok::<_, Infallible>(dressed(answer(request, &games, run).await)) }
-                });
-                // The browser may leave at any time.
-                let mut server = hyper::server::conn::http1::Builder::new();
-                let _ = server
-                    .timer(TokioTimer::new())
-                    .serve_connection(TokioIo::new(stream), answer)
-                    .await;
-            });
+            tokio::spawn(serve_connection(stream, games.clone(), run.clone()));
         }
     })
 }
 
-/// A status with its text; the content's kind.
+async fn serve_connection(stream: TcpStream, games: Arc<Semaphore>, run: Option<Bytes>) {
+    let service = hyper::service::service_fn(move |request| {
+        let games = games.clone();
+        let run = run.clone();
+        async move { Ok::<_, Infallible>(into_response(answer(request, &games, run).await)) }
+    });
+    let mut server = hyper::server::conn::http1::Builder::new();
+    // The browser may leave at any time, so an error is not worth reporting.
+    let _ = server.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service).await;
+}
+
+/// A body with its content type, or an error status with its message.
 type Answer = Result<(Bytes, &'static str), (StatusCode, String)>;
 
+/// Routes a request by its method and path.
 async fn answer(request: Request<Incoming>, games: &Arc<Semaphore>, run: Option<Bytes>) -> Answer {
     check_source(&request)?;
     let path = request.uri().path().to_owned();
@@ -98,8 +99,8 @@ async fn answer(request: Request<Incoming>, games: &Arc<Semaphore>, run: Option<
     }
 }
 
-/// Refuses requests from other sites' pages: by their origin, or by a host name that was bent to
-/// this address.
+/// Refuses requests from other sites' pages. Such a request has a foreign origin or, after DNS
+/// rebinding, a foreign host name.
 fn check_source<T>(request: &Request<T>) -> Result<(), (StatusCode, String)> {
     let text =
         |name| request.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok());
@@ -127,7 +128,7 @@ async fn play(request: Request<Incoming>, games: Arc<Semaphore>) -> Answer {
             format!("a game's script has at most {BODY_BYTES_MAX} bytes"),
         )
     })?;
-    // The game goes on when its page has left, so the permit goes with it.
+    // The script keeps running if the browser disconnects, so its thread must own the permit.
     let permit = games.acquire_owned().await;
     let played = tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -141,7 +142,8 @@ async fn play(request: Request<Incoming>, games: Arc<Semaphore>) -> Answer {
     Ok((played.map_err(wrong)?.into(), "application/json"))
 }
 
-fn dressed(answer: Answer) -> Response<Full<Bytes>> {
+/// Adds the status, the content type and the security headers to an answer.
+fn into_response(answer: Answer) -> Response<Full<Bytes>> {
     let (status, body, kind) = match answer {
         Ok((body, kind)) => (StatusCode::OK, body, kind),
         Err((status, problem)) => (status, problem.into(), "text/plain; charset=utf-8"),

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use super::{Block, FILES, Lesson, Tag, lessons};
 use crate::clients::{Request, RequestKind};
-use crate::frames::{FRAMES_MAX, Frame, Node, ScriptResult};
+use crate::frames::{FRAMES_MAX, Frame, ReplicaView, ScriptResult};
 use crate::picture::State;
 use crate::protocols::{ROWS, WHYS};
 
@@ -29,7 +29,7 @@ fn count_commands(script: &str) -> usize {
     script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).count()
 }
 
-fn log_fact(node: &Node) -> String {
+fn log_fact(node: &ReplicaView) -> String {
     let mut fact = format!("{} has", node.id);
     for cell in node.log.cells.iter().filter(|cell| cell.branch == 0) {
         let (open, close) = match cell.state {

@@ -62,10 +62,17 @@ struct CostOptions {
 
 pub(super) fn run(options: &Options) -> Result<ExitCode> {
     let has_passed = match &options.action {
-        Some(Action::Cost(options)) => report_cost(options).map(|()| true)?,
+        Some(Action::Cost(options)) => {
+            report_cost(options)?;
+            true
+        }
         #[cfg(feature = "mutants")]
         Some(Action::Mutants { seeds }) => {
-            Mutant::ALL.iter().filter(|it| !find(**it, *seeds)).count() == 0
+            let mut are_all_found = true;
+            for mutant in Mutant::ALL.iter() {
+                are_all_found &= find(*mutant, *seeds);
+            }
+            are_all_found
         }
         None if options.trace => {
             let outcome = synod_backup_sim::run(options.seed);
@@ -81,15 +88,16 @@ pub(super) fn run(options: &Options) -> Result<ExitCode> {
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+/// Runs the seeds, and prints their violations and counts. Returns whether all have passed.
 fn sweep(seeds: Range<u64>) -> bool {
-    let (mut counts, mut violations, total) =
-        (BTreeMap::<String, u64>::new(), 0, seeds.end - seeds.start);
+    let mut counts = BTreeMap::<String, u64>::new();
+    let mut violations = 0;
+    let total = seeds.end - seeds.start;
     for (done, seed) in seeds.enumerate() {
         let outcome = synod_backup_sim::run(seed);
-        outcome
-            .counts
-            .into_iter()
-            .for_each(|(event, count)| *counts.entry(event).or_default() += count);
+        for (event, count) in outcome.counts {
+            *counts.entry(event).or_default() += count;
+        }
         if let Some(violation) = outcome.violation {
             violations += 1;
             println!(
@@ -103,24 +111,25 @@ fn sweep(seeds: Range<u64>) -> bool {
     violations == 0
 }
 
+/// Searches for a seed that fails with the mutant and passes without it. Returns whether there is
+/// one.
 #[cfg(feature = "mutants")]
 fn find(mutant: Mutant, seeds: u64) -> bool {
     let violation = |mutant, seed| {
         Mutant::activate(mutant);
         synod_backup_sim::run(seed).violation
     };
-    let attempt = |seed| {
-        Some((seed, violation(Some(mutant), seed).filter(|_| violation(None, seed).is_none())?))
-    };
-    let found = (1..=seeds).find_map(attempt);
     println!("{}:{}", mutant.name(), mutant.story());
-    match &found {
-        Some((seed, violation)) => {
-            println!("  seed {seed}: {}", violation.lines().next().unwrap_or_default())
+    for seed in 1..=seeds {
+        let Some(with_mutant) = violation(Some(mutant), seed) else { continue };
+        let without_mutant = violation(None, seed);
+        if without_mutant.is_none() {
+            println!("  seed {seed}: {}", with_mutant.lines().next().unwrap_or_default());
+            return true;
         }
-        None => println!("  NOT FOUND in {seeds} seeds"),
     }
-    found.is_some()
+    println!("  NOT FOUND in {seeds} seeds");
+    false
 }
 
 fn report_cost(&CostOptions { rate, minutes, interval_ms, ref into }: &CostOptions) -> Result<()> {
@@ -131,8 +140,9 @@ fn report_cost(&CostOptions { rate, minutes, interval_ms, ref into }: &CostOptio
     );
     let Cost { upload, restore, restore_time, objects } =
         cost::measure(load, &std::env::temp_dir());
+    let per_day = |requests: u64| requests * 1440 / minutes;
     let [puts, lists, gets, deletes] =
-        [upload.puts, upload.lists, upload.gets, upload.deletes].map(|it| it * 1440 / minutes);
+        [upload.puts, upload.lists, upload.gets, upload.deletes].map(per_day);
     println!(
         "{rate} writes/s for {minutes} minutes, interval {interval_ms} ms: {} objects",
         objects.len()

@@ -28,7 +28,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use synod_chart::progress;
@@ -153,6 +153,7 @@ pub fn run_generals(options: &generals::Options) -> ExitCode {
     exit_status("generals", generals::run(options))
 }
 
+/// Prints an error, which gets the exit status 2. The status 1 is for a violated property.
 fn exit_status(command: &str, result: anyhow::Result<ExitCode>) -> ExitCode {
     progress::clear();
     result.unwrap_or_else(|error| {
@@ -161,6 +162,8 @@ fn exit_status(command: &str, result: anyhow::Result<ExitCode>) -> ExitCode {
     })
 }
 
+/// Runs the seeds, and prints their summary. `--trace` and `--history` each run their seed once
+/// more.
 fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     let simulator = protocols::find(&options.run.protocol)?;
     if options.run.lists_faults() {
@@ -183,32 +186,19 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     let last =
         last.ok_or_else(|| anyhow::anyhow!("--seed and --seeds together are beyond 2^64"))?;
     let mut seeds = (options.run.seed..last).filter(|seed| seed % parts == part);
-    let all = options.seeds.div_ceil(parts);
-    let began = Instant::now();
-    let (mut done, mut failed, mut simulated) = (0u64, 0u64, 0.0);
-    let mut last_failure = String::new();
+    let mut sweep = SweepProgress::new(options.seeds.div_ceil(parts) as usize);
     let mut properties = Properties::default();
-    progress::step(0, all as usize, &format!("seeds of {}", simulator.name()));
-    let (is_interrupted, mut stopped) = (interrupted(), false);
+    progress::step(0, sweep.total, &format!("seeds of {}", simulator.name()));
+    let is_interrupted = watch_for_ctrl_c();
+    let mut stopped = false;
     // A protocol's panic is a finding and is reported as such, without a backtrace in the middle of
     // the progress bar.
     std::panic::set_hook(Box::new(|_| {}));
     let report = simulator.campaign(&mut seeds, &wishes, &mut |seed, outcome| {
-        done += 1;
-        if outcome.violation.is_some() {
-            last_failure = format!(" (last: seed {seed})");
-        }
-        failed += u64::from(outcome.violation.is_some());
-        simulated += outcome.simulated.as_secs_f64();
-        let wall = began.elapsed().as_secs_f64();
         properties.add(outcome);
-        let pace = simulated / wall.max(1e-9);
-        let words = format!(
-            "seeds, {failed} failed{last_failure}, {simulated:.0} s simulated, {pace:.0} times real time"
-        );
-        progress::step(done as usize, all as usize, &words);
-        let over = options.minutes.is_some_and(|minutes| wall > minutes * 60.0);
-        stopped = over || is_interrupted.load(Relaxed);
+        sweep.add(seed, outcome.violation.is_some(), outcome.simulated);
+        let is_overdue = options.minutes.is_some_and(|minutes| sweep.seconds() > minutes * 60.0);
+        stopped = is_overdue || is_interrupted.load(Relaxed);
         if stopped { Proceed::No } else { Proceed::Yes }
     });
     let _ = std::panic::take_hook();
@@ -217,7 +207,7 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     eprint!("{}", summary::members(simulator, &report, &wishes)?);
     let code = show(&report, options.json, options.details)?;
     if report.failures.is_empty() {
-        // With the verdict: standard output is the report alone, as `merge` prints it.
+        // Standard output has only the report, so that it equals the output of `merge`.
         eprint!("{properties}");
     }
     if stopped {
@@ -227,9 +217,54 @@ fn simulate(options: &Options) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-/// Set by the first Ctrl-C: the seed at work is the last, and what was found is reported. The
-/// second ends the process.
-fn interrupted() -> Arc<AtomicBool> {
+/// The counts behind the progress bar of a sweep over seeds.
+struct SweepProgress {
+    began: Instant,
+    total: usize,
+    done: usize,
+    failed: usize,
+    last_failed_seed: Option<u64>,
+    simulated_seconds: f64,
+}
+
+impl SweepProgress {
+    fn new(total: usize) -> SweepProgress {
+        SweepProgress {
+            began: Instant::now(),
+            total,
+            done: 0,
+            failed: 0,
+            last_failed_seed: None,
+            simulated_seconds: 0.0,
+        }
+    }
+
+    /// The real time since the sweep began.
+    fn seconds(&self) -> f64 {
+        self.began.elapsed().as_secs_f64()
+    }
+
+    /// Counts a finished seed, and redraws the bar.
+    fn add(&mut self, seed: u64, has_failed: bool, simulated: Duration) {
+        self.done += 1;
+        self.simulated_seconds += simulated.as_secs_f64();
+        if has_failed {
+            self.failed += 1;
+            self.last_failed_seed = Some(seed);
+        }
+        let mut words = format!("seeds, {} failed", self.failed);
+        if let Some(seed) = self.last_failed_seed {
+            words += &format!(" (last: seed {seed})");
+        }
+        let pace = self.simulated_seconds / self.seconds().max(1e-9);
+        words += &format!(", {:.0} s simulated, {pace:.0} times real time", self.simulated_seconds);
+        progress::step(self.done, self.total, &words);
+    }
+}
+
+/// Returns a flag that the first Ctrl-C sets, so that the sweep can finish its current seed and
+/// report what it has found. The second Ctrl-C exits the process.
+fn watch_for_ctrl_c() -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(false));
     let set = flag.clone();
     std::thread::spawn(move || {
@@ -238,7 +273,8 @@ fn interrupted() -> Arc<AtomicBool> {
         };
         runtime.block_on(async {
             while tokio::signal::ctrl_c().await.is_ok() {
-                if set.swap(true, Relaxed) {
+                let is_second = set.swap(true, Relaxed);
+                if is_second {
                     std::process::exit(130);
                 }
             }
@@ -247,6 +283,7 @@ fn interrupted() -> Arc<AtomicBool> {
     flag
 }
 
+/// Prints a report, and returns the exit status for it.
 fn show(report: &Report, json: bool, details: bool) -> anyhow::Result<ExitCode> {
     if json {
         println!("{}", serde_json::to_string_pretty(report)?);
@@ -314,10 +351,12 @@ fn write_history(
     Ok(())
 }
 
+/// The kinds of events that `--only` can select.
 const KINDS: [&str; 10] = [
     "sent", "arrived", "lost", "records", "synced", "stands", "applied", "client", "fault", "note",
 ];
 
+/// Parses the words of `--only`. A word that is no kind, node or time is searched for as text.
 fn filter(words: &[String]) -> Filter {
     let mut filter = Filter::default();
     for word in words {
@@ -341,6 +380,7 @@ fn filter(words: &[String]) -> Filter {
     filter
 }
 
+/// Prints the JSON summaries of several shards as one report.
 fn merge(files: &[PathBuf], json: bool, details: bool) -> anyhow::Result<ExitCode> {
     let mut reports = Vec::new();
     for file in files {

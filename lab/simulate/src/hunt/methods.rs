@@ -4,13 +4,13 @@ use synod_sim::mutants::Mutant;
 
 use super::aims::{self, Aim};
 use super::script::Script;
-use crate::scenarios::{self, Verdict};
+use crate::scenarios::{self, RunResult};
 
 /// A way to find a mutant.
 pub(super) enum Method {
     Random,
     Aimed(&'static Aim),
-    Scenario { module: &'static str, name: &'static str, run: fn(u64, Option<&str>) -> Verdict },
+    Scenario { module: &'static str, name: &'static str, run: fn(u64, Option<&str>) -> RunResult },
     Script(Script),
 }
 

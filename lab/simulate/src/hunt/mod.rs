@@ -30,7 +30,7 @@ use synod_sim::mutants::{ActiveMutant, Mutant};
 use synod_store_sim::protocols::Simulator;
 use synod_store_sim::store::StoreSubject;
 
-use crate::scenarios::Verdict;
+use crate::scenarios::RunResult;
 use aims::Aim;
 use methods::Method;
 use search::Search;
@@ -100,8 +100,8 @@ pub fn is_scripted(mutant: Mutant) -> bool {
 }
 
 impl Hunt {
-    /// A hunt with at most so many runs for each mutant. Runs that are not aimed have faults for so
-    /// many seconds.
+    /// Creates a hunt with at most `runs` runs for each mutant. Runs that are not aimed have faults
+    /// for `seconds`.
     #[must_use]
     pub fn new(runs: u64, seconds: u64) -> Hunt {
         Hunt { runs, seconds, passed: Mutex::default() }
@@ -118,9 +118,10 @@ impl Hunt {
                 ("random runs".to_owned(), self.search(&search, mutant))
             }
             Method::Aimed(Aim { flags, conditions, .. }) => {
-                let words = conditions
-                    .iter()
-                    .fold(format!("runs with `{flags}`"), |text, it| text + ", " + it.0);
+                let words =
+                    conditions.iter().fold(format!("runs with `{flags}`"), |text, condition| {
+                        text + ", " + condition.0
+                    });
                 (words, self.search(&Search::new(simulator, flags, conditions)?, mutant))
             }
             Method::Scenario { module, name, run } => {
@@ -151,13 +152,16 @@ impl Hunt {
         name: &str,
         seeds: impl Iterator<Item = u64>,
         mutant: Mutant,
-        run: impl Fn(u64, Option<&str>) -> Verdict,
+        run: impl Fn(u64, Option<&str>) -> RunResult,
     ) -> anyhow::Result<Evidence> {
         let passed = || self.passed.lock().expect("nothing panics under this lock");
-        let (mut hits, mut runs) = (Vec::new(), 0);
+        let mut hits = Vec::new();
+        let mut runs = 0;
         for seed in seeds.take(self.runs as usize) {
             runs += 1;
             let Err(property) = run(seed, Some(mutant.name)) else { continue };
+            // A seed that also fails without the mutant shows a real bug, and nothing about the
+            // mutant.
             let control = (name.to_owned(), seed);
             if !passed().contains(&control) {
                 if let Err(property) = run(seed, None) {

@@ -9,7 +9,7 @@ use synod_sim::trace::Recorder;
 use synod_store_sim::protocols::{Plan, Simulator};
 
 use crate::RunArgs;
-use crate::scenarios::Verdict;
+use crate::scenarios::RunResult;
 
 /// Ends a search whose conditions no plan meets.
 const LAST_SEED: u64 = 10_000_000;
@@ -52,7 +52,7 @@ impl Search {
             .filter(move |seed| self.simulator.draw(*seed, &self.options).is_ok_and(suits))
     }
 
-    pub(super) fn run(&self, seed: u64, mutant: Option<&str>) -> Verdict {
+    pub(super) fn run(&self, seed: u64, mutant: Option<&str>) -> RunResult {
         let mut options = self.options.clone();
         options.options.extend(mutant.map(|name| ("mutant".to_owned(), name.to_owned())));
         let outcome = self.simulator.run(seed, &options, Recorder::default());

@@ -10,7 +10,7 @@ use synod_sim::world::ReadLevel;
 use synod_store_sim::protocols::{Plan, Simulator, World};
 use synod_store_sim::store::Ask;
 
-use super::Verdict;
+use super::RunResult;
 
 pub(super) const MILLISECOND: Duration = Duration::from_millis(1);
 /// The election timeout.
@@ -76,12 +76,12 @@ pub(super) fn write(world: &mut World, at: NodeId, count: u64) {
 }
 
 /// What the oracles have found so far.
-pub(super) fn verdict(world: &World) -> Verdict {
+pub(super) fn verdict(world: &World) -> RunResult {
     world.violation().map_or(Ok(()), |violation| Err(violation.property))
 }
 
 /// Runs for some timeouts with the present partition, and then with none.
-pub(super) fn conclude(mut world: World) -> Verdict {
+pub(super) fn conclude(mut world: World) -> RunResult {
     world.run_for(TIMEOUT * 6);
     world.heal_links();
     world.run_for(TIMEOUT * 3);

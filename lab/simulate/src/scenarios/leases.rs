@@ -4,7 +4,7 @@ use synod_core::{NodeId, Rng};
 use synod_store_sim::protocols::{PBFT, RAFT, World};
 use synod_store_sim::store::{Ask, Ended};
 
-use super::Verdict;
+use super::RunResult;
 use super::cluster::{MILLISECOND, TIMEOUT, ask, conclude, plan, start};
 
 /// In seconds, and so in timeouts.
@@ -25,7 +25,7 @@ fn begin_renewal(world: &mut World, at: NodeId, seed: u64) {
 
 /// The leader restarts during a follower's renewal, and refuses it until the next election. Packets
 /// are duplicated.
-pub(crate) fn duplicated_refusals(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn duplicated_refusals(seed: u64, mutant: Option<&str>) -> RunResult {
     /// Far more than a tenth of a timeout takes with one retry at a time.
     const EVENTS: u64 = 1000;
     let mut plan = plan(RAFT, seed, mutant, &[]);
@@ -45,7 +45,7 @@ pub(crate) fn duplicated_refusals(seed: u64, mutant: Option<&str>) -> Verdict {
 
 /// The leader fails during the first renewal of a lease. Its successor may not know that the grant
 /// is committed.
-pub(crate) fn renewal_of_inherited_grant(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn renewal_of_inherited_grant(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(RAFT, seed, mutant, &[]);
     plan.disk = (MILLISECOND * 30, MILLISECOND * 40);
     let (mut world, [leader, follower, successor]) = start(RAFT, seed, plan);
@@ -62,7 +62,7 @@ pub(crate) fn renewal_of_inherited_grant(seed: u64, mutant: Option<&str>) -> Ver
 }
 
 /// A renewal arrives while the revocation of its lease waits for slow disks.
-pub(crate) fn renewal_during_revocation(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn renewal_during_revocation(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(RAFT, seed, mutant, &[]);
     plan.disk = (TIMEOUT / 10, TIMEOUT / 5);
     let (mut world, [leader, ..]) = start(RAFT, seed, plan);
@@ -74,7 +74,7 @@ pub(crate) fn renewal_during_revocation(seed: u64, mutant: Option<&str>) -> Verd
 }
 
 /// A follower misses a renewal, and may succeed the leader.
-pub(crate) fn missed_renewal(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn missed_renewal(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [leader, successor, _]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
     ask(&mut world, leader, GRANT);
     world.run_for(TIMEOUT * (TTL - 3));
@@ -86,7 +86,7 @@ pub(crate) fn missed_renewal(seed: u64, mutant: Option<&str>) -> Verdict {
 }
 
 /// An isolated primary of PBFT revokes a lease that its successor renews.
-pub(crate) fn revocation_of_isolated_primary(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn revocation_of_isolated_primary(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [primary, backup, _]) = start(PBFT, seed, plan(PBFT, seed, mutant, &[]));
     // A first expiry makes the primary confirm its log, which it could not do in isolation.
     ask(&mut world, primary, Ask::Grant { id: 2, ttl: 1 });

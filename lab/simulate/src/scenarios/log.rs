@@ -7,7 +7,7 @@ use synod_core::{NodeId, Rng};
 use synod_wal::sim_disk::SimDisk;
 use synod_wal::{Identity, Log, LogError, LogOptions, Recovery};
 
-use super::Verdict;
+use super::RunResult;
 
 const IDENTITY: Identity = Identity { cluster: 1, node: NodeId(1) };
 const SECTOR_BYTES: usize = 512;
@@ -16,14 +16,14 @@ const SEGMENT_BYTES: u64 = 16 << 10;
 const HEALTHY: &str = "the disk has no faults yet";
 
 /// The last batch nearly fills its segment, and a sector of it reads as zeros.
-pub(crate) fn lost_sector(seed: u64, _: Option<&str>) -> Verdict {
+pub(crate) fn lost_sector(seed: u64, _: Option<&str>) -> RunResult {
     damage_last_batch(seed, SEGMENT_BYTES, |segment, sector| {
         segment[sector..].iter_mut().take(SECTOR_BYTES).for_each(|byte| *byte = 0)
     })
 }
 
 /// The sector with the mark lands in the last batch.
-pub(crate) fn misplaced_mark(seed: u64, _: Option<&str>) -> Verdict {
+pub(crate) fn misplaced_mark(seed: u64, _: Option<&str>) -> RunResult {
     damage_last_batch(seed, SEGMENT_BYTES / 2, |segment, sector| {
         let last =
             segment.iter().rposition(|byte| *byte != 0).unwrap_or(0) / SECTOR_BYTES * SECTOR_BYTES;
@@ -33,7 +33,7 @@ pub(crate) fn misplaced_mark(seed: u64, _: Option<&str>) -> Verdict {
 }
 
 /// A bit flips in the header of a mark, and one in that of the only batch after it.
-pub(crate) fn damaged_mark_and_batch(seed: u64, _: Option<&str>) -> Verdict {
+pub(crate) fn damaged_mark_and_batch(seed: u64, _: Option<&str>) -> RunResult {
     let (disk, mut rng) = (SimDisk::new(seed), Rng::new(seed));
     let (mut log, _) = open(&disk).expect(HEALTHY);
     log.append_bytes(b"first").and_then(|()| log.sync()).and_then(|()| log.mark()).expect(HEALTHY);
@@ -59,7 +59,7 @@ fn open(disk: &SimDisk) -> Result<(Log, Recovery), LogError> {
 
 /// Writes a batch and its mark, and damages the batch's last sector. The log must not drop the
 /// batch silently.
-fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize)) -> Verdict {
+fn damage_last_batch(seed: u64, bytes: u64, damage: impl FnOnce(&mut [u8], usize)) -> RunResult {
     let disk = SimDisk::new(seed);
     let (mut log, _) = open(&disk).expect(HEALTHY);
     let record = vec![1; Rng::new(seed).between(bytes - SECTOR_BYTES as u64, bytes) as usize];

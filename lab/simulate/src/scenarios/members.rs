@@ -7,7 +7,7 @@ use synod_sim::trace::Recorder;
 use synod_store_sim::protocols::{Plan, RAFT, World};
 use synod_wal::sim_disk::{Damage, Loss};
 
-use super::Verdict;
+use super::RunResult;
 use super::cluster::{
     MILLISECOND, START, TIMEOUT, conclude, plan, schedule, start, verdict, write,
 };
@@ -22,7 +22,7 @@ fn plan_addition(seed: u64, mutant: Option<&str>, options: &[(&str, &str)]) -> P
 }
 
 /// A member is down while another is added, which may be the leader when it returns.
-pub(crate) fn unknown_leader(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn unknown_leader(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [leader, absent, _]) =
         start(RAFT, seed, plan_addition(seed, mutant, &[("pre_vote", "on")]));
     // The request is refused unless all voters are connected when it is checked.
@@ -36,7 +36,7 @@ pub(crate) fn unknown_leader(seed: u64, mutant: Option<&str>) -> Verdict {
 }
 
 /// All disks hang in the middle of an addition, until its request has timed out.
-pub(crate) fn addition_times_out(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn addition_times_out(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan_addition(seed, mutant, &[("disk_stuck_after", "60s")]);
     let (after, lasts) =
         (TIMEOUT + Rng::new(seed).span(MILLISECOND, MILLISECOND * 8), plan.patience * 2);
@@ -49,7 +49,7 @@ pub(crate) fn addition_times_out(seed: u64, mutant: Option<&str>) -> Verdict {
 }
 
 /// The leader hands over just after a follower has stopped.
-pub(crate) fn rolling_stop(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn rolling_stop(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [leader, running, stopped]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
     world.restart(stopped, TIMEOUT * 3);
     world.run_for(TIMEOUT / 4);
@@ -74,7 +74,7 @@ fn start_without(seed: u64, plan: Plan, late: NodeId) -> World {
 }
 
 /// A founder of an older release comes too late, is barred, and then loses its disk.
-pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
     (plan.changes, plan.is_automatic, plan.detection) =
         (Changes::Requested, true, Detection::Fixed);
@@ -85,7 +85,7 @@ pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> Verdict
 }
 
 /// A client sends a new kind of command while that founder is barred.
-pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
     (plan.changes, plan.older) = (Changes::Requested, vec![late]);
     plan.faults = plan.faults.with(FaultKind::Members);
@@ -103,7 +103,7 @@ pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> Verd
 
 /// A founder starts without its volume while it is cut off, and meets its peers only after a
 /// blackout.
-pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut plan, stray) = (plan(RAFT, seed, mutant, &[]), NodeId(1));
     let unmount = Fault::Accident { target: Target::Node(stray), lasts: TIMEOUT * 30, draw: 0 };
     schedule(&mut plan, MILLISECOND, FaultKind::LateMount, unmount);
@@ -128,7 +128,7 @@ pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> Ver
 }
 
 /// A member restarts while the links to it are clogged, so its peers see no connection close.
-pub(crate) fn unnoticed_restart(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn unnoticed_restart(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut plan, restarted) = (plan(RAFT, seed, mutant, &[("heartbeat", "500ms")]), NodeId(1));
     // These draws name the links from members 2 and 3.
     for draw in [1 << 32, 2] {

@@ -12,4 +12,4 @@ pub(crate) mod repair;
 pub(crate) mod values;
 
 /// The outcome of a run; the error is the violated property.
-pub(crate) type Verdict = Result<(), &'static str>;
+pub(crate) type RunResult = Result<(), &'static str>;

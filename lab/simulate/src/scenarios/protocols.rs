@@ -8,13 +8,13 @@ use synod_sim::world::ReadLevel;
 use synod_store_sim::protocols::{CAUSAL, PAXOS, PBFT};
 use synod_store_sim::store::{Ask, Ended};
 
-use super::Verdict;
+use super::RunResult;
 use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, schedule, start, verdict, write};
 
 const LIAR: NodeId = NodeId(4);
 
 /// A packet takes many times as long as the replicas of Paxos wait for an open slot.
-pub(crate) fn slow_rounds(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn slow_rounds(seed: u64, mutant: Option<&str>) -> RunResult {
     let options =
         [("retry", "20ms"), ("patience", "20ms"), ("gossip", "1s"), ("backoff_max", "10s")];
     let mut plan = plan(PAXOS, seed, mutant, &options);
@@ -32,7 +32,7 @@ pub(crate) fn slow_rounds(seed: u64, mutant: Option<&str>) -> Verdict {
 
 /// A busy causal replica merges a peer's snapshot, and restarts soon after it has adopted the
 /// result.
-pub(crate) fn merge_under_load(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn merge_under_load(seed: u64, mutant: Option<&str>) -> RunResult {
     let options = [
         ("gossip", "50ms"),
         ("resend", "100ms"),
@@ -58,7 +58,7 @@ pub(crate) fn merge_under_load(seed: u64, mutant: Option<&str>) -> Verdict {
 }
 
 /// A replica of PBFT misses decisions just before a view change, in which the next primary lies.
-pub(crate) fn lies_in_view_change(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn lies_in_view_change(seed: u64, mutant: Option<&str>) -> RunResult {
     let options = [("checkpoint_every", "40"), ("window", "80"), ("heartbeat", "250ms")];
     let mut plan = plan(PBFT, seed, mutant, &options);
     // Liars cooperate only in some views.
@@ -85,7 +85,7 @@ pub(crate) fn lies_in_view_change(seed: u64, mutant: Option<&str>) -> Verdict {
 }
 
 /// A liar sends requests of its own, some of them in the name of the primary.
-pub(crate) fn forged_requests(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn forged_requests(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(PBFT, seed, mutant, &[]);
     plan.liars = vec![LIAR];
     let (mut world, [primary, ..]) = start(PBFT, seed, plan);
@@ -106,7 +106,7 @@ pub(crate) fn forged_requests(seed: u64, mutant: Option<&str>) -> Verdict {
 
 /// On slow links a liar's false state arrives when the members have a snapshot at its index. Then
 /// they restart.
-pub(crate) fn false_snapshot(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn false_snapshot(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(
         PBFT,
         seed,
@@ -126,7 +126,7 @@ pub(crate) fn false_snapshot(seed: u64, mutant: Option<&str>) -> Verdict {
 
 /// A member is killed right after it has restored a peer's snapshot, and starts again without any
 /// peer.
-pub(crate) fn kill_after_restore(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn kill_after_restore(seed: u64, mutant: Option<&str>) -> RunResult {
     let options = [("snapshot_every", "10"), ("log_bytes_max", "200")];
     let (mut world, others) = start(PBFT, seed, plan(PBFT, seed, mutant, &options));
     let late = NodeId(4);
@@ -145,7 +145,7 @@ pub(crate) fn kill_after_restore(seed: u64, mutant: Option<&str>) -> Verdict {
 
 /// The next primary is gone, and the last write of another member hangs for long before its disk
 /// recovers.
-pub(crate) fn election_after_hang(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn election_after_hang(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(PBFT, seed, mutant, &[]);
     plan.detection = Detection::Fixed;
     let hang = Fault::StuckDisk { target: Target::Node(NodeId(4)), lasts: TIMEOUT * 15 };
@@ -160,7 +160,7 @@ pub(crate) fn election_after_hang(seed: u64, mutant: Option<&str>) -> Verdict {
 
 /// The primary of PBFT is gone. One member asks for the next view before the other two have heard
 /// that it suspects the primary.
-pub(crate) fn early_view_change(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn early_view_change(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(PBFT, seed, mutant, &[]);
     plan.detection = Detection::Fixed;
     let (mut world, [primary, next, third]) = start(PBFT, seed, plan);

@@ -3,7 +3,7 @@
 use synod_core::NodeId;
 use synod_store_sim::protocols::{BACKUP, RAFT, World};
 
-use super::Verdict;
+use super::RunResult;
 use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, start, write};
 
 /// Cuts off the files with this prefix within their headers.
@@ -25,7 +25,7 @@ fn damage_last_entry(world: &mut World, id: NodeId) {
 
 /// A follower's entry is damaged, and it reaches only an old leader, which has another one at that
 /// index.
-pub(crate) fn damaged_entry_was_replaced(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn damaged_entry_was_replaced(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [old, second, third]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
     world.part(old, second);
     world.part(old, third);
@@ -61,21 +61,21 @@ fn lose_log(world: &mut World, id: NodeId) {
 }
 
 /// A committed entry is damaged on a follower that reaches only a member without it.
-pub(crate) fn damaged_entry_beside_lagging_peer(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn damaged_entry_beside_lagging_peer(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [_, follower]) = commit_on_two(seed, mutant);
     damage_last_entry(&mut world, follower);
     conclude(world)
 }
 
 /// That follower loses its whole log instead.
-pub(crate) fn lost_log_beside_lagging_peer(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn lost_log_beside_lagging_peer(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [_, follower]) = commit_on_two(seed, mutant);
     lose_log(&mut world, follower);
     conclude(world)
 }
 
 /// The same, but it reaches both peers.
-pub(crate) fn lost_log_between_unequal_peers(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn lost_log_between_unequal_peers(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut world, [leader, follower]) = commit_on_two(seed, mutant);
     lose_log(&mut world, follower);
     world.heal_one_way(leader, follower);
@@ -84,7 +84,7 @@ pub(crate) fn lost_log_between_unequal_peers(seed: u64, mutant: Option<&str>) ->
 
 /// An asynchronous primary saves writes in a snapshot that no backup gets. After the takeover that
 /// snapshot is damaged.
-pub(crate) fn damaged_state_of_lost_history(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn damaged_state_of_lost_history(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan =
         plan(BACKUP, seed, mutant, &[("replication", "async"), ("backup_timeout", "1s")]);
     plan.snapshot_every = 8;

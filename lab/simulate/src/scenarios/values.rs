@@ -9,7 +9,7 @@ use synod_store_sim::protocols::{RAFT, World};
 use synod_store_sim::store::Ask;
 use synod_wal::sim_disk::Call;
 
-use super::Verdict;
+use super::RunResult;
 use super::cluster::{MILLISECOND, TIMEOUT, ask, conclude, plan, schedule, start, verdict};
 
 fn overwrite(world: &mut World, at: NodeId, values: Range<u64>) {
@@ -22,7 +22,7 @@ fn overwrite(world: &mut World, at: NodeId, values: Range<u64>) {
 
 /// A compaction removes damaged values during their repair, and a snapshot then replaces the log
 /// that had them.
-pub(crate) fn compaction_during_repair(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn compaction_during_repair(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(RAFT, seed, mutant, &[]);
     plan.snapshot_every = 50;
     schedule(
@@ -41,7 +41,7 @@ pub(crate) fn compaction_during_repair(seed: u64, mutant: Option<&str>) -> Verdi
 }
 
 /// A member has files that only its last snapshot needs, and cannot write the values of a new one.
-pub(crate) fn failing_seals(seed: u64, mutant: Option<&str>) -> Verdict {
+pub(crate) fn failing_seals(seed: u64, mutant: Option<&str>) -> RunResult {
     let mut plan = plan(RAFT, seed, mutant, &[]);
     plan.snapshot_every = 40;
     let (mut world, [leader, follower, _]) = start(RAFT, seed, plan);
