@@ -260,6 +260,7 @@ pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> ScriptRes
         let line = command.strip_prefix("quietly ").unwrap_or(command).trim_start();
         let result = runner.line(place + 1, line, &mut effects);
         let is_violation = result.as_ref().is_err_and(|error| error.violated_property().is_some());
+        // A command that violates a property has run, and its frame shows the violation.
         let has_run = result.is_ok() || is_violation;
         if has_run && let Some(cluster) = runner.cluster() {
             clients.observe(line, &effects, cluster, S::SCRIPTS);
@@ -276,6 +277,7 @@ pub(crate) fn play<S: Shown>(text: &str, known: usize, whys: &Whys) -> ScriptRes
     played
 }
 
+/// Draws the cluster after a command that had these `effects`.
 fn frame<S: Shown>(
     cluster: &Cluster,
     clients: &Clients,

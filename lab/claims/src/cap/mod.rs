@@ -1,11 +1,11 @@
-//! CAP: of consistency, availability and tolerance of partitions one gives way.
+//! CAP: during a partition, a cluster gives up consistency or availability.
 //!
-//! Brewer's conjecture, proven by Gilbert and Lynch (2002): where the network may fall apart, no
-//! register is both linearizable and answered by every member that is up. Here a cluster falls into
-//! three: a majority, a minority with the old leader, and one member alone. Clients go on asking
-//! within their part; then the network heals. What is measured is who was answered and how fast,
-//! which level the checker finds in the answers, and what of the acknowledged writes is gone in the
-//! end.
+//! Gilbert and Lynch (2002) proved Brewer's conjecture: if the network can be partitioned, no
+//! register is both linearizable and available at every running member. This experiment splits a
+//! cluster into three sides: a majority, a minority with the old leader, and one member alone.
+//! Clients keep sending requests within their side, and then the network heals. It measures which
+//! clients were answered and how fast, which level the checker finds in the answers, and how many
+//! acknowledged writes were lost.
 
 mod switching;
 
@@ -51,21 +51,21 @@ impl Side {
     }
 }
 
-/// How operations of one kind fared on one side while the network was apart.
+/// The results of the reads, or of the writes, on one side during the partition.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Fared {
+pub struct RequestFigures {
     /// How many were asked.
     pub asked: u64,
     /// How many were answered.
     pub answered: u64,
-    /// The median of the answers, in milliseconds.
+    /// The median latency of the answers, in milliseconds.
     pub median_ms: Option<f64>,
-    /// 99 of 100 answers came within so many milliseconds.
+    /// Their 99th percentile, in milliseconds.
     pub most_ms: Option<f64>,
 }
 
-impl Fared {
-    fn of<'a>(records: impl Iterator<Item = &'a Record>) -> Fared {
+impl RequestFigures {
+    fn of<'a>(records: impl Iterator<Item = &'a Record>) -> RequestFigures {
         let mut asked = 0;
         let mut times = Vec::new();
         for record in records {
@@ -76,7 +76,12 @@ impl Fared {
         }
         times.sort_unstable();
         let ms = |share| quantile(&times, share).map(|took: Duration| took.as_secs_f64() * 1e3);
-        Fared { asked, answered: times.len() as u64, median_ms: ms(0.5), most_ms: ms(0.99) }
+        RequestFigures {
+            asked,
+            answered: times.len() as u64,
+            median_ms: ms(0.5),
+            most_ms: ms(0.99),
+        }
     }
 
     /// The share that was answered.
@@ -86,22 +91,22 @@ impl Fared {
     }
 }
 
-/// One side.
+/// The results of one side of the partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct OnSide {
-    /// Which.
+    /// The side.
     pub side: Side,
     /// How many members it had.
     pub members: usize,
     /// Reads while the network was apart.
-    pub reads: Fared,
+    pub reads: RequestFigures,
     /// Writes while the network was apart.
-    pub writes: Fared,
+    pub writes: RequestFigures,
     /// Of each slice of the whole run: how many were asked, and how many answered.
     pub slices: Vec<(u32, u32)>,
 }
 
-/// What gave way.
+/// The property that a cluster gave up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Weakened {
@@ -116,7 +121,7 @@ pub enum Weakened {
     Nothing,
 }
 
-/// One protocol at one level.
+/// The results of one protocol at one level of reads.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
     /// Which protocol, and how.
@@ -169,7 +174,7 @@ impl Row {
     }
 }
 
-/// What is to be run.
+/// The settings of one row.
 #[derive(Clone, Copy, Debug)]
 pub struct Trial<'a> {
     /// What the row is called.
@@ -215,21 +220,38 @@ const CLIENTS: usize = 2;
 const KEYS: u64 = 12;
 /// The first of the keys that are written once, and read when all is over.
 const RECEIPTS: u64 = SCRAP_KEYS + 1000;
-/// The run is told in so many slices.
+/// The number of time slices for which a run reports its availability.
 pub const SLICES: usize = 80;
-/// In answer times: calm, apart, healed.
+/// The durations before, during and after the partition, as multiples of the plan's `answer` time.
 const PHASES: [u32; 3] = [4, 12, 8];
 
 struct Client {
+    /// The member that gets most of its requests.
     home: NodeId,
     side: Side,
+    /// The number of its requests so far.
     number: u64,
+}
+
+impl Client {
+    /// Draws the member for a request. Some requests go to any member within reach, so that one
+    /// client can see the differences between replicas.
+    fn choose_member(&self, sides: &[(NodeId, Side)], is_apart: bool, rng: &mut Rng) -> NodeId {
+        let roams = rng.chance(0.3);
+        let candidates: Vec<NodeId> = if roams {
+            let reachable = sides.iter().filter(|(_, side)| !is_apart || *side == self.side);
+            reachable.map(|(id, _)| *id).collect()
+        } else {
+            vec![self.home]
+        };
+        candidates[rng.below(candidates.len() as u64) as usize]
+    }
 }
 
 /// Runs one row.
 ///
 /// # Errors
-/// When the protocol cannot run on so many members.
+/// If the protocol refuses the options or the number of members.
 pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsError> {
     let plan = lab::plan(simulator, trial.seed, trial.nodes, trial.set)?;
     let unit = plan.answer;
@@ -237,7 +259,7 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
     let mut world = simulator.world(trial.seed, plan, Default::default());
     world.hush();
     let mut rng = Rng::new(trial.seed ^ 0xcab);
-    // Until somebody leads, and everybody has heard of it.
+    // Wait until there is a leader, and all members know it.
     world.run_for(unit * 4);
     let start = world.now();
     let [cut, heal, end] =
@@ -260,6 +282,7 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
     }
     let mut values = 1u64 << 40;
     let mut receipts = 0u64;
+    // For each request, its client and its position among the simulator's records.
     let mut asked: Vec<(usize, usize)> = Vec::new();
     let mut is_apart = false;
     let mut switching: Option<Switching> = None;
@@ -278,6 +301,8 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
         let due =
             agenda.next(&mut world, stop, |_, record| Some(record.completed + think(&mut rng)));
         let Some(client) = due else {
+            // No client is due before `stop`: the run ends, the members probe, or the next phase
+            // begins.
             if world.violation().is_some() || world.now() >= end {
                 break;
             }
@@ -298,19 +323,12 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
             }
             continue;
         };
-        let it = &mut clients[client];
-        it.number += 1;
-        let mut near: Vec<NodeId> = sides
-            .iter()
-            .filter(|(_, side)| !is_apart || *side == it.side)
-            .map(|(id, _)| *id)
-            .collect();
-        if !rng.chance(0.3) {
-            near = vec![it.home];
-        }
-        let at = near[rng.below(near.len() as u64) as usize];
+        clients[client].number += 1;
+        let at = clients[client].choose_member(&sides, is_apart, &mut rng);
+        // Values are unique, so that the checker knows which write a read has seen.
         values += 1;
-        let ask = match it.number % 4 {
+        let ask = match clients[client].number % 4 {
+            // A receipt is never overwritten. If it is missing in the end, it was lost.
             0 => {
                 receipts += 1;
                 Ask::Put { key: RECEIPTS + receipts, value: values, lease: 0 }
@@ -319,7 +337,8 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
             _ => Ask::Get { key: rng.below(KEYS) },
         };
         let place = world.records().len();
-        if world.visit(client, at, ask, trial.reading.sees()) {
+        let was_sent = world.visit(client, at, ask, trial.reading.sees());
+        if was_sent {
             asked.push((client, place));
         } else {
             agenda.add(world.now() + think(&mut rng), client);
@@ -327,7 +346,7 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
     }
     let at_end = world.records().to_vec();
     let receipts = look_for_receipts(&mut world, trial.nodes, unit);
-    let played = Played {
+    let played = PartitionRun {
         name: trial.name.to_owned(),
         reading: trial.reading,
         networks: trial.networks,
@@ -346,8 +365,8 @@ pub fn run(simulator: &Simulator, trial: &Trial<'_>) -> Result<Row, RunOptionsEr
     Ok(played.row())
 }
 
-/// What was seen while a network fell apart and healed, simulated or real.
-pub(crate) struct Played {
+/// The observations of one run with a partition, simulated or real.
+pub(crate) struct PartitionRun {
     pub(crate) name: String,
     pub(crate) reading: Reading,
     pub(crate) networks: Networks,
@@ -355,18 +374,20 @@ pub(crate) struct Played {
     pub(crate) switches: u64,
     /// Each member's side in the order of their IDs, and each client's.
     pub(crate) sides: (Vec<Side>, Vec<Side>),
-    /// What clients asked, with their places, in the order of each.
+    /// The requests, each with the number of its client, in the order in which that client sent
+    /// them.
     pub(crate) asked: Vec<(usize, Record)>,
     /// Everything that the checker is to judge, including the final reads.
     pub(crate) records: Vec<Record>,
     pub(crate) patience: Duration,
-    /// When it began, fell apart, was healed and was over.
+    /// The start of the run, the start and end of the partition, and the end of the run.
     pub(crate) times: [Time; 4],
     pub(crate) receipts: Receipts,
     pub(crate) violation: Option<String>,
 }
 
-impl Played {
+impl PartitionRun {
+    /// Checks the history, and decides which property the cluster gave up.
     pub(crate) fn row(self) -> Row {
         let [start, cut, heal, end] = self.times;
         let (asked, (members, clients)) = (&self.asked, &self.sides);
@@ -376,15 +397,16 @@ impl Played {
                 .filter(move |(client, _)| clients[*client] == side)
                 .map(|(_, record)| record)
         };
-        // What was asked last may rightly be answered by the healed cluster.
+        // A request counts only if it would time out before the healing. The healed cluster may
+        // rightly answer a later one.
         let within =
             |record: &&Record| record.invoked >= cut && record.invoked + self.patience < heal;
         let reads = |record: &&Record| matches!(record.ask, Ask::Get { .. });
         let on_side = |side: Side| OnSide {
             side,
             members: members.iter().filter(|other| **other == side).count(),
-            reads: Fared::of(told(side).filter(within).filter(reads)),
-            writes: Fared::of(told(side).filter(within).filter(|record| !reads(record))),
+            reads: RequestFigures::of(told(side).filter(within).filter(reads)),
+            writes: RequestFigures::of(told(side).filter(within).filter(|record| !reads(record))),
             slices: slices(told(side), start, end),
         };
         let sides: Vec<OnSide> = Side::ALL.into_iter().map(on_side).collect();
@@ -475,7 +497,7 @@ impl Played {
 /// the server's shortest failure timeout.
 const SWITCH_MAX: Duration = Duration::from_millis(300);
 
-/// A side that answers fewer is not available.
+/// A side is available if it answers at least this share of its reads and of its writes.
 const SERVED: f64 = 0.999;
 
 /// The members of each side: the majority, the minority with the leader, and one alone.

@@ -39,7 +39,7 @@ const STEADY: Duration = Duration::from_secs(2);
 /// liveness.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
-/// One year.
+/// The outages of one simulated year.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct LongRunResult {
     /// Seconds without an answer, by cause.
@@ -107,10 +107,11 @@ impl Answers {
     fn note(&mut self, member: usize, at: Time) -> Option<Time> {
         let before = self.latest();
         self.last[member] = at;
-        (at.since(before) > LIMIT).then(|| {
-            self.recovered = at;
-            before
-        })
+        if at.since(before) <= LIMIT {
+            return None;
+        }
+        self.recovered = at;
+        Some(before)
     }
 
     /// Whether the cluster has done what its faults allow for long enough since they `changed`.
@@ -160,7 +161,9 @@ impl Year {
             // A deletion is replicated like a put. Puts would pile up in the store's history, and
             // slow the simulation down.
             let ask = Ask::Delete { key: 0 };
-            if !self.world.visit(client, NodeId(client as u64 + 1), ask, ReadLevel::Linearizable) {
+            let was_sent =
+                self.world.visit(client, NodeId(client as u64 + 1), ask, ReadLevel::Linearizable);
+            if !was_sent {
                 self.agenda.add(self.world.now() + Duration::from_millis(10), client);
             }
         }
@@ -170,14 +173,15 @@ impl Year {
         self.world.now().since(self.answers.latest()) > LIMIT
     }
 
+    /// Records an outage that has ended. It lasted for its `simulated` part and the skipped one.
     fn count_outage(&mut self, simulated: Duration) {
         let lasted = simulated.as_secs_f64() + std::mem::take(&mut self.skipped);
         *self.result.down.entry(self.cause).or_default() += lasted;
         self.result.outages.push(lasted);
     }
 
-    /// Applies a change, and lives through the `gap` until the next one. An error is a violated
-    /// property.
+    /// Applies a change, and simulates or skips the `gap` until the next one. An error is a
+    /// violated property.
     fn live_through(&mut self, change: &Change, gap: Duration) -> Result<(), String> {
         let began = self.world.now();
         let elected = self.world.elected();
@@ -188,7 +192,9 @@ impl Year {
         let had_quorum = self.faults.quorum().is_some();
         self.faults.apply(&mut self.world, change);
         let quorum = self.faults.quorum();
-        if !self.is_down() || had_quorum && quorum.is_none() {
+        // An outage in progress keeps its cause, unless this change takes the majority away.
+        let has_lost_quorum = had_quorum && quorum.is_none();
+        if !self.is_down() || has_lost_quorum {
             self.cause = change.cause;
         }
         let end = began + gap;
@@ -221,10 +227,13 @@ impl Year {
             {
                 noticed = Some(self.world.now());
             }
-            if let Some((at, ..)) = self.world.elected().filter(|now| Some(*now) != elected)
+            // A takeover is complete when a client is answered after the election. It counts once.
+            if lost_leader.is_some()
+                && let Some(noticed) = noticed
+                && let Some((at, ..)) = self.world.elected().filter(|now| Some(*now) != elected)
                 && self.answers.latest() > at
-                && let Some(noticed) = noticed.filter(|_| lost_leader.take().is_some())
             {
+                lost_leader = None;
                 let seconds = |at: Time| at.since(began).as_secs_f64();
                 self.result
                     .takeovers
@@ -241,10 +250,10 @@ impl Year {
     }
 }
 
-/// Lives one year.
+/// Simulates one year with faults at these `rates`.
 ///
 /// # Errors
-/// When the protocol cannot run on so many members.
+/// If the protocol refuses this number of members.
 pub fn live(
     simulator: &Simulator,
     seed: u64,
@@ -259,8 +268,8 @@ pub fn live(
         &[("election_timeout", "1s"), ("election_jitter", "1s"), ("heartbeat", "100ms")],
     )?;
     plan.patience = Duration::from_millis(400);
-    // As in the server, a request waits through an election.
     plan.detection = detection;
+    // As in the server, a request waits through an election.
     plan.waits_for_leader = true;
     // Without snapshots each restart would replay the whole year.
     plan.snapshot_every = 1000;

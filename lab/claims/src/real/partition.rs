@@ -9,7 +9,7 @@ use synod_store_sim::store::Record;
 
 use super::histories::{rest, warm_up};
 use super::{Part, Stage, members, play};
-use crate::cap::{Networks, Played, Receipts, Row, Side};
+use crate::cap::{Networks, PartitionRun, Receipts, Row, Side};
 use crate::lab::Reading;
 use crate::reads;
 
@@ -72,7 +72,7 @@ pub fn run(program: &Program, reading: Reading, networks: Networks, seed: u64) -
     let last = rest(program, &cluster, MEMBERS as u64, seed, end)?;
     let receipts = receipts(&records, heal, &last);
     records.extend(last);
-    Ok(Played {
+    Ok(PartitionRun {
         name: networks.row_name(&program.name),
         reading,
         networks,

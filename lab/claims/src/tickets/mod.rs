@@ -8,13 +8,14 @@
 //! - *Ask the other one first*: a cluster of two in which every decision needs both.
 //! - *A third party*: a cluster elsewhere keeps the tickets, and a sale is a transaction that
 //!   compares.
-//! - *Odd and even hours*: a cinema sells in its own hours alone, by its own clock. As a lease that
-//!   spares questions this is fine; as the only thing that keeps the two apart it is not, because
-//!   clocks drift and a sale may be in progress when the hour ends.
-//! - *A lock*: its holder sells; it ends when its holder is not heard of. The same holds of it.
+//! - *Odd and even hours*: a cinema sells only in its own hours, by its own clock. That saves
+//!   requests, but is not safe by itself: clocks drift, and a sale may be in progress when the hour
+//!   ends.
+//! - *A lock*: only its holder sells. It expires when the holder is silent, so it is not safe by
+//!   itself either.
 //! - *A look, then a write*: the nearest replica says what is left.
 //!
-//! `seller` says what each seller does; this file lets many of them loose on one simulated cluster.
+//! `seller` says what each seller does; this file runs many sellers on one simulated cluster.
 
 mod keys;
 mod seller;
@@ -35,7 +36,7 @@ use seller::{Next, Seller};
 pub use seller::{ResaleCause, Sale};
 pub use way::Way;
 
-/// A box office.
+/// The settings of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Show {
     /// How sales are made.
@@ -55,13 +56,13 @@ pub struct Show {
 /// The faults other than those of clocks and sellers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weather {
-    /// Nothing.
+    /// No faults.
     Quiet,
     /// All faults of the simulator, drawn from the seed, except for lies and membership changes.
     Rough,
 }
 
-/// How it went.
+/// The sales of one run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Sold {
     /// How sales were made.
@@ -87,10 +88,10 @@ pub struct Sold {
     pub violation: Option<String>,
 }
 
-/// Opens the box office.
+/// Sells seats until none is left or the time is over.
 ///
 /// # Errors
-/// When the protocol cannot run on so many replicas.
+/// If the protocol refuses the number of replicas.
 pub fn run(simulator: &Simulator, show: &Show) -> Result<Sold, RunOptionsError> {
     let nodes = show.way.replicas();
     let mut plan = match show.weather {
@@ -108,8 +109,8 @@ pub fn run(simulator: &Simulator, show: &Show) -> Result<Sold, RunOptionsError> 
     let mut serial = 1;
     let opener = world.invite();
     let end = world.now() + show.lasts;
-    // Each is written once: a second try could come late, and put sold seats up for sale again, or
-    // free a lock that is held.
+    // These writes are repeated only after a refusal. Otherwise one of two could come late, and put
+    // sold seats up for sale again, or free a lock that is held.
     for (key, value) in [(LOCK_KEY, 0), (SEATS_KEY, show.seats)] {
         loop {
             match open(&mut world, opener, nodes, (key, pack(serial, value)), end, &mut rng) {
@@ -125,8 +126,8 @@ pub fn run(simulator: &Simulator, show: &Show) -> Result<Sold, RunOptionsError> 
     let opened = world.now();
     let mut agenda = Agenda::default();
     let mut sellers: Vec<Seller> = Vec::new();
-    // Hours keep the cinemas apart, and not the sellers of one: where nothing else does, each has
-    // one.
+    // Hours separate the two cinemas, but not the sellers within one. So if hours are the only
+    // protection, each cinema has one seller.
     let each = if show.way == Way::HoursAlone { 1 } else { show.sellers };
     for number in 0..2 * each {
         let visitor = world.invite();
@@ -154,6 +155,8 @@ pub fn run(simulator: &Simulator, show: &Show) -> Result<Sold, RunOptionsError> 
         let was_paused = delayed[place].is_some();
         let step =
             delayed[place].take().unwrap_or_else(|| sellers[place].next(world.now(), serial));
+        // A seller may pause between deciding on a request and sending it. Its lock or its hour can
+        // end meanwhile.
         if matches!(step, Next::Ask(..))
             && !was_paused
             && let Some(pause) = sellers[place].pause(&mut rng)
@@ -170,7 +173,8 @@ pub fn run(simulator: &Simulator, show: &Show) -> Result<Sold, RunOptionsError> 
                 let near = NodeId(seller.cinema());
                 let anywhere = NodeId(1 + rng.below(nodes));
                 let at = if seller.asks_at_home() { near } else { anywhere };
-                if !world.visit(visitor, at, ask, sees) {
+                let was_sent = world.visit(visitor, at, ask, sees);
+                if !was_sent {
                     agenda.add(world.now() + unit / 20, visitor);
                 }
             }
@@ -179,14 +183,14 @@ pub fn run(simulator: &Simulator, show: &Show) -> Result<Sold, RunOptionsError> 
     Ok(closed(show, &world, sales, pauses, opened))
 }
 
-/// What became of a first write.
+/// The outcome of writing an initial value.
 enum Opening {
     Done,
     Refused,
     Unknown,
 }
 
-/// Writes what sellers begin with, once.
+/// Sends one write of a key's initial value, and waits for its outcome.
 fn open(
     world: &mut World,
     opener: usize,
@@ -213,6 +217,7 @@ fn open(
     }
 }
 
+/// Counts the sales, and explains the first seat that was sold twice.
 fn closed(show: &Show, world: &World, sales: Vec<Sale>, pauses: u64, opened: Time) -> Sold {
     let customers = sales.len() as u64;
     let mut seats = BTreeSet::new();

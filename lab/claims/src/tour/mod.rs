@@ -63,6 +63,7 @@ pub struct Options {
 pub fn run(options: &Options) -> ExitCode {
     let Err(error) = tour(options) else { return ExitCode::SUCCESS };
     progress::clear();
+    // A reader who quits the pager has not met an error.
     if error
         .downcast_ref::<io::Error>()
         .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
@@ -88,6 +89,7 @@ fn tour(options: &Options) -> anyhow::Result<()> {
         }
         return Ok(());
     };
+    // The file is created first, so that a wrong path fails before the experiments run.
     let failed = || format!("cannot write {}", path.display());
     let mut file = File::create(path).with_context(failed)?;
     let answers: Vec<_> = stops.iter().enumerate().map(visit).collect::<Result<_, _>>()?;
@@ -97,6 +99,7 @@ fn tour(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns the stops that the topics name; without topics, all stops.
 fn choose(topics: &[String]) -> anyhow::Result<Vec<&'static Stop>> {
     let whole = topics.join(" ");
     if topics.is_empty() || whole.eq_ignore_ascii_case("all") {

@@ -17,8 +17,8 @@ impl ProgramRun<'_> {
     /// The running node that has recently sent the most.
     pub(super) fn busiest(&self) -> Option<usize> {
         (0..self.nodes.len())
-            .filter(|&it| self.nodes[it].stage != Stage::Down)
-            .max_by_key(|&it| self.nodes[it].activity)
+            .filter(|&node| self.nodes[node].stage != Stage::Down)
+            .max_by_key(|&node| self.nodes[node].activity)
     }
 
     /// Starts the first fault that waits for this moment, and that `fits`.
@@ -33,7 +33,7 @@ impl ProgramRun<'_> {
         let is_due = |armed: &ArmedFault| {
             let has_successor = |number: usize| {
                 let isolation = &self.nemesis.started[number];
-                leader.is_some_and(|it| !isolation.targets.contains(&it))
+                leader.is_some_and(|leader| !isolation.targets.contains(&leader))
                     && now > isolation.report.from + DWELL
             };
             armed.fault.aim == *moment && fits(armed) && armed.continues.is_none_or(has_successor)
@@ -41,6 +41,7 @@ impl ProgramRun<'_> {
         let Some(position) = self.nemesis.armed.iter().position(is_due) else { return Ok(()) };
         let ArmedFault { mut fault, latest, continues } = self.nemesis.armed.remove(position);
         let Some(previous) = continues else { return self.start_fault(&fault, Some(node)) };
+        // A `leader` fault releases the old leader, and spends its remaining time on the new one.
         self.nemesis.started[previous].report.to = now;
         self.end_faults(now)?;
         fault.duration = latest.saturating_sub(now);
@@ -71,16 +72,15 @@ impl ProgramRun<'_> {
         let busiest = self.busiest();
         let leader = self.leaders.current;
         self.strike(&Aim::MidWrite, node, |armed| {
-            armed.fault.kind != FaultKind::Power
-                && Some(node) == if armed.continues.is_some() { leader } else { busiest }
+            let target = if armed.continues.is_some() { leader } else { busiest };
+            armed.fault.kind != FaultKind::Power && target == Some(node)
         })
     }
 
     /// Looks for a new leader among servers.
     pub(super) fn compare_activity(&mut self) -> Step {
         let activity: Vec<u64> = self.nodes.iter().map(|node| node.activity).collect();
-        self.leaders
-            .compare(&activity)
-            .map_or(Ok(()), |node| self.strike(&Aim::NewLeader, node, |_| true))
+        let Some(leader) = self.leaders.compare(&activity) else { return Ok(()) };
+        self.strike(&Aim::NewLeader, leader, |_| true)
     }
 }

@@ -54,6 +54,7 @@ impl ProgramRun<'_> {
         self.misbehaved(node, "crash", &format!("crashed: it {how}{when}{output}"))
     }
 
+    /// Ends the run because a node does not answer, with a hint at the most likely mistake.
     pub(super) fn hangs(&self, number: usize) -> Stop {
         let node = &self.nodes[number];
         let what = match (node.stage, &node.unanswered) {
@@ -106,6 +107,8 @@ impl ProgramRun<'_> {
             Err(Stop::Misbehaved(node, verdict)) if self.servers.is_empty() => {
                 TrialVerdict { evidence: self.nodes[node].log.quote(), ..verdict }
             }
+            // With `--server` it is the client that has misbehaved, which says nothing about the
+            // server.
             Err(Stop::Misbehaved(endpoint, verdict)) => {
                 anyhow::bail!(
                     "the client of {}\n{}",
@@ -117,6 +120,31 @@ impl ProgramRun<'_> {
         if self.program.discards_valid_data && verdict.validity == Validity::Valid {
             self.nodes.iter().for_each(|node| _ = std::fs::remove_dir_all(&node.directory));
         }
+        self.collect_warnings(end);
+        // A reason that the verdict gives is not repeated, and neither is any other warning.
+        self.warnings.retain(|warning| !verdict.sentence.contains(warning));
+        let mut seen = HashSet::new();
+        self.warnings.retain(|warning| seen.insert(warning.clone()));
+
+        for (row, node) in self.nodes.iter().enumerate() {
+            if let Some(since) = node.down_since {
+                self.events.down(row, since, end);
+            }
+        }
+        let unit = if self.servers.is_empty() { "message" } else { "packet" };
+        let faults = self.nemesis.reports(end, unit);
+        let mut figures = self.figures(end.as_secs_f64());
+        if let Some(exercise) = self.exercise_figure(&faults) {
+            if verdict.validity == Validity::Valid {
+                verdict.sentence += &format!("; {}", exercise.lines.join(", "));
+            }
+            figures.push(exercise);
+        }
+        Ok(Outcome { verdict, faults, figures, warnings: self.warnings, events: self.events })
+    }
+
+    /// Adds the warnings that can be given only once the run has ended, at `end`.
+    fn collect_warnings(&mut self, end: Duration) {
         let seconds = end.as_secs_f64().max(1.0);
         let limit = FLOOD_RATE.max(10.0 * self.program.rate);
         for node in &self.nodes {
@@ -151,27 +179,10 @@ impl ProgramRun<'_> {
                 ));
             }
         }
-        for (row, node) in self.nodes.iter().enumerate() {
-            node.down_since.into_iter().for_each(|since| self.events.down(row, since, end));
-        }
-        let unit = if self.servers.is_empty() { "message" } else { "packet" };
-        let faults = self.nemesis.reports(end, unit);
-        let mut figures = self.figures(end.as_secs_f64());
-        // A reason that the verdict gives is not repeated, and neither is any other warning.
-        let mut seen = HashSet::new();
-        self.warnings
-            .retain(|warning| !verdict.sentence.contains(warning) && seen.insert(warning.clone()));
-        if let Some(exercise) = self.exercise_figure(&faults) {
-            if verdict.validity == Validity::Valid {
-                verdict.sentence += &format!("; {}", exercise.lines.join(", "));
-            }
-            figures.push(exercise);
-        }
-        Ok(Outcome { verdict, faults, figures, warnings: self.warnings, events: self.events })
     }
 
-    /// The first of the worst findings. The other findings that speak against the run become
-    /// warnings.
+    /// Returns the first of the worst findings. The other findings that speak against the run
+    /// become warnings.
     fn judge(&mut self, incomplete: Option<String>) -> anyhow::Result<TrialVerdict> {
         let mut findings: Vec<TrialVerdict> =
             self.server_failures.iter().map(|(_, failure)| failure.clone()).collect();
@@ -200,6 +211,8 @@ impl ProgramRun<'_> {
         Ok(verdict)
     }
 
+    /// Runs the workload's checker. A violation becomes "unknown" if a replica was still catching
+    /// up, because the data that seems lost may only be late.
     fn check_history(&self, final_reads_are_complete: bool) -> anyhow::Result<TrialVerdict> {
         let all = self.history.operations;
         let succeeded = self.history.succeeded;
