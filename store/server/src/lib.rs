@@ -7,6 +7,7 @@ pub mod descriptors;
 mod discovery;
 pub mod keygen;
 mod log_file;
+mod log_filter;
 mod logging;
 mod notify;
 pub mod proxy;

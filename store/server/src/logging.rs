@@ -8,21 +8,27 @@ use std::{fmt, io};
 use synod_member::config::{LogFormat, LogOutput, LogOutputs};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::log_file::LogFile;
+use crate::log_filter::LogFilter;
 
 /// Starts logging for the whole process. `SYNOD_LOG` overrides the level, in `tracing`'s syntax.
 pub(crate) fn start(level: &str, format: LogFormat, outputs: impl Into<LogOutputs>) {
-    let filter = EnvFilter::try_from_env("SYNOD_LOG").unwrap_or_else(|_| EnvFilter::new(level));
+    let from_environment = std::env::var("SYNOD_LOG").ok().and_then(|text| LogFilter::parse(&text));
+    let filter = from_environment.or_else(|| LogFilter::parse(level)).unwrap_or_default();
+    let level_max = filter.level_max();
+    let filter = filter_fn(move |event| filter.enables(event)).with_max_level_hint(level_max);
     let outputs = Outputs::open(outputs.into());
     let writer = move || outputs.clone();
     let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+        .with_max_level(level_max)
         .with_writer(writer)
         .with_target(false)
         // If the reader of the log is gone, reporting that to the same place would panic in the
@@ -30,8 +36,8 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: impl Into<LogOutput
         .log_internal_errors(false);
     // A second start in one process (in tests) keeps the first logger.
     let _ = match format {
-        LogFormat::Json => builder.event_format(EtcdJson).try_init(),
-        LogFormat::Console => builder.with_ansi(wants_colour()).try_init(),
+        LogFormat::Json => builder.event_format(EtcdJson).finish().with(filter).try_init(),
+        LogFormat::Console => builder.with_ansi(wants_colour()).finish().with(filter).try_init(),
     };
 }
 
