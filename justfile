@@ -41,6 +41,10 @@ record-certificates programs:
 limits:
     cargo xtask limits
 
+# Regenerate store/api/src/gen, after a change in proto/ or an upgrade of prost.
+protobuf:
+    cargo run --package xtask --features protobuf -- protobuf
+
 # Commands a second through three processes with synced logs: the synod crate beside openraft.
 bench-library *args:
     cargo run --release --manifest-path bench/library/Cargo.toml --target-dir target -- {{args}}

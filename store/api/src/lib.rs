@@ -1,6 +1,6 @@
 //! The etcd v3 API as Rust types: messages, methods, and descriptors for reflection.
 //!
-//! The messages are generated from `proto/*.proto` when this crate is built. [`Method`] is the
+//! The messages are generated from `proto/*.proto` by `just protobuf`. [`Method`] is the
 //! table of all RPCs: gRPC path, REST paths, and whether they stream. No service is generated:
 //! server and client dispatch all methods in one place each.
 
@@ -17,7 +17,7 @@ macro_rules! generated {
         #[$doc]
         #[allow(missing_docs, clippy::all, unreachable_pub)]
         pub mod $name {
-            include!(concat!(env!("OUT_DIR"), "/", $file));
+            include!(concat!("gen/", $file));
         }
     )*};
 }
@@ -43,7 +43,7 @@ generated! {
 }
 
 /// The descriptors of all `.proto` files, as a serialised `FileDescriptorSet`.
-pub static FILE_DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub static FILE_DESCRIPTORS: &[u8] = include_bytes!("gen/descriptors.bin");
 
 /// The same, parsed and linked.
 pub fn descriptors() -> &'static DescriptorPool {

@@ -5,16 +5,14 @@
 //! The protobuf compiler is a crate, so nothing but cargo is needed. Services are left out: the
 //! server has one boundary of its own for every method.
 
-use std::path::{Path, PathBuf};
-use std::{env, error, fs};
+use std::fs;
+use std::path::Path;
 
 use prost::Message;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 
-fn main() -> Result<(), Box<dyn error::Error>> {
-    let sources = Path::new("../../proto");
-    println!("cargo::rerun-if-changed={}", sources.display());
-    let target = PathBuf::from(env::var("OUT_DIR")?);
+/// Compiles all files in the directory `sources` into the directory `target`.
+pub(super) fn generate(sources: &Path, target: &Path) -> anyhow::Result<()> {
     let mut files = fs::read_dir(sources)?
         .map(|entry| Ok(entry?.path()))
         .collect::<Result<Vec<_>, std::io::Error>>()?;
