@@ -46,7 +46,7 @@ pub struct Args {
     #[arg(long)]
     json: bool,
     /// Exit with 1 unless every history has this level or guarantee (3 if that is unknown)
-    #[arg(long, value_name = "LEVEL", value_parser = requirement)]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_requirement)]
     require: Option<Bracket>,
     /// List all operations and steps of the violation
     #[arg(long)]
@@ -59,18 +59,18 @@ pub struct Args {
     html: Option<PathBuf>,
     /// The format, instead of detecting it: edn, events, jepsen-log, synod, cases, robustness,
     /// dbcop, plume or textbook
-    #[arg(long, value_name = "FORMAT", value_parser = format)]
+    #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
     format: Option<Format>,
     /// The model, instead of detecting it: register, versioned-register, kv, etcd, set, counter,
     /// queue, unordered-queue, stack, priority-queue, mutex, list-append, txn-register or bank
-    #[arg(long, value_name = "MODEL", value_parser = model)]
+    #[arg(long, value_name = "MODEL", value_parser = parse_model)]
     model: Option<ModelKind>,
     /// The meaning of a pair [a b], if the history is ambiguous: the value b of key a (each), or a
     /// single value (one)
-    #[arg(long, value_name = "each|one", value_parser = keys)]
+    #[arg(long, value_name = "each|one", value_parser = parse_keys)]
     keys: Option<Keys>,
     /// Initial value of every register: a number, a text, or nil
-    #[arg(long, value_name = "VALUE", value_parser = datum, allow_hyphen_values = true)]
+    #[arg(long, value_name = "VALUE", value_parser = parse_datum, allow_hyphen_values = true)]
     initial: Option<Datum>,
     /// The sum of a bank's balances [default: that of the reads before the first transfer, or else
     /// of most reads]
@@ -78,7 +78,7 @@ pub struct Args {
     total: Option<i64>,
     /// Your own names for operations, for example fetch=read,store=write; NAME=ignore skips an
     /// operation
-    #[arg(long, value_name = "NAME=OPERATION", value_parser = renaming, value_delimiter = ',')]
+    #[arg(long, value_name = "NAME=OPERATION", value_parser = parse_renaming, value_delimiter = ',')]
     map: Vec<(String, String)>,
     /// Limit of search steps for each level and key
     #[arg(long, value_name = "N", default_value_t = 200_000_000)]
@@ -94,7 +94,7 @@ pub struct Args {
     threads: Option<usize>,
 }
 
-fn requirement(name: &str) -> Result<Bracket, String> {
+fn parse_requirement(name: &str) -> Result<Bracket, String> {
     let of_transactions =
         Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
     let levels = Level::ALL.into_iter().chain(of_transactions).map(Level::name);
@@ -105,7 +105,7 @@ fn requirement(name: &str) -> Result<Bracket, String> {
     Bracket::by_name(name).ok_or_else(|| format!("unknown level; use one of {}", known.join(", ")))
 }
 
-fn format(name: &str) -> Result<Format, String> {
+fn parse_format(name: &str) -> Result<Format, String> {
     let known = || Format::ALL.map(|(_, name)| name).join(", ");
     match name {
         // The library reads this notation of sessions along with dbcop's.
@@ -116,19 +116,19 @@ fn format(name: &str) -> Result<Format, String> {
     }
 }
 
-fn renaming(pair: &str) -> Result<(String, String), String> {
+fn parse_renaming(pair: &str) -> Result<(String, String), String> {
     let (name, operation) =
         pair.split_once('=').ok_or("expected NAME=OPERATION, for example fetch=read")?;
     Mapping::default().insert(name, operation).map_err(|error| error.to_string())?;
     Ok((name.to_string(), operation.to_string()))
 }
 
-fn model(name: &str) -> Result<ModelKind, String> {
+fn parse_model(name: &str) -> Result<ModelKind, String> {
     let known = || ModelKind::ALL.map(|(_, name)| name).join(", ");
     ModelKind::by_name(name).ok_or_else(|| format!("unknown model; use one of {}", known()))
 }
 
-fn keys(name: &str) -> Result<Keys, String> {
+fn parse_keys(name: &str) -> Result<Keys, String> {
     match name {
         "each" => Ok(Keys::Each),
         "one" => Ok(Keys::One),
@@ -139,7 +139,7 @@ fn keys(name: &str) -> Result<Keys, String> {
     }
 }
 
-fn datum(text: &str) -> Result<Datum, String> {
+fn parse_datum(text: &str) -> Result<Datum, String> {
     Ok(match (text, text.parse()) {
         ("nil" | "null", _) => Datum::Nil,
         (_, Ok(number)) => Datum::Int(number),
@@ -186,36 +186,11 @@ fn check(args: &Args) -> anyhow::Result<ExitCode> {
     for (name, operation) in &args.map {
         reader.mapping.insert(name, operation)?;
     }
-    let mut run = Run { args, status: Status::Holds, checked: 0, failed: None };
-    if is_robustness_run(&args.files) {
-        let files: Vec<(PathBuf, i64)> =
-            args.files.iter().map(|file| (file.clone(), client_of(file))).collect();
-        run.robustness("robustness", &files);
-    } else {
-        // Each argument may hold one process. Checked one by one, they would hide a violation.
-        let lines: Vec<&str> =
-            args.files.iter().filter_map(|file| argument::history(file)).collect();
-        if !lines.is_empty() {
-            run.input(Path::new(ARGUMENT), lines.join("\n").as_bytes(), ARGUMENT, &reader);
-        }
-        for file in args.files.iter().filter(|file| argument::history(file).is_none()) {
-            if file.is_dir() {
-                let files = reports(file)?;
-                let histories =
-                    if files.is_empty() { directories::histories(file)? } else { Vec::new() };
-                if histories.is_empty() {
-                    run.robustness(&file.display().to_string(), &files);
-                }
-                histories.iter().for_each(|(file, name)| run.file(file, name, &reader));
-            } else {
-                let name = file.file_name().unwrap_or(file.as_os_str()).to_string_lossy();
-                run.file(file, &name, &reader);
-            }
-        }
-    }
-    match run.failed.take() {
+    let mut batch = Batch { args, status: Status::Holds, checked: 0, failed: None };
+    batch.check_arguments(&reader)?;
+    match batch.failed {
         Some(error) => Err(error),
-        None => Ok(run.status.into()),
+        None => Ok(batch.status.into()),
     }
 }
 
@@ -236,7 +211,7 @@ fn client_of(file: &Path) -> i64 {
 }
 
 /// The reports in a directory and in its `client-N` directories.
-fn reports(directory: &Path) -> anyhow::Result<Vec<(PathBuf, i64)>> {
+fn robustness_reports(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut directories = vec![directory.to_path_buf()];
     let entries = std::fs::read_dir(directory)
         .with_context(|| format!("cannot read {}", directory.display()))?;
@@ -250,81 +225,136 @@ fn reports(directory: &Path) -> anyhow::Result<Vec<(PathBuf, i64)>> {
     let named =
         |directory: &PathBuf| ["operations.json", "watch.json"].map(|name| directory.join(name));
     let files = directories.iter().flat_map(named).filter(|file| file.is_file());
-    Ok(files.map(|file| (file.clone(), client_of(&file))).collect())
+    Ok(files.collect())
 }
 
-struct Run<'a> {
+/// The checks of one command line. An invalid input is reported, and the other inputs are still
+/// checked.
+struct Batch<'a> {
     args: &'a Args,
+    /// The worst result so far.
     status: Status,
+    /// The number of histories so far, including the current one.
     checked: usize,
-    /// An error of this program rather than of the input.
+    /// An error of this program rather than of the input. No history is checked after it.
     failed: Option<anyhow::Error>,
 }
 
-impl Run<'_> {
-    fn unusable(&mut self, file: &Path, why: &dyn std::fmt::Display) {
+impl Batch<'_> {
+    /// Checks every file, directory and literal history of the command line.
+    fn check_arguments(&mut self, reader: &Reader) -> anyhow::Result<()> {
+        let files = &self.args.files;
+        if is_robustness_run(files) {
+            self.check_robustness("robustness", files);
+            return Ok(());
+        }
+        // Each argument may hold one process. Checked one by one, they would hide a violation.
+        let lines: Vec<&str> = files.iter().filter_map(|file| argument::history(file)).collect();
+        if !lines.is_empty() {
+            self.check_input(Path::new(ARGUMENT), lines.join("\n").as_bytes(), ARGUMENT, reader);
+        }
+        for file in files.iter().filter(|file| argument::history(file).is_none()) {
+            if file.is_dir() {
+                self.check_directory(file, reader)?;
+            } else {
+                let name = file.file_name().unwrap_or(file.as_os_str()).to_string_lossy();
+                self.check_file(file, &name, reader);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks etcd's robustness reports in a directory, or else the histories of Jepsen or
+    /// Maelstrom.
+    fn check_directory(&mut self, directory: &Path, reader: &Reader) -> anyhow::Result<()> {
+        let reports = robustness_reports(directory)?;
+        if !reports.is_empty() {
+            self.check_robustness(&directory.display().to_string(), &reports);
+            return Ok(());
+        }
+        let histories = directories::histories(directory)?;
+        if histories.is_empty() {
+            self.reject(
+                directory,
+                &"no history found; expected a Jepsen or Maelstrom store, or etcd's \
+                 operations.json or watch.json",
+            );
+        }
+        for (file, name) in &histories {
+            self.check_file(file, name, reader);
+        }
+        Ok(())
+    }
+
+    /// Reports an input that cannot be checked, and sets the exit status.
+    fn reject(&mut self, file: &Path, why: &dyn std::fmt::Display) {
         progress::clear();
         eprintln!("{}: {why}", file.display());
         self.status = self.status.max(Status::Unusable);
     }
 
-    fn file(&mut self, file: &Path, name: &str, reader: &Reader) {
+    /// Checks the histories in a file, or on standard input for `-`.
+    fn check_file(&mut self, file: &Path, name: &str, reader: &Reader) {
         let input: Box<dyn Read> = if file == Path::new("-") {
             Box::new(std::io::stdin().lock())
         } else {
             match File::open(file) {
                 Ok(opened) => Box::new(opened),
-                Err(error) => return self.unusable(file, &error),
+                Err(error) => {
+                    self.reject(file, &error);
+                    return;
+                }
             }
         };
         let input = BufReader::with_capacity(1 << 16, input);
-        // Standard input may be typed.
+        // A progress line would disturb a person who types on standard input.
         if file.is_file() {
             progress::step(0, 1, &format!("{name}: reading"));
         }
-        self.input(file, input, name, reader);
+        self.check_input(file, input, name, reader);
     }
 
-    fn input(&mut self, file: &Path, input: impl BufRead, name: &str, reader: &Reader) {
-        if let Err(error) = reader.read(input, name, &mut |recording| self.history(recording)) {
-            self.unreadable(file, &error);
+    fn check_input(&mut self, file: &Path, input: impl BufRead, name: &str, reader: &Reader) {
+        if let Err(error) = reader.read(input, name, &mut |recording| self.check_history(recording))
+        {
+            self.reject_unreadable(file, &error);
         }
     }
 
     /// An error about text that a person typed quotes that text, on a line of its own.
-    fn unreadable(&mut self, file: &Path, error: &ImportError) {
+    fn reject_unreadable(&mut self, file: &Path, error: &ImportError) {
         let message = format!("{}: {error}", file.display());
         let Some((expected, found)) = message.rsplit_once('\n') else {
-            return self.unusable(file, error);
+            self.reject(file, error);
+            return;
         };
         progress::clear();
         eprintln!("{}{found}", text::paragraph(expected));
         self.status = self.status.max(Status::Unusable);
     }
 
-    fn robustness(&mut self, name: &str, files: &[(PathBuf, i64)]) {
+    /// Checks the reports of all clients of one run of etcd's robustness suite, as one history.
+    fn check_robustness(&mut self, name: &str, files: &[PathBuf]) {
         let mut run = Robustness::new(name);
-        for (file, client) in files {
+        for file in files {
             let opened = match File::open(file) {
                 Ok(opened) => opened,
-                Err(error) => return self.unusable(file, &error),
+                Err(error) => {
+                    self.reject(file, &error);
+                    return;
+                }
             };
-            run.set_client(*client);
+            run.set_client(client_of(file));
             if let Err(error) = run.read(BufReader::with_capacity(1 << 16, opened)) {
-                return self.unusable(file, &error);
+                self.reject(file, &error);
+                return;
             }
         }
-        if files.is_empty() {
-            return self.unusable(
-                Path::new(name),
-                &"no history found; expected a Jepsen or Maelstrom store, or etcd's \
-                 operations.json or watch.json",
-            );
-        }
-        self.history(run.finish().into());
+        self.check_history(run.finish().into());
     }
 
-    fn history(&mut self, mut recording: Recording) {
+    /// Applies the flags that change what a history means, and judges it.
+    fn check_history(&mut self, mut recording: Recording) {
         if self.failed.is_some() {
             return;
         }
@@ -335,7 +365,8 @@ impl Run<'_> {
                     "--total applies to a bank, but this was read as {}",
                     recording.read_as()
                 );
-                return self.unusable(Path::new(&recording.history.name), &why);
+                self.reject(Path::new(&recording.history.name), &why);
+                return;
             }
             recording.set_total(total);
         }
@@ -367,24 +398,16 @@ impl Run<'_> {
         Required { derived_name, decided_by: by, holds }
     }
 
+    /// Judges a history, prints the result, and writes the page of `--html`.
     fn judge(&mut self, recording: &Recording) -> anyhow::Result<()> {
         let history = &recording.history;
         let terminal = Terminal::new(&history.name);
-        let budget = Budget {
-            steps_max: self.args.steps_max,
-            memory_max: self
-                .args
-                .memory_max
-                .saturating_mul(1 << 20)
-                .saturating_sub(OWN_BYTES)
-                .max(1 << 20),
-            deadline: self.args.time_max.map(Duration::from_secs),
-            threads: self.args.threads.unwrap_or_else(cpu_cores).max(1),
-            watcher: &terminal,
-        };
-        let assessment = Assessment::of(recording, &budget);
+        let assessment = Assessment::of(recording, &budget(self.args, &terminal));
         progress::clear();
-        let required = self.args.require.as_ref().map(|model| self.require(model, &assessment));
+        let mut required = None;
+        if let Some(model) = &self.args.require {
+            required = Some(self.require(model, &assessment));
+        }
         let mut out = std::io::stdout().lock();
         if self.args.json {
             writeln!(out, "{}", json::assessment_line(&assessment))?;
@@ -408,6 +431,19 @@ impl Run<'_> {
                 .with_context(|| format!("cannot write {}", page.display()))?;
         }
         Ok(())
+    }
+}
+
+/// The limits that the flags set for one history.
+fn budget<'a>(args: &Args, watcher: &'a dyn Watcher) -> Budget<'a> {
+    const MIB: usize = 1 << 20;
+    let search_bytes = args.memory_max.saturating_mul(MIB).saturating_sub(OWN_BYTES);
+    Budget {
+        steps_max: args.steps_max,
+        memory_max: search_bytes.max(MIB),
+        deadline: args.time_max.map(Duration::from_secs),
+        threads: args.threads.unwrap_or_else(cpu_cores).max(1),
+        watcher,
     }
 }
 
@@ -454,7 +490,11 @@ impl Watcher for Terminal {
     fn progress(&self, phase: &str, done: u64, all: u64) {
         // It is called for every key, so most calls must be cheap.
         let tenths = (self.now().as_millis() / 100) as u64;
-        if done < all && self.shown_at.swap(tenths, Relaxed) != tenths {
+        if done >= all {
+            return;
+        }
+        let shown_at = self.shown_at.swap(tenths, Relaxed);
+        if shown_at != tenths {
             progress::step(done as usize, all as usize, &format!("{}: {phase}", self.name));
         }
     }

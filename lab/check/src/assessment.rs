@@ -97,12 +97,38 @@ fn amend(finding: &mut Finding, recording: &Recording, guarantees: &[GuaranteeFi
                 && guarantees::balances::wrong_total(&recording.history).is_some() =>
         {
             if let Some(total) =
-                guarantees.iter().find(|it| it.guarantee == Guarantee::ConstantTotal)
+                guarantees.iter().find(|found| found.guarantee == Guarantee::ConstantTotal)
             {
                 finding.verdict = total.verdict.clone();
             }
         }
         _ => {}
+    }
+}
+
+/// The consistency levels. A log, an echo, and IDs with a duplicate are judged only for
+/// linearizability, by their own rules; all other workloads go through the [`ladder`].
+fn judge_levels(
+    recording: &Recording,
+    guarantees: &[GuaranteeFinding],
+    budget: &Budget<'_>,
+) -> Report {
+    let history = &recording.history;
+    match (&recording.workload, guarantees.first()) {
+        (Workload::Log(log), Some(kafka)) => {
+            ladder::of_one_verdict(history, "kafka-log", log.linearizable(history, kafka))
+        }
+        (Workload::Echo, Some(_)) => {
+            ladder::of_one_verdict(history, "echo", guarantees::replies::echo_linearizable(history))
+        }
+        (Workload::UniqueIds, Some(ids)) if ids.verdict.decided() == Some(false) => {
+            ladder::of_one_verdict(
+                history,
+                history.model.name(),
+                ids.as_finding(Level::Linearizable),
+            )
+        }
+        _ => ladder::check_with_final_reads(history, &recording.final_reads, budget),
     }
 }
 
@@ -112,25 +138,10 @@ impl<'a> Assessment<'a> {
         let begin = budget.watcher.now();
         let history = &recording.history;
         let mut guarantees = guarantees::check(recording, budget);
-        let mut report = match (&recording.workload, guarantees.first()) {
-            (Workload::Log(log), Some(kafka)) => {
-                ladder::of_one_verdict(history, "kafka-log", log.linearizable(history, kafka))
-            }
-            (Workload::Echo, Some(_)) => ladder::of_one_verdict(
-                history,
-                "echo",
-                guarantees::replies::echo_linearizable(history),
-            ),
-            (Workload::UniqueIds, Some(ids)) if ids.verdict.decided() == Some(false) => {
-                ladder::of_one_verdict(
-                    history,
-                    history.model.name(),
-                    ids.as_finding(Level::Linearizable),
-                )
-            }
-            _ => ladder::check_with_final_reads(history, &recording.final_reads, budget),
-        };
-        report.findings.iter_mut().for_each(|finding| amend(finding, recording, &guarantees));
+        let mut report = judge_levels(recording, &guarantees, budget);
+        for finding in &mut report.findings {
+            amend(finding, recording, &guarantees);
+        }
         let mut isolation = Vec::new();
         if matches!(recording.workload, Workload::SingleAccess) {
             let (findings, uncommitted) = transactions::single::judge(history, &report, budget);
@@ -175,11 +186,19 @@ impl<'a> Assessment<'a> {
             }
             Requirement::Level(level) => {
                 let judged = self.finding(level).and_then(|finding| finding.verdict.decided());
-                judged.or_else(|| self.report.decided(level).filter(|_| self.recording.has_model()))
+                if judged.is_none() && self.recording.has_model() {
+                    self.report.decided(level)
+                } else {
+                    judged
+                }
             }
             Requirement::Guarantee(guarantee) => self.guarantee(guarantee)?.verdict.decided(),
         };
-        decided.filter(|holds| !holds || self.recording.doubt().is_none())
+        // A history that shows too little can refute a requirement, but cannot confirm it.
+        if decided == Some(true) && self.recording.doubt().is_some() {
+            return None;
+        }
+        decided
     }
 
     /// The verdict in one sentence.
@@ -196,19 +215,16 @@ impl<'a> Assessment<'a> {
                 }
             };
         }
+        let brief = || explain::in_brief(history, &self.report);
+        if self.report.decided(Level::Linearizable) != Some(false) {
+            return format!("{}{}", brief(), self.exception());
+        }
         match self.convergence().map(|finding| &finding.verdict) {
-            Some(Verdict::Violated(evidence))
-                if self.report.decided(Level::Linearizable) == Some(false) =>
-            {
+            Some(Verdict::Violated(evidence)) => {
                 format!("not linearizable, and not even eventually consistent: {}", evidence.reason)
             }
-            Some(Verdict::Holds(_)) if self.report.decided(Level::Linearizable) == Some(false) => {
-                format!("{}; it is eventually consistent", explain::in_brief(history, &self.report))
-            }
-            _ if self.report.decided(Level::Linearizable) == Some(false) => {
-                explain::in_brief(history, &self.report)
-            }
-            _ => format!("{}{}", explain::in_brief(history, &self.report), self.exception()),
+            Some(Verdict::Holds(_)) => format!("{}; it is eventually consistent", brief()),
+            _ => brief(),
         }
     }
 
@@ -224,16 +240,15 @@ impl<'a> Assessment<'a> {
     /// What the levels alone would hide, as the end of a sentence that reports no violation so far.
     fn exception(&self) -> String {
         let linearizable = self.report.decided(Level::Linearizable);
-        match without_success(&self.recording.history) {
-            Some(Verdict::Unknown(why)) if linearizable.is_some() => {
-                return format!("; but {}", why.progress);
-            }
-            _ if linearizable.is_none()
-                && self.decided(Requirement::Guarantee(Guarantee::Bank)) == Some(true) =>
-            {
-                return "; the bank's invariants hold".into();
-            }
-            _ => {}
+        if linearizable.is_some()
+            && let Some(Verdict::Unknown(why)) = without_success(&self.recording.history)
+        {
+            return format!("; but {}", why.progress);
+        }
+        if linearizable.is_none()
+            && self.decided(Requirement::Guarantee(Guarantee::Bank)) == Some(true)
+        {
+            return "; the bank's invariants hold".into();
         }
         let reason = self.guarantees.iter().find_map(|finding| match &finding.verdict {
             Verdict::Violated(evidence) => Some(&evidence.reason),
@@ -248,53 +263,51 @@ impl<'a> Assessment<'a> {
     /// The finding on the final reads of a set or a counter.
     fn convergence(&self) -> Option<&Finding> {
         let applies = matches!(self.recording.history.model, ModelKind::Set | ModelKind::Counter);
-        self.finding(Level::Eventual).filter(|_| applies)
+        if applies { self.finding(Level::Eventual) } else { None }
     }
 
     /// Explains a violation with its operations: that of `required` if it is violated, otherwise
     /// that of the next level above the strongest one that holds.
     pub fn explanation(&self, required: Option<Requirement>) -> Option<String> {
         let history = &self.recording.history;
-        let is_violated = |finding: &&Finding| finding.verdict.decided() == Some(false);
         let of_required = match required {
             Some(Requirement::Guarantee(guarantee)) => {
                 self.guarantee(guarantee).and_then(|one| one.explain(history))
             }
-            Some(Requirement::Level(level)) => self
-                .finding(level)
-                .filter(is_violated)
-                .and_then(|finding| self.explain_level(finding)),
+            Some(Requirement::Level(level)) => {
+                self.finding(level).and_then(|finding| self.explain_level(finding))
+            }
             None => None,
         };
-        let next = || {
-            if is_transactional(history.model) {
-                return transactions::next(&self.report);
-            }
-            let strongest = self.report.strongest().unwrap_or(Level::Eventual);
-            let findings = || self.report.findings.iter();
-            let above =
-                findings().rev().filter(|finding| finding.level < strongest).find(is_violated);
-            self.convergence()
-                .filter(is_violated)
-                .or(above)
-                .or_else(|| findings().find(is_violated))
-        };
         of_required
-            .or_else(|| self.explain_level(next()?))
+            .or_else(|| self.explain_level(self.next_violation()?))
             .or_else(|| self.guarantees.iter().find_map(|finding| finding.explain(history)))
     }
 
+    /// The violation to explain if none was asked for: final reads that have not converged, or else
+    /// the nearest violated level above the strongest level that holds.
+    fn next_violation(&self) -> Option<&Finding> {
+        if is_transactional(self.recording.history.model) {
+            return transactions::next(&self.report);
+        }
+        let is_violated = |finding: &&Finding| finding.verdict.decided() == Some(false);
+        if let Some(divergence) = self.convergence().filter(is_violated) {
+            return Some(divergence);
+        }
+        let strongest = self.report.strongest().unwrap_or(Level::Eventual);
+        let violations = || self.report.findings.iter().filter(is_violated);
+        violations().rfind(|finding| finding.level < strongest).or_else(|| violations().next())
+    }
+
+    /// Explains a finding; `None` unless it is a violation.
     fn explain_level(&self, finding: &Finding) -> Option<String> {
         let history = &self.recording.history;
         let Verdict::Violated(evidence) = &finding.verdict else { return None };
         let is_isolation = self.isolation.iter().any(|other| other.level == finding.level);
-        Some(match self.recording.has_model() && !is_isolation {
-            true => explain::explain(history, finding),
-            false => guarantees::finding::describe(
-                history,
-                &format!("Not {}", finding.level.title()),
-                evidence,
-            ),
-        })
+        if self.recording.has_model() && !is_isolation {
+            return Some(explain::explain(history, finding));
+        }
+        let title = format!("Not {}", finding.level.title());
+        Some(guarantees::finding::describe(history, &title, evidence))
     }
 }

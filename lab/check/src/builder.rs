@@ -10,6 +10,7 @@ use std::hash::BuildHasher;
 use hashbrown::{HashMap, HashTable};
 
 use crate::history::*;
+use crate::sort;
 
 /// Collects operations and builds a [`History`].
 pub struct Builder {
@@ -264,7 +265,7 @@ impl Builder {
                 count: 1,
             });
         }
-        history.warnings.sort_by_key(|warning| warning.kind);
+        sort::by_key(&mut history.warnings, |warning| warning.kind as i64);
         history
     }
 }

@@ -16,6 +16,7 @@ use crate::html::report_of;
 use crate::linearizable::revisions::{self, Binds};
 use crate::linearizable::{self, PartVerdict};
 use crate::registers::{self, Registers};
+use crate::sort;
 use crate::transactions::{self, Judge, is_transactional};
 use crate::verdict::{
     Exhausted, Finding, KEYS_LISTED_MAX, KeyReport, Level, Limit, Report, Verdict,
@@ -51,8 +52,11 @@ pub(crate) fn check_with_final_reads(
     budget: &Budget<'_>,
 ) -> Report {
     let begin = budget.watcher.now();
-    // If every operation failed, nothing happened, and every level holds. Knossos says the same.
-    if let Some(verdict) = without_success(history).filter(|_| reading::unanswered(history) > 0) {
+    // Without a successful operation, unanswered ones leave every level unknown. But if every
+    // operation failed, nothing happened, and every level holds. Knossos says the same.
+    if let Some(verdict) = without_success(history)
+        && reading::unanswered(history) > 0
+    {
         let levels: &[Level] =
             if is_transactional(history.model) { &Level::TRANSACTIONS } else { &Level::ALL };
         let unknown = |&level| Finding {
@@ -68,8 +72,8 @@ pub(crate) fn check_with_final_reads(
     }
     let mut ladder = Ladder { budget, findings: Vec::new() };
     let (verdict, algorithm, parts) = linearizable::check_parts(history, budget);
-    ladder.found(Level::Linearizable, verdict, algorithm, begin);
-    ladder.weaker(history);
+    ladder.record(Level::Linearizable, verdict, algorithm, begin);
+    ladder.judge_weaker(history);
     let begin_eventual = budget.watcher.now();
     let registers = registers::of(history);
     let judged = registers.as_ref().map_or(history, |registers| &registers.history);
@@ -81,13 +85,13 @@ pub(crate) fn check_with_final_reads(
         _ => eventual::check_with_final_reads(judged, marked),
     };
     if let Some(registers) = &registers {
-        of_registers(&mut verdict, registers);
+        translate_from_registers(&mut verdict, registers);
     }
     if ladder.decided(Level::Eventual).is_none() {
-        ladder.found(Level::Eventual, verdict, algorithm, begin_eventual);
+        ladder.record(Level::Eventual, verdict, algorithm, begin_eventual);
     }
     Report {
-        keys: keys(history, parts, budget),
+        keys: key_reports(history, parts, budget),
         watch: watch::check(history),
         staleness,
         elapsed: budget.watcher.now().saturating_sub(begin),
@@ -107,8 +111,8 @@ pub(crate) fn of_one_verdict(
 
 /// Judges the levels of transactions, strong to weak.
 ///
-/// What holds decides all that it implies; what fails hands its few transactions on to the next
-/// level, which they may break as well.
+/// A level that holds decides all levels that it implies. The few transactions that violate a level
+/// are tried on the next level, which they may violate as well.
 fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
     let begin = budget.watcher.now();
     let mut ladder = Ladder { budget, findings: Vec::new() };
@@ -123,7 +127,7 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
         if let (Level::RepeatableRead, Some(same)) = (level, serializable) {
             // Where there are no predicates the two forbid the same cycles.
             let verdict = same.verdict.clone();
-            ladder.found_among(
+            ladder.record_among(
                 &Level::TRANSACTIONS,
                 level,
                 verdict,
@@ -136,30 +140,24 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
             Some(judge) => (judge.level(level), transactions::ALGORITHM.to_string()),
             None => transactions::bank::judge(history, level, budget),
         };
-        if level == Level::Linearizable
-            && judge.is_some()
-            && history.operations.iter().all(|operation| matches!(operation.call, Call::Txn(_)))
-            && matches!(&verdict, Verdict::Unknown(why) if [Limit::AmbiguousReads, Limit::Steps].contains(&why.limit))
-        {
-            // One more search knows this level, and needs no reads that say what they saw.
+        if level == Level::Linearizable && judge.is_some() && search_may_decide(history, &verdict) {
             let all: Vec<u32> = (0..history.operations.len() as u32).collect();
             verdict = linearizable::search_part(history, &all, budget);
             algorithm =
                 "wing-gong-lowe (the reads do not determine the order of some writes)".into();
         }
-        ladder.found_among(&Level::TRANSACTIONS, level, verdict, algorithm, since);
+        ladder.record_among(&Level::TRANSACTIONS, level, verdict, algorithm, since);
     }
     // One order for all, in which sessions are kept, is every level of single operations too.
-    let whole = |finding: &Finding| {
+    let is_total_order = |finding: &Finding| {
         finding.level <= Level::Sequential && finding.verdict.decided() == Some(true)
     };
-    if ladder.findings.iter().any(whole) {
+    if ladder.findings.iter().any(is_total_order) {
         ladder.imply(&Level::ALL);
     }
-    ladder.findings.sort_by_key(|finding| finding.level);
-    let mut report = report_of(history, ladder.findings);
-    if let Some(overdraft) =
-        (history.model == ModelKind::Bank).then(|| balances::negative_balance(history)).flatten()
+    let mut report = report_of(history, ladder.into_sorted());
+    if history.model == ModelKind::Bank
+        && let Some(overdraft) = balances::negative_balance(history)
     {
         let line = history.operations[overdraft.operations[0] as usize].line;
         let message =
@@ -169,18 +167,29 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
     Report { elapsed: budget.watcher.now().saturating_sub(begin), ..report }
 }
 
+/// Whether the search for a linearization may decide what the check of dependencies left unknown.
+/// The search does not need to know which write each read saw.
+fn search_may_decide(history: &History, verdict: &Verdict) -> bool {
+    let Verdict::Unknown(why) = verdict else { return false };
+    matches!(why.limit, Limit::AmbiguousReads | Limit::Steps)
+        && history.operations.iter().all(|operation| matches!(operation.call, Call::Txn(_)))
+}
+
+/// The findings so far. Each new verdict also decides the levels that follow from it, so that
+/// those need no check of their own.
 struct Ladder<'a, 'b> {
     budget: &'a Budget<'b>,
     findings: Vec<Finding>,
 }
 
 impl Ladder<'_, '_> {
-    fn found(&mut self, level: Level, verdict: Verdict, algorithm: String, since: Duration) {
-        self.found_among(&Level::ALL, level, verdict, algorithm, since);
+    /// Notes the verdict on a level of single operations, whose check began at `since`.
+    fn record(&mut self, level: Level, verdict: Verdict, algorithm: String, since: Duration) {
+        self.record_among(&Level::ALL, level, verdict, algorithm, since);
     }
 
     /// Notes a verdict, and what it implies for the levels that a history is judged by.
-    fn found_among(
+    fn record_among(
         &mut self,
         levels: &[Level],
         level: Level,
@@ -193,6 +202,7 @@ impl Ladder<'_, '_> {
         self.imply(levels);
     }
 
+    /// Whether a level holds; `None` if it has not been judged, or is unknown.
     fn decided(&self, level: Level) -> Option<bool> {
         self.findings
             .iter()
@@ -217,7 +227,7 @@ impl Ladder<'_, '_> {
                 _ => None,
             });
             if let Some((verdict, algorithm)) = from {
-                // An unknown verdict that is known now: its place is taken, its time kept.
+                // This may replace an unknown verdict; the time spent on that still counts.
                 let elapsed = self
                     .findings
                     .iter()
@@ -235,7 +245,7 @@ impl Ladder<'_, '_> {
     }
 
     /// The causal levels and sequential consistency, where they do not follow.
-    fn weaker(&mut self, history: &History) {
+    fn judge_weaker(&mut self, history: &History) {
         let registers = registers::of(history);
         let judged = registers.as_ref().map_or(history, |registers| &registers.history);
         if causal::LEVELS.iter().any(|level| self.decided(*level).is_none()) {
@@ -243,20 +253,22 @@ impl Ladder<'_, '_> {
             for (level, mut verdict, algorithm) in causal::check(judged, self.budget) {
                 if self.decided(level).is_none() {
                     if let Some(registers) = &registers {
-                        of_registers(&mut verdict, registers);
+                        translate_from_registers(&mut verdict, registers);
                     }
                     // One pass judges them all: the time is booked on the first.
-                    self.found(level, verdict, algorithm, begin);
+                    self.record(level, verdict, algorithm, begin);
                 }
             }
         }
         if self.decided(Level::Sequential).is_none() {
             let begin = self.budget.watcher.now();
             let (verdict, algorithm) = self.sequential(history, registers.as_ref());
-            self.found(Level::Sequential, verdict, algorithm, begin);
+            self.record(Level::Sequential, verdict, algorithm, begin);
         }
     }
 
+    /// Judges sequential consistency, and names the algorithm. An etcd history is ordered by its
+    /// revisions if it has them, and is otherwise judged as `registers`.
     fn sequential(&self, history: &History, registers: Option<&Registers>) -> (Verdict, String) {
         let Some(registers) = registers else { return sequential::check(history, self.budget) };
         let all: Vec<u32> = (0..history.operations.len() as u32).collect();
@@ -264,10 +276,11 @@ impl Ladder<'_, '_> {
             return (verdict, "revision-order".into());
         }
         let (mut verdict, algorithm) = sequential::check(&registers.history, self.budget);
-        of_registers(&mut verdict, registers);
+        translate_from_registers(&mut verdict, registers);
         (verdict, algorithm)
     }
 
+    /// A finding for every level, strongest first.
     fn finish(mut self) -> Vec<Finding> {
         for level in Level::ALL {
             if !self.findings.iter().any(|finding| finding.level == level) {
@@ -277,14 +290,19 @@ impl Ladder<'_, '_> {
                 self.findings.push(Finding { level, verdict, algorithm: "none".into(), elapsed });
             }
         }
-        self.findings.sort_by_key(|finding| finding.level);
+        self.into_sorted()
+    }
+
+    /// The findings, strongest level first.
+    fn into_sorted(mut self) -> Vec<Finding> {
+        sort::by_key(&mut self.findings, |finding| finding.level as i64);
         self.findings
     }
 }
 
-/// A verdict on the registers of an etcd history becomes one on the history: a violation is one,
-/// but what was cut into single keys need not hold together.
-fn of_registers(verdict: &mut Verdict, registers: &Registers) {
+/// Turns a verdict on the registers of an etcd history into a verdict on the history. A violation
+/// carries over. A level that holds does not, if operations on several keys were split.
+fn translate_from_registers(verdict: &mut Verdict, registers: &Registers) {
     if registers.cut > 0 && verdict.decided() == Some(true) {
         let progress = format!(
             "it holds key by key, but {} operations on several keys, or on none that is known, are not judged as a whole",
@@ -297,47 +315,51 @@ fn of_registers(verdict: &mut Verdict, registers: &Registers) {
 }
 
 /// The levels of each key, worst first.
-fn keys(history: &History, parts: Vec<PartVerdict>, budget: &Budget<'_>) -> Vec<KeyReport> {
-    let mut seen: Vec<(Key, Option<Verdict>, String)> = Vec::new();
+fn key_reports(history: &History, parts: Vec<PartVerdict>, budget: &Budget<'_>) -> Vec<KeyReport> {
+    // Each key with its verdict on linearizability, which needs a shared clock.
+    let mut keys: Vec<(Key, Option<PartVerdict>)> = Vec::new();
     if history.clock == Clock::PerProcess && linearizable::is_local(history.model) {
         let parts = history.by_key().into_iter().enumerate().filter(|(_, part)| !part.is_empty());
-        seen.extend(parts.map(|(key, _)| (Key(key as u32), None, String::new())));
+        keys.extend(parts.map(|(key, _)| (Key(key as u32), None)));
     }
     for part in parts {
         if let Some(key) = part.key {
-            seen.push((key, Some(part.verdict), part.algorithm.to_string()));
+            keys.push((key, Some(part)));
         }
     }
-    if seen.len() < 2 {
+    // The report on a single key would repeat the report on the history.
+    if keys.len() < 2 {
         return Vec::new();
     }
-    seen.truncate(KEYS_LISTED_MAX);
+    keys.truncate(KEYS_LISTED_MAX);
     let by_key = history.by_key();
-    let mut left = KEY_LEVELS_OPERATIONS_MAX;
-    seen.into_iter()
-        .map(|(key, verdict, algorithm)| {
-            let part = &by_key[key.0 as usize];
-            let mut ladder = Ladder { budget, findings: Vec::new() };
-            if let Some(verdict) = verdict {
-                ladder.found(Level::Linearizable, verdict, algorithm, budget.watcher.now());
+    let mut operations_left = KEY_LEVELS_OPERATIONS_MAX;
+    let mut reports = Vec::new();
+    for (key, linearizable) in keys {
+        let part = &by_key[key.0 as usize];
+        let mut ladder = Ladder { budget, findings: Vec::new() };
+        if let Some(PartVerdict { verdict, algorithm, .. }) = linearizable {
+            ladder.record(
+                Level::Linearizable,
+                verdict,
+                algorithm.to_string(),
+                budget.watcher.now(),
+            );
+        }
+        if part.len() <= operations_left && ladder.decided(Level::Sequential).is_none() {
+            operations_left -= part.len();
+            let judged = ladder.findings.len();
+            ladder.judge_weaker(&history.restricted(part));
+            for finding in &mut ladder.findings[judged..] {
+                translate(&mut finding.verdict, part);
             }
-            if part.len() <= left && ladder.decided(Level::Sequential).is_none() {
-                left -= part.len();
-                let mut inner = Ladder { budget, findings: std::mem::take(&mut ladder.findings) };
-                let judged = inner.findings.len();
-                inner.weaker(&history.restricted(part));
-                for finding in &mut inner.findings[judged..] {
-                    translate(&mut finding.verdict, part);
-                }
-                ladder.findings = inner.findings;
-            }
-            ladder.findings.sort_by_key(|finding| finding.level);
-            KeyReport { key, operations: part.len(), findings: ladder.findings }
-        })
-        .collect()
+        }
+        reports.push(KeyReport { key, operations: part.len(), findings: ladder.into_sorted() });
+    }
+    reports
 }
 
-/// Positions in a part of the history become positions in the whole.
+/// Converts a verdict's positions in `part` to positions in the whole history.
 fn translate(verdict: &mut Verdict, part: &[u32]) {
     let back = |i: &mut u32| *i = part[*i as usize];
     match verdict {

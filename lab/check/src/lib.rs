@@ -59,6 +59,7 @@ mod recording;
 pub mod registers;
 pub mod ruling;
 pub mod sequential;
+mod sort;
 pub mod transactions;
 pub mod verdict;
 pub mod watch;

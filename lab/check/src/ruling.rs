@@ -12,7 +12,7 @@ use crate::guarantees::{self, Guarantee};
 use crate::history::{ModelKind, is_transactional};
 use crate::html::report_of;
 use crate::transactions::{self, Judge};
-use crate::verdict::{Finding, Level, Report, Verdict};
+use crate::verdict::{Evidence, Finding, Level, Report, Verdict};
 use crate::{convergence, explain, linearizable};
 
 /// Whether a recording meets one requirement, and why not.
@@ -81,38 +81,51 @@ impl Ruling {
                 ruling.sentence = format!("cannot decide {title}: {}", why.progress)
             }
             (Verdict::Violated(evidence), _) => {
-                let finding = |level| Finding {
-                    level,
-                    verdict: verdict.clone(),
-                    algorithm: String::new(),
-                    elapsed: Duration::ZERO,
-                };
-                ruling.operations.clone_from(&evidence.operations);
-                let explanation = match requirement {
-                    Requirement::Level(level) if recording.has_model() => {
-                        ruling.sentence =
-                            format!("not {title}: {}", explain::headline(history, level, evidence));
-                        if let Some(narrowed) = explain::piece::narrowed(history, level, evidence) {
-                            ruling.operations = narrowed.operations;
-                        }
-                        ruling.report = Some(report_of(history, vec![finding(level)]));
-                        explain::explain(history, &finding(level))
-                    }
-                    _ => {
-                        ruling.sentence = format!("violates {title}: {}", evidence.reason);
-                        guarantees::finding::describe(history, title, evidence)
-                    }
-                };
-                // The first line repeats the sentence.
-                let lines =
-                    explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
-                ruling.explanation = lines.collect::<Vec<_>>().join("\n");
+                ruling.describe_violation(recording, requirement, title, evidence);
             }
         }
         ruling
     }
+
+    /// Fills in the sentence, explanation, operations and report for a violated requirement.
+    fn describe_violation(
+        &mut self,
+        recording: &Recording,
+        requirement: Requirement,
+        title: &str,
+        evidence: &Evidence,
+    ) {
+        let history = &recording.history;
+        self.operations.clone_from(&evidence.operations);
+        let explanation = match requirement {
+            Requirement::Level(level) if recording.has_model() => {
+                self.sentence =
+                    format!("not {title}: {}", explain::headline(history, level, evidence));
+                if let Some(narrowed) = explain::piece::narrowed(history, level, evidence) {
+                    self.operations = narrowed.operations;
+                }
+                let finding = Finding {
+                    level,
+                    verdict: Verdict::Violated(evidence.clone()),
+                    algorithm: String::new(),
+                    elapsed: Duration::ZERO,
+                };
+                self.report = Some(report_of(history, vec![finding.clone()]));
+                explain::explain(history, &finding)
+            }
+            _ => {
+                self.sentence = format!("violates {title}: {}", evidence.reason);
+                guarantees::finding::describe(history, title, evidence)
+            }
+        };
+        // The first line repeats the sentence.
+        let lines = explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
+        self.explanation = lines.collect::<Vec<_>>().join("\n");
+    }
 }
 
+/// The verdict on a level: by its own check if it has one, and otherwise by a whole [`Assessment`].
+/// `None` if the level does not apply.
 fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Option<Verdict> {
     let history = &recording.history;
     let direct = match (level, history.model) {
@@ -125,9 +138,11 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
         {
             // Without predicates the two forbid the same cycles.
             let level = if level == Level::RepeatableRead { Level::Serializable } else { level };
-            // A stronger level that holds may still decide it.
-            Some(Judge::new(history, budget).level(level))
-                .filter(|verdict| verdict.decided().is_some())
+            match Judge::new(history, budget).level(level) {
+                // A stronger level that holds may still decide it.
+                Verdict::Unknown(_) => None,
+                decided => Some(decided),
+            }
         }
         (Level::Linearizable, model) if !is_transactional(model) => {
             Some(linearizable::check(history, budget).0)
@@ -143,6 +158,7 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
     })
 }
 
+/// The same for a guarantee.
 fn guarantee_verdict(
     recording: &Recording,
     guarantee: Guarantee,

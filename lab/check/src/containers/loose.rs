@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use super::element::{Element, Elements};
 use super::tops::{MaxTree, NONE};
 use crate::history::{History, ModelKind, Time};
+use crate::sort;
 
 /// An element that came out, or a take that found nothing, which elements still inside would
 /// contradict.
@@ -42,9 +43,9 @@ pub(super) fn deal(history: &History, all: &Elements) -> Option<Elements> {
             .iter()
             .map(|&i| Passing { comes: (of(i).invoked, of(i).completed), below: i64::MIN }),
     );
-    passing.sort_by_key(|passing| passing.comes.1);
+    sort::by_key(&mut passing, |passing| passing.comes.1);
     let mut order: Vec<usize> = (0..passing.len()).collect();
-    order.sort_by_key(|&at| passing[at].below);
+    sort::by_key(&mut order, |&at| passing[at].below);
     let mut kept: Vec<(i64, usize)> = (0..all.elements.len())
         .filter(|&at| all.elements[at].taken.is_none())
         .map(|at| (if stack { all.elements[at].goes.0 } else { -rank[at] }, at))

@@ -19,6 +19,7 @@ use super::drains::{Drains, NOTHING};
 use super::element::{Element, Elements, Item, in_turn, not_empty, out_of_turn};
 use crate::explain::words;
 use crate::history::{History, ModelKind, Time};
+use crate::sort;
 
 /// When the takes of unknown outcome are over: after all others, and before what never came out.
 const LOOSE_END: Time = Time::MAX - 1;
@@ -26,7 +27,7 @@ const LOOSE_END: Time = Time::MAX - 1;
 /// Checks a queue.
 pub(super) fn judge(history: &History, mut all: Elements) -> Checked {
     let of = |i: u32| &history.operations[i as usize];
-    all.elements.sort_by_key(|element| element.goes.1);
+    sort::by_key(&mut all.elements, |element| element.goes.1);
     let mut kept: Vec<usize> =
         (0..all.elements.len()).filter(|&i| all.elements[i].taken.is_none()).collect();
     let mut gone = 0;
@@ -84,7 +85,7 @@ fn deadlines(history: &History, all: &Elements, kept: &[usize]) -> Result<usize,
     let of = |i: u32| &history.operations[i as usize];
     let mut out: Vec<&Element> =
         all.elements.iter().filter(|element| element.taken.is_some()).collect();
-    out.sort_by_key(|element| element.goes.0);
+    sort::by_key(&mut out, |element| element.goes.0);
     // For each the one that was out first of it and all that went in later.
     let mut first: Vec<usize> = (0..out.len()).collect();
     for i in (0..out.len().saturating_sub(1)).rev() {
@@ -159,7 +160,7 @@ fn never_empty(history: &History, all: &Elements, kept: &[usize], empty: u32) ->
 /// Two elements that came out in another order than they went in.
 fn overtaken(history: &History, all: &Elements) -> Option<Checked> {
     let mut by_call: Vec<&Element> = all.elements.iter().collect();
-    by_call.sort_by_key(|element| element.goes.0);
+    sort::by_key(&mut by_call, |element| element.goes.0);
     // The elements are sorted by when they were in: of those in before another was called to go in,
     // who came out last?
     let (mut next, mut last): (usize, Option<&Element>) = (0, None);

@@ -14,13 +14,14 @@ use super::element::{Element, Elements, not_empty};
 use super::tops::{MaxTree, NONE};
 use crate::explain::words;
 use crate::history::{History, Time};
+use crate::sort;
 
 /// Checks a stack.
 pub(super) fn judge(history: &History, all: &Elements) -> Checked {
     let of = |i: u32| &history.operations[i as usize];
     let mut staying: Vec<&Element> =
         all.elements.iter().filter(|element| element.stay().is_some()).collect();
-    staying.sort_by_key(|element| element.goes.1);
+    sort::by_key(&mut staying, |element| element.goes.1);
     let maybe = !all.loose.is_empty() && staying.iter().any(|element| element.taken.is_none());
     let cover = Cover::of(staying.iter().filter_map(|element| element.stay()).collect());
     let mut empties: Vec<(Time, u32)> = Vec::with_capacity(all.empties.len());
@@ -282,11 +283,11 @@ fn spelt(
 /// Two elements that came out in the order in which they went in, the later one on the earlier.
 fn out_of_turn<'a>(within: &[&'a Element]) -> Option<(&'a Element, &'a Element)> {
     let mut by_end: Vec<usize> = (0..within.len()).collect();
-    by_end.sort_by_key(|&at| within[at].comes.1);
+    sort::by_key(&mut by_end, |&at| within[at].comes.1);
     let mut place = vec![0; within.len()];
     by_end.iter().enumerate().for_each(|(rank, &at)| place[at] = rank);
     let mut by_call: Vec<&Element> = within.to_vec();
-    by_call.sort_by_key(|element| element.goes.0);
+    sort::by_key(&mut by_call, |element| element.goes.0);
     // When the pops were called, of those that were in before, by when they were out.
     let mut calls = MaxTree::of(std::iter::repeat_n(NONE, within.len()));
     let mut next = 0;

@@ -60,6 +60,7 @@ use crate::budget::Budget;
 use crate::history::NEVER;
 use crate::linearizable::search::{Entry, Search, search};
 use crate::model::Model;
+use crate::sort;
 use crate::verdict::Exhausted;
 use report::Partition;
 
@@ -159,7 +160,7 @@ impl<'a, M: Model> Checker<'a, M> {
     /// The name and the operations of each partition, by invocation.
     fn partitions(&self, operations: &Operations<M>) -> Vec<(Option<String>, Vec<usize>)> {
         let mut all: Vec<usize> = (0..operations.len()).collect();
-        all.sort_by_key(|&i| operations[i].invoked);
+        sort::by_key(&mut all, |&i| operations[i].invoked);
         let Some(object) = &self.partition else { return vec![(None, all)] };
         let mut partitions: Vec<(Option<String>, Vec<usize>)> = Vec::new();
         let mut numbers: HashMap<String, usize, foldhash::fast::FixedState> = HashMap::default();

@@ -19,6 +19,7 @@ use crate::explain::units::thin;
 use crate::history::Time;
 use crate::linearizable::search::{Entry, Search, search};
 use crate::model::Model;
+use crate::sort;
 
 /// Search steps for each trial with a smaller history.
 const TRIAL_STEPS_MAX: u64 = 200_000;
@@ -155,7 +156,7 @@ pub(super) fn shrink<M: Model>(
         let change = states.iter().rposition(|same| !same).map(|at| skipped[at]);
         let mut with_change: Vec<usize> =
             change.into_iter().chain(operations.iter().copied()).collect();
-        with_change.sort_by_key(|&i| all[i].invoked);
+        sort::by_key(&mut with_change, |&i| all[i].invoked);
         if fails_alike(&model.initial(), &with_change) {
             (start, operations) =
                 (None, smallest(with_change, &mut |kept| fails_alike(&model.initial(), kept)));

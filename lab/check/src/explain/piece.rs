@@ -13,6 +13,7 @@ use hashbrown::{HashMap, HashSet};
 use crate::budget::Budget;
 use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply, Time, Value};
 use crate::linearizable;
+use crate::sort;
 use crate::verdict::{Evidence, Level, Verdict};
 
 use super::sentence;
@@ -90,7 +91,7 @@ fn first_impossible(history: &History, violates: &mut dyn FnMut(&History) -> boo
     let of = |i: u32| &history.operations[i as usize];
     let mut replies: Vec<u32> =
         (0..history.operations.len() as u32).filter(|&i| of(i).is_ok()).collect();
-    replies.sort_by_key(|&i| of(i).completed);
+    sort::by_key(&mut replies, |&i| of(i).completed);
     let counts: Vec<usize> = (1..replies.len()).collect();
     let possible = counts.partition_point(|&count| {
         let mut until = history.clone();

@@ -10,6 +10,7 @@ use smallvec::{SmallVec, smallvec};
 use super::description::Description;
 use super::words;
 use crate::history::{Call, History, Operation, Outcome, Reply, Value};
+use crate::sort;
 use crate::verdict::{Edge, Why};
 
 /// How many other values a read is compared with, to find out whether it is stale.
@@ -174,7 +175,7 @@ impl Register<'_> {
             })
         };
         let mut observations: Vec<Observation> = suspects.iter().filter_map(observation).collect();
-        observations.sort_by_key(|observation| self.of(observation.by).completed);
+        sort::by_key(&mut observations, |observation| self.of(observation.by).completed);
         observations
     }
 

@@ -20,6 +20,7 @@ use crate::builder::Builder;
 use crate::evidence::{evidence, who};
 use crate::explain::words::quoted;
 use crate::history::*;
+use crate::sort;
 use crate::verdict::{Evidence, Exhausted, Finding, Level, Limit, Verdict};
 
 type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
@@ -203,7 +204,7 @@ impl<'a> Index<'a> {
         index
             .assignments
             .values_mut()
-            .for_each(|of_process| of_process.sort_by_key(|one| one.invoked));
+            .for_each(|of_process| sort::by_key(of_process, |one| one.invoked));
         for (i, operation) in (0u32..).zip(&history.operations) {
             let Call::Txn(accesses) = &operation.call else { continue };
             for access in accesses {

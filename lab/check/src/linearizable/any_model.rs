@@ -45,6 +45,8 @@ pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verd
     }
 }
 
+/// Searches the operations of `part` under `model`. Failed operations had no effect, and are left
+/// out.
 fn run<M>(history: &History, part: &[u32], model: &M, budget: &Budget<'_>) -> Verdict
 where
     M: Model<Call = Call, Reply = Reply>,
@@ -58,13 +60,23 @@ where
         .iter()
         .map(|&i| {
             let operation = &history.operations[i as usize];
-            let (invoked, completed) = (operation.invoked, operation.completed);
-            Entry { call: &operation.call, reply: operation.reply(), invoked, completed }
+            Entry {
+                call: &operation.call,
+                reply: operation.reply(),
+                invoked: operation.invoked,
+                completed: operation.completed,
+            }
         })
         .collect();
-    let back = |order: Vec<u32>| order.into_iter().map(|i| kept[i as usize]).collect::<Vec<u32>>();
-    match search(model, &entries, budget) {
-        Search::Linearization(order) => Verdict::Holds(Witness { order: back(order) }),
+    verdict_of(search(model, &entries, budget), history, part, &kept)
+}
+
+/// Turns the result of a search into a verdict. `kept` has each entry's position in the history.
+fn verdict_of(result: Search, history: &History, part: &[u32], kept: &[u32]) -> Verdict {
+    let positions =
+        |order: Vec<u32>| order.into_iter().map(|i| kept[i as usize]).collect::<Vec<u32>>();
+    match result {
+        Search::Linearization(order) => Verdict::Holds(Witness { order: positions(order) }),
         Search::None { stuck, open, longest: _ } => {
             let stuck = kept[stuck as usize];
             // With look-ahead, the search can stop at a correct operation because of a later read.
@@ -77,7 +89,7 @@ where
                 sentence::first_impossible(history, stuck)
             };
             Verdict::Violated(Evidence {
-                operations: back(open),
+                operations: positions(open),
                 reason,
                 key: key_of(history, part),
                 ..Evidence::default()

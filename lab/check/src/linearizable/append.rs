@@ -13,6 +13,7 @@ use hashbrown::HashMap;
 use super::blocks::{Member, Placement};
 use crate::containers::Impossible;
 use crate::history::{Call, Datum, History, NEVER, Outcome, Reply, Time};
+use crate::sort;
 
 /// A text, with the operations that put and appended it.
 struct Text<'a> {
@@ -151,7 +152,7 @@ impl<'a> Blocks<'a> {
                 if put { last.puts.push(operation) } else { last.appends.push(operation) }
             }
         }
-        gets.sort_by_key(|(text, _)| text.len());
+        sort::by_key(&mut gets, |(text, _)| text.len() as i64);
         Ok(gets)
     }
 

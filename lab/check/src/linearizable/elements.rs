@@ -11,6 +11,7 @@ use super::any_model::search_part;
 use crate::budget::Budget;
 use crate::explain::words;
 use crate::history::{Call, History, Outcome, Reply, Value};
+use crate::sort;
 use crate::verdict::{Evidence, Verdict, Witness};
 
 /// Two adds reported the same element as new, although it was never removed in between.
@@ -75,7 +76,7 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
             limit @ Verdict::Unknown(_) => unknown = Some(limit),
         }
     }
-    moments.sort_by_key(|(moment, _)| *moment);
+    sort::by_moment(&mut moments);
     let order = moments.into_iter().map(|(_, i)| i).collect();
     Some(unknown.unwrap_or(Verdict::Holds(Witness { order })))
 }

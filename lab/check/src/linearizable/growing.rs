@@ -9,6 +9,7 @@ use hashbrown::HashMap;
 use super::blocks::{Member, Placement};
 use crate::containers::Impossible;
 use crate::history::{Call, History, Outcome, Reply, Value};
+use crate::sort;
 
 /// Places the operations of one set.
 pub(super) fn place(history: &History, part: &[u32]) -> Placement {
@@ -33,7 +34,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
             _ => return Placement::Declined("not only adds and reads"),
         }
     }
-    reads.sort_by_key(|(members, _)| members.len());
+    sort::by_key(&mut reads, |(members, _)| members.len() as i64);
     let mut placed = Vec::with_capacity(part.len());
     let (mut shown, mut rank, mut last) = (0usize, 0u32, None);
     for &(members, read) in &reads {

@@ -31,6 +31,7 @@ mod searcher;
 mod sets;
 mod states;
 mod tables;
+mod transitions;
 mod unique;
 mod versions;
 
@@ -41,6 +42,7 @@ pub use parts::PartVerdict;
 use crate::budget::Budget;
 pub use crate::history::is_local;
 use crate::history::{Clock, History};
+use crate::sort;
 use crate::verdict::{Exhausted, Limit, Verdict};
 
 /// Whether the history is linearizable, and the names of the algorithms that decided.
@@ -70,7 +72,7 @@ pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, 
     let algorithm = names(&parts);
     // Violations first, then what is unknown; a linearization of the whole exists because the
     // property is local.
-    parts.sort_by_key(|part| match part.verdict {
+    sort::by_key(&mut parts, |part| match part.verdict {
         Verdict::Violated(_) => 0,
         Verdict::Unknown(_) => 1,
         Verdict::Holds(_) => 2,
@@ -82,6 +84,7 @@ pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, 
     (verdict, algorithm, parts)
 }
 
+/// The distinct algorithms that decided the parts, joined by " + ".
 fn names(parts: &[PartVerdict]) -> String {
     let mut names: Vec<Algorithm> = parts.iter().map(|part| part.algorithm).collect();
     names.sort_unstable();

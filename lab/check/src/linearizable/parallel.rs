@@ -26,10 +26,9 @@ use std::sync::{Condvar, Mutex, PoisonError};
 
 use super::entry::Search;
 use super::plan::Plan;
-use super::searcher::{Advance, Frame, Searcher, SharedTables};
+use super::searcher::{Advance, Frame, Progress, Searcher, SharedTables};
 use super::states::lock;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
-use crate::model::Model;
 use crate::verdict::Limit;
 
 /// A stack of open branches, and the order that leads to the last of them.
@@ -40,14 +39,25 @@ struct Job<const W: usize> {
 
 /// Why the search ended.
 enum End {
-    /// A linearization.
-    Checked(Vec<u32>),
-    /// This limit.
+    /// A thread has found this order.
+    Linearization(Vec<u32>),
+    /// The budget ran out.
     Over(Limit),
     /// Nothing is left to search.
     NothingLeft,
 }
 
+/// What one thread has used of the budget.
+#[derive(Default)]
+struct Usage {
+    steps: u64,
+    /// All bytes that the thread holds.
+    memory: usize,
+    /// The part of `memory` that the thread watches between two reports.
+    state_bytes: usize,
+}
+
+/// The jobs that no thread has taken yet, and the result once there is one.
 struct Queue<const W: usize> {
     jobs: Vec<Job<W>>,
     /// Threads without a job.
@@ -56,8 +66,8 @@ struct Queue<const W: usize> {
 }
 
 /// The state that the threads share.
-struct Pool<M: Model, const W: usize> {
-    tables: SharedTables<M, W>,
+struct Pool<'a, const W: usize> {
+    tables: SharedTables<'a, W>,
     /// Bytes that the threads hold for themselves.
     own_memory: AtomicUsize,
     steps: AtomicU64,
@@ -67,35 +77,23 @@ struct Pool<M: Model, const W: usize> {
     changed: Condvar,
     /// More threads wait than jobs lie in the queue.
     wanted: AtomicBool,
-    /// There is an end.
+    /// Whether the queue has its `end`. Threads read this at every step, without the lock.
     ended: AtomicBool,
     threads: usize,
 }
 
 /// Continues a search that has this stack, on all threads of the budget.
-pub(super) fn resume<M: Model, const W: usize>(
-    alone: Searcher<'_, M, W>,
+pub(super) fn resume<const W: usize>(
+    alone: Searcher<'_, W>,
     stack: Vec<Frame<W>>,
     budget: &Budget<'_>,
 ) -> Search {
-    let Searcher {
-        model,
-        entries,
-        plan,
-        states,
-        seen,
-        hasher,
-        order,
-        steps,
-        furthest,
-        longest,
-        ..
-    } = alone;
+    let Searcher { plan, transitions, seen, hasher, order, steps, mut best, .. } = alone;
     let pool = Pool {
-        tables: SharedTables::new(states.into_interner()),
+        tables: SharedTables::new(transitions.into_states().share()),
         own_memory: AtomicUsize::new(0),
         steps: AtomicU64::new(steps),
-        furthest: AtomicU32::new(furthest),
+        furthest: AtomicU32::new(best.level),
         queue: Mutex::new(Queue { jobs: vec![Job { stack, order }], waiting: 0, end: None }),
         changed: Condvar::new(),
         wanted: AtomicBool::new(false),
@@ -105,84 +103,89 @@ pub(super) fn resume<M: Model, const W: usize>(
     for at in seen.into_all() {
         pool.tables.remember(&at, &hasher);
     }
-    let work = || pool.work(Searcher::joining(model, entries, plan, &pool.tables), budget);
-    let mut best = (furthest, longest);
+    let work = || pool.work(Searcher::joining(plan, &pool.tables), budget);
     std::thread::scope(|scope| {
         let others: Vec<_> = (1..budget.threads).map(|_| scope.spawn(work)).collect();
         let mut results = vec![work()];
         for other in others {
             results.push(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
-        for (furthest, longest) in results {
-            if furthest > best.0 {
-                best = (furthest, longest);
+        for progress in results {
+            if progress.level > best.level {
+                best = progress;
             }
         }
     });
     let queue = pool.queue.into_inner().unwrap_or_else(PoisonError::into_inner);
     match queue.end {
-        Some(End::Checked(order)) => Search::Linearization(order),
-        Some(End::Over(limit)) => {
-            Search::Exhausted { limit, passed: best.0 as usize, all: plan.returns.len() }
-        }
+        Some(End::Linearization(order)) => Search::Linearization(order),
+        Some(End::Over(limit)) => plan.exhausted(limit, best.level),
         Some(End::NothingLeft) => {
             assert!(queue.jobs.is_empty(), "no branch is left out of a refutation");
-            plan.none(best.0, best.1)
+            plan.none(best.level, best.order)
         }
         None => unreachable!("threads stop at an end only"),
     }
 }
 
-impl<M: Model, const W: usize> Pool<M, W> {
-    /// One thread's work; returns how far it came, and by which order.
-    fn work(&self, mut searcher: Searcher<'_, M, W>, budget: &Budget<'_>) -> (u32, Vec<u32>) {
+impl<const W: usize> Pool<'_, W> {
+    /// Takes jobs and searches them until the search ends. Returns how far this thread came.
+    fn work(&self, mut searcher: Searcher<'_, W>, budget: &Budget<'_>) -> Progress {
         let _guard = PanicGuard(self);
-        let (mut looked, mut held, mut bytes) = (0, 0, 0);
+        // Large states can fill the memory between two regular looks at the budget.
+        let growth_max = budget.memory_max / 64 / self.threads;
+        let mut reported = Usage::default();
         while let Some(Job { mut stack, order }) = self.take() {
             searcher.order = order;
-            searcher.states.catch_up();
+            searcher.transitions.catch_up();
             while !stack.is_empty() {
                 if self.ended.load(Ordering::Relaxed) {
-                    return (searcher.furthest, searcher.longest);
+                    return searcher.best;
                 }
-                let large = searcher.states.bytes() > bytes + budget.memory_max / 64 / self.threads;
-                if searcher.steps >= looked + STEPS_BETWEEN_LOOKS || large {
-                    let memory = searcher.memory() + stack.capacity() * size_of::<Frame<W>>();
-                    self.look(&searcher, searcher.steps - looked, held, memory, budget);
-                    (looked, held, bytes) = (searcher.steps, memory, searcher.states.bytes());
+                let state_bytes = searcher.transitions.state_bytes();
+                let has_grown = state_bytes > reported.state_bytes + growth_max;
+                if searcher.steps >= reported.steps + STEPS_BETWEEN_LOOKS || has_grown {
+                    let memory = searcher.memory(stack.capacity());
+                    let usage = Usage { steps: searcher.steps, memory, state_bytes };
+                    self.check_budget(&searcher, &reported, &usage, budget);
+                    reported = usage;
                 }
-                if self.wanted.load(Ordering::Relaxed)
-                    && let Some(job) = split(&mut stack, &searcher.order, searcher.plan)
-                {
-                    self.give(job);
+                if self.wanted.load(Ordering::Relaxed) {
+                    let job = split(&mut stack, &searcher.order, searcher.plan);
+                    if let Some(job) = job {
+                        self.give(job);
+                    }
                 }
-                if searcher.advance(&mut stack) == Advance::Done {
-                    self.end(End::Checked(std::mem::take(&mut searcher.order)));
+                let outcome = searcher.advance(&mut stack);
+                if outcome == Advance::Done {
+                    self.end(End::Linearization(std::mem::take(&mut searcher.order)));
                 }
             }
         }
-        (searcher.furthest, searcher.longest)
+        searcher.best
     }
 
-    /// Adds up what all threads have spent, and ends the search if it is too much. `held` are the
-    /// bytes this thread held at its last look, `holds` those it holds now.
-    fn look(
+    /// Adds a thread's usage since its last report to the totals, and ends the search if those
+    /// exceed the budget.
+    fn check_budget(
         &self,
-        searcher: &Searcher<'_, M, W>,
-        steps: u64,
-        held: usize,
-        holds: usize,
+        searcher: &Searcher<'_, W>,
+        reported: &Usage,
+        usage: &Usage,
         budget: &Budget<'_>,
     ) {
-        let steps = self.steps.fetch_add(steps, Ordering::Relaxed) + steps;
-        self.own_memory.fetch_add(holds, Ordering::Relaxed);
-        self.own_memory.fetch_sub(held, Ordering::Relaxed);
+        let new_steps = usage.steps - reported.steps;
+        let steps = self.steps.fetch_add(new_steps, Ordering::Relaxed) + new_steps;
+        self.own_memory.fetch_add(usage.memory, Ordering::Relaxed);
+        self.own_memory.fetch_sub(reported.memory, Ordering::Relaxed);
         let memory = self.tables.memory() + self.own_memory.load(Ordering::Relaxed);
         if let Some(limit) = budget.over(steps, memory) {
             self.end(End::Over(limit));
         }
-        let furthest =
-            self.furthest.fetch_max(searcher.furthest, Ordering::Relaxed).max(searcher.furthest);
+        let furthest = self
+            .furthest
+            .fetch_max(searcher.best.level, Ordering::Relaxed)
+            .max(searcher.best.level);
         budget.watcher.progress("search", u64::from(furthest), searcher.plan.returns.len() as u64);
     }
 
@@ -198,6 +201,7 @@ impl<M: Model, const W: usize> Pool<M, W> {
                 return Some(job);
             }
             queue.waiting += 1;
+            // Only a thread with a job can create another job.
             if queue.waiting == self.threads {
                 drop(queue);
                 self.end(End::NothingLeft);
@@ -224,7 +228,7 @@ impl<M: Model, const W: usize> Pool<M, W> {
     /// same time.
     fn end(&self, end: End) {
         let mut queue = lock(&self.queue);
-        if queue.end.is_none() || matches!(end, End::Checked(_)) {
+        if queue.end.is_none() || matches!(end, End::Linearization(_)) {
             queue.end = Some(end);
         }
         self.ended.store(true, Ordering::Relaxed);
@@ -233,9 +237,9 @@ impl<M: Model, const W: usize> Pool<M, W> {
 }
 
 /// Ends the others when a model panics on this thread: they would wait for its jobs for ever.
-struct PanicGuard<'a, M: Model, const W: usize>(&'a Pool<M, W>);
+struct PanicGuard<'a, const W: usize>(&'a Pool<'a, W>);
 
-impl<M: Model, const W: usize> Drop for PanicGuard<'_, M, W> {
+impl<const W: usize> Drop for PanicGuard<'_, W> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.end(End::Over(Limit::Cancelled));
@@ -249,12 +253,13 @@ fn split<const W: usize>(stack: &mut Vec<Frame<W>>, order: &[u32], plan: &Plan) 
     if stack.len() < 2 {
         return None;
     }
-    let (mut given, mut kept) = (Vec::new(), Vec::new());
+    let mut given = Vec::new();
+    let mut kept = Vec::new();
     for (i, frame) in stack.drain(..).enumerate() {
         if i % 2 == 0 { given.push(frame) } else { kept.push(frame) }
     }
     *stack = kept;
-    let length = given.last().map_or(0, |frame| frame.order as usize);
+    let length = given.last().map_or(0, |frame| frame.order_len as usize);
     Some(Job { stack: given, order: order[..length].to_vec() })
 }
 

@@ -5,7 +5,7 @@ use super::*;
 use crate::builder::Builder;
 use crate::history::{Call, Datum, ModelKind, NEVER, Operation, Outcome, Reply, Time, Value};
 use crate::linearizable::check;
-use crate::model::{Queue as Fifo, Register};
+use crate::model::{Model, Queue as Fifo, Register};
 
 type Drawn = (Call, Option<Reply>, Time, Time);
 

@@ -34,6 +34,8 @@ impl fmt::Display for Algorithm {
 /// The verdict on the operations `part` of one key, or on all operations for models that span keys.
 pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verdict, Algorithm) {
     let named = |name| Algorithm { name, because: None };
+    // The model's shortcut either decides, or groups the operations into blocks that remain to be
+    // ordered, or declines. Only in the last case is the exponential search needed.
     let (placement, algorithm) = match history.model {
         ModelKind::Register => (unique::place(history, part), "unique-values"),
         ModelKind::Versioned => (versions::place(history, part), "version-order"),
@@ -95,7 +97,7 @@ pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verd
             (verdict, named(algorithm))
         }
         Placement::Impossible(impossible) => (
-            Verdict::Violated(told(history, part, impossible.operations, impossible.reason)),
+            Verdict::Violated(evidence_of(history, part, impossible.operations, impossible.reason)),
             named(algorithm),
         ),
         Placement::Declined(why) => {
@@ -121,7 +123,8 @@ fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) -> bo
         Call::Cas { expected, .. } => Some(*expected),
         _ => of(i).value_read(),
     });
-    let (seen, before): (Vec<Value>, usize) = (seen.collect(), operations.len());
+    let seen: Vec<Value> = seen.collect();
+    let before = operations.len();
     operations.extend(
         part.iter().filter(|&&i| of(i).value_written().is_some_and(|value| seen.contains(&value))),
     );
@@ -131,14 +134,25 @@ fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) -> bo
 }
 
 /// Converts contradicting operations to evidence. For registers and sets the sentence is made here.
-fn told(history: &History, part: &[u32], mut operations: Vec<u32>, mut reason: String) -> Evidence {
+fn evidence_of(
+    history: &History,
+    part: &[u32],
+    mut operations: Vec<u32>,
+    mut reason: String,
+) -> Evidence {
     operations.sort_unstable();
     operations.dedup();
     if let Some(described) = sentence::describe(history, &operations, part) {
         return described;
     }
     if history.model == ModelKind::Register {
-        while operations.len() <= SHOWN_ALONE_MAX && add_writers(history, part, &mut operations) {}
+        // A writer may be a compare-and-set, which has seen a value itself.
+        while operations.len() <= SHOWN_ALONE_MAX {
+            let has_grown = add_writers(history, part, &mut operations);
+            if !has_grown {
+                break;
+            }
+        }
     }
     if reason.is_empty() || matches!(history.model, ModelKind::Register | ModelKind::Set) {
         reason = sentence::no_order(history, &operations);
@@ -195,7 +209,7 @@ fn explain(history: &History, part: &[u32], conflict: &Conflict) -> Evidence {
             (vec![first, last, other_first, other_last], cycle, String::new())
         }
     };
-    let evidence = told(history, part, operations, reason);
+    let evidence = evidence_of(history, part, operations, reason);
     let cited =
         |edge: &Edge| [edge.before, edge.after].iter().all(|i| evidence.operations.contains(i));
     if evidence.cycle.is_empty() && cycle.iter().all(cited) {

@@ -11,6 +11,7 @@ use super::part::{Algorithm, check_part};
 use super::search::STEPS_ALONE_MAX;
 use crate::budget::Budget;
 use crate::history::{History, Key};
+use crate::sort;
 use crate::verdict::{Exhausted, Limit, Verdict, Witness};
 
 /// Below so many operations a thread costs more than it saves.
@@ -69,7 +70,8 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> 
         });
     }
     let mut found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    found.sort_by_key(|(at, _)| *at);
+    sort::by_key(&mut found, |(at, _)| *at as i64);
+    // A key that has exhausted its share gets the whole budget, now that the others are done.
     if threads > 1 {
         for (at, part) in &mut found {
             if let Verdict::Unknown(Exhausted { limit: Limit::Steps | Limit::Memory, .. }) =
@@ -113,6 +115,6 @@ pub(super) fn merge(history: &History, parts: &[PartVerdict]) -> Witness {
         }
     }
     // Stable: operations of one key at one moment keep their order.
-    moments.sort_by_key(|(moment, _)| *moment);
+    sort::by_moment(&mut moments);
     Witness { order: moments.into_iter().map(|(_, i)| i).collect() }
 }

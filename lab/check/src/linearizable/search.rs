@@ -22,8 +22,9 @@
 //! an operation that is already spent, is a dead end ([`Model::can_lead_to`],
 //! [`Model::resets_to`]).
 //!
-//! `searcher.rs` has these rules. A search that is not over after 200,000 steps continues in
-//! `parallel.rs`, if there are threads for it.
+//! `plan.rs` prepares the history, `states.rs` and `transitions.rs` turn the model into numbers,
+//! and `searcher.rs` has the main loop and these rules. A search that is not over after 200,000
+//! steps continues in `parallel.rs`, if there are threads for it.
 //!
 //! Complexity: exponential in the number of operations open at once, linear in the length for a
 //! fixed number.
@@ -39,6 +40,7 @@ use super::parallel;
 pub use super::plan::OPEN_MAX;
 use super::plan::Plan;
 use super::searcher::Searcher;
+use super::states::{self, StateSpace};
 
 /// Looks for a linearization of `entries`, which must be sorted by invocation.
 pub fn search<M: Model>(model: &M, entries: &[Entry<'_, M>], budget: &Budget<'_>) -> Search {
@@ -56,21 +58,26 @@ pub(super) fn search_alone_for<M: Model>(
     entries: &[Entry<'_, M>],
     budget: &Budget<'_>,
 ) -> Search {
-    let plan = Plan::new(model, entries);
-    match plan.slots {
-        0..=64 => run(Searcher::<M, 1>::new(model, entries, &plan), alone, budget),
-        65..=128 => run(Searcher::<M, 2>::new(model, entries, &plan), alone, budget),
-        129..=256 => run(Searcher::<M, 4>::new(model, entries, &plan), alone, budget),
-        257..=OPEN_MAX => run(Searcher::<M, 16>::new(model, entries, &plan), alone, budget),
-        _ => Search::Exhausted { limit: Limit::Memory, passed: 0, all: plan.returns.len() },
-    }
+    search_plan(&Plan::new(model, entries), states::of(model, entries), alone, budget)
 }
 
-fn run<M: Model, const W: usize>(
-    mut searcher: Searcher<'_, M, W>,
+/// Searches with the narrowest bit mask that fits, because every visited configuration holds one.
+fn search_plan<'a>(
+    plan: &'a Plan,
+    states: Box<dyn StateSpace<'a> + 'a>,
     alone: u64,
     budget: &Budget<'_>,
 ) -> Search {
+    match plan.slots {
+        0..=64 => run(Searcher::<1>::new(plan, states), alone, budget),
+        65..=128 => run(Searcher::<2>::new(plan, states), alone, budget),
+        129..=256 => run(Searcher::<4>::new(plan, states), alone, budget),
+        257..=OPEN_MAX => run(Searcher::<16>::new(plan, states), alone, budget),
+        _ => plan.exhausted(Limit::Memory, 0),
+    }
+}
+
+fn run<const W: usize>(mut searcher: Searcher<'_, W>, alone: u64, budget: &Budget<'_>) -> Search {
     match searcher.run(alone, budget) {
         ControlFlow::Break(result) => result,
         ControlFlow::Continue(stack) => parallel::resume(searcher, stack, budget),

@@ -14,6 +14,7 @@ use hashbrown::HashMap;
 
 use crate::containers::{Checked, Cover, Impossible};
 use crate::history::{Call, History, NEVER, Operation, Outcome, Reply, Time, Value};
+use crate::sort;
 
 /// An element's operations, and the first and last read with it.
 #[derive(Clone, Copy)]
@@ -140,7 +141,7 @@ fn reads(history: &History, part: &[u32], lives: &Lifetimes) -> (Vec<u32>, bool)
     let of = |i: u32| &history.operations[i as usize];
     let mut reads: Vec<u32> =
         part.iter().copied().filter(|&i| matches!(of(i).reply(), Some(Reply::Values(_)))).collect();
-    reads.sort_by_key(|&i| of(i).completed);
+    sort::by_key(&mut reads, |&i| of(i).completed);
     let mut sure = true;
     for place in 1..reads.len() {
         let mut at = place;
