@@ -40,7 +40,7 @@ impl Connection {
     pub(crate) fn poll_read(
         &mut self,
         context: &mut Context<'_>,
-        received: &mut impl FnMut(Received<'_>),
+        received: &mut dyn FnMut(Received<'_>),
     ) -> Result<bool> {
         SCRATCH.with_borrow_mut(|scratch| {
             let mut buffer = ReadBuf::new(scratch);
@@ -61,7 +61,7 @@ impl Connection {
     pub(crate) fn poll_turn(
         &mut self,
         context: &mut Context<'_>,
-        received: &mut impl FnMut(Received<'_>),
+        received: &mut dyn FnMut(Received<'_>),
     ) -> Result<()> {
         let mut reads = 0;
         while self.poll_read(context, received)? {

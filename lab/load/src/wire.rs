@@ -266,7 +266,7 @@ impl Wire {
     pub(crate) fn take(
         &mut self,
         arrived: &[u8],
-        received: &mut impl FnMut(Received<'_>),
+        received: &mut dyn FnMut(Received<'_>),
     ) -> Result<(), String> {
         let mut arrived = arrived;
         if !self.rest.is_empty() {
@@ -299,7 +299,7 @@ impl Wire {
     fn take_frames(
         &mut self,
         bytes: &[u8],
-        received: &mut impl FnMut(Received<'_>),
+        received: &mut dyn FnMut(Received<'_>),
     ) -> Result<usize, String> {
         let mut used = 0;
         while let Some(head) = Head::read(&bytes[used..]) {
@@ -314,7 +314,7 @@ impl Wire {
         &mut self,
         head: Head,
         payload: &[u8],
-        received: &mut impl FnMut(Received<'_>),
+        received: &mut dyn FnMut(Received<'_>),
     ) -> Result<(), String> {
         match head.kind {
             kind::DATA => self.on_data(head, payload, received)?,
@@ -379,7 +379,7 @@ impl Wire {
         &mut self,
         head: Head,
         payload: &[u8],
-        received: &mut impl FnMut(Received<'_>),
+        received: &mut dyn FnMut(Received<'_>),
     ) -> Result<(), String> {
         self.owed += head.length as u32;
         let data = frame::unpadded(head, payload).ok_or("more padding than payload")?;
@@ -414,7 +414,7 @@ impl Wire {
         &mut self,
         head: Head,
         payload: &[u8],
-        received: &mut impl FnMut(Received<'_>),
+        received: &mut dyn FnMut(Received<'_>),
     ) -> Result<(), String> {
         let mut block = frame::unpadded(head, payload).ok_or("more padding than payload")?;
         if head.has(flag::PRIORITY) {
@@ -461,7 +461,7 @@ impl Wire {
         Ok(meaning)
     }
 
-    fn end(&mut self, id: u32, received: &mut impl FnMut(Received<'_>)) {
+    fn end(&mut self, id: u32, received: &mut dyn FnMut(Received<'_>)) {
         let Some(mut slot) = self.streams.remove(&id) else { return };
         let failure = match slot.status {
             Some(0) => None,
