@@ -9,7 +9,9 @@ use std::thread;
 use serde_json::{Value, json};
 
 use crate::common::load::StopOnDrop;
-use crate::common::{CallError, Client, Cluster, Member, base64, number, until};
+use crate::common::{
+    CallError, Client, Cluster, Member, SLOW_HEARTBEAT, base64, is_full_run, number, until,
+};
 
 /// Writes a key repeatedly, at the next endpoint if one is gone, and counts.
 struct Writer {
@@ -96,7 +98,7 @@ fn a_rolling_restart_keeps_serving() {
 /// leader instead of timing out, and no command is executed twice.
 #[test]
 fn requests_survive_a_dead_leader() {
-    let cluster = Cluster::start(3, &["--election-timeout=5000"]);
+    let cluster = Cluster::start(3, &[SLOW_HEARTBEAT]);
     let grant = cluster.members[0]
         .client()
         .call("/v3/lease/grant", &json!({ "TTL": 3600 }))
@@ -126,15 +128,15 @@ fn requests_survive_a_dead_leader() {
 /// leadership.
 #[test]
 fn large_reads_do_not_block_writes() {
-    const KEYS: usize = 100_000;
     const AT_ONCE: usize = 5000;
-    let cluster = Cluster::start(3, &["--max-txn-ops=5000", "--election-timeout=5000"]);
+    let keys: usize = if is_full_run() { 100_000 } else { 20_000 };
+    let cluster = Cluster::start(3, &["--max-txn-ops=5000", SLOW_HEARTBEAT]);
     let leader = cluster.await_leader();
     let port = cluster.members[leader].client;
     let mut client = Client::at(port);
     let lease =
         client.call("/v3/lease/grant", &json!({ "TTL": 600 })).expect("granted")["ID"].clone();
-    for first in (0..KEYS).step_by(AT_ONCE) {
+    for first in (0..keys).step_by(AT_ONCE) {
         let put = |number| {
             let (key, value) = (base64(format!("a/{number:07}")), base64([b'v'; 30]));
             json!({ "request_put": { "key": key, "value": value, "lease": lease } })
@@ -185,7 +187,7 @@ fn large_reads_do_not_block_writes() {
                 serde_json::from_str(&io::read_to_string(body).expect("a body")).expect("JSON");
             let count = |range: &Value| number(&range["count"]);
             match *path {
-                "/v3/kv/range" => assert_eq!(count(&reply), KEYS as i64),
+                "/v3/kv/range" => assert_eq!(count(&reply), keys as i64),
                 "/v3/kv/txn" => {
                     let range = &reply["responses"]
                         .as_array()
@@ -193,11 +195,11 @@ fn large_reads_do_not_block_writes() {
                         .expect("one")["response_range"];
                     assert_eq!(
                         (count(range), range["kvs"].as_array().map(Vec::len)),
-                        (KEYS as i64, Some(KEYS))
+                        (keys as i64, Some(keys))
                     );
                 }
                 "/v3/lease/timetolive" => {
-                    assert_eq!(reply["keys"].as_array().map(Vec::len), Some(KEYS))
+                    assert_eq!(reply["keys"].as_array().map(Vec::len), Some(keys))
                 }
                 _ => assert!(reply["hash"].is_number()),
             }

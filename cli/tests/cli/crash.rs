@@ -16,15 +16,8 @@ use synod_core::Rng;
 use crate::common::load::Load;
 use crate::common::{Cluster, base64, eventually, number, synod, until};
 
-const ELECTION: Duration = Duration::from_millis(500);
 /// Frequent snapshots and checkpoints of the log, so that kills interrupt them, too.
-const FLAGS: [&str; 5] = [
-    "--heartbeat-interval=50",
-    "--election-timeout=500",
-    "--snapshot-count=100",
-    "--snapshot-bytes=4096",
-    "--log-level=warn",
-];
+const FLAGS: [&str; 3] = ["--snapshot-count=100", "--snapshot-bytes=4096", "--log-level=warn"];
 
 /// An isolated leader does not renew a lease, because its unknown successor may let it expire.
 #[test]
@@ -104,12 +97,11 @@ fn no_acknowledged_write_is_lost() {
     }
     cluster.hash(newest);
     takeovers.sort();
-    let ratio = |span: &Duration| span.as_secs_f64() / ELECTION.as_secs_f64();
     println!(
-        "{rounds} rounds, {} acknowledged writes; a new leader after {:.2} (median), {:.2} (worst) election timeouts",
+        "{rounds} rounds, {} acknowledged writes; a new leader after {:.2} s (median), {:.2} s (worst)",
         acknowledged.len(),
-        takeovers.get(takeovers.len() / 2).map_or(0.0, ratio),
-        takeovers.last().map_or(0.0, ratio),
+        takeovers.get(takeovers.len() / 2).map_or(0.0, Duration::as_secs_f64),
+        takeovers.last().map_or(0.0, Duration::as_secs_f64),
     );
 }
 

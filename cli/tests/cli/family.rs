@@ -10,7 +10,7 @@ use synod_front::contract::{Call, Contract, Level};
 use synod_member::protocol::{self, Chosen, PROTOCOLS, ServedProtocol, find};
 use synod_rig::Program;
 
-use crate::common::{CallError, Client, Cluster, SYNOD, TIMING, base64, until};
+use crate::common::{CallError, Client, Cluster, SYNOD, base64, until};
 
 /// A test for each protocol.
 macro_rules! stories {
@@ -98,7 +98,7 @@ fn story(name: &str) {
         let mut words: Vec<String> =
             given.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
         words.push(format!("--protocol={name}"));
-        let mut program = Program::synod(SYNOD).with_flags(TIMING).with_flags(words);
+        let mut program = Program::synod(SYNOD).with_flags(words);
         if served.row.flags.iter().any(|flag| flag.name == "pbft-key") {
             program = program.with_keys();
         }

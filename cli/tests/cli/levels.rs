@@ -27,6 +27,7 @@ fn refused<T: std::fmt::Debug>(outcome: Result<T, CallError>) -> (i64, String) {
 /// reads that it can guarantee, and refuses the others with the reason.
 #[test]
 fn sessions_read_their_writes_at_any_replica() {
+    // The reads below must end by their own limits, before the replica notices its isolation.
     let cluster = Cluster::start(3, &["--election-timeout=10000"]);
     let leader = cluster.await_leader();
     let sleeper = (leader + 1) % 3;
@@ -111,7 +112,7 @@ fn sessions_read_their_writes_at_any_replica() {
 /// overwritten values when it resumes.
 #[test]
 fn a_lease_does_not_outlive_a_pause() {
-    let cluster = Cluster::start(3, &["--lease-reads=true", "--election-timeout=1000"]);
+    let cluster = Cluster::start(3, &["--lease-reads=true"]);
     for round in 0..3 {
         let old = format!("old {round}");
         let new = format!("new {round}");

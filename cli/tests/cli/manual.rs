@@ -1,7 +1,9 @@
 //! The commands that a newcomer copies work as printed: those of the start and tour pages.
 
+use std::collections::BTreeSet;
+
 use crate::common::shell::Shell;
-use crate::common::{Process, eventually};
+use crate::common::{Process, eventually, is_full_run};
 
 /// The lines of a page's `sh` blocks.
 fn commands(page: &str) -> Vec<&str> {
@@ -33,6 +35,7 @@ fn the_tour_page_works() {
     let page = include_str!("../../../docs/tour.md");
     let shell = Shell::new();
     let outputs: Vec<String> = commands(page).into_iter().map(|line| shell.run(line)).collect();
+    let mut experiments = BTreeSet::new();
     let mut stops = String::new();
     for row in page.lines().filter(|line| line.contains("| `synod tour ")) {
         let cells: Vec<String> = row
@@ -45,8 +48,17 @@ fn the_tour_page_works() {
             text.contains(chinese) && text.contains(&format!("More: {deeper}\n")),
             "{row}\n{text}"
         );
-        shell.run(deeper);
+        experiments.insert(deeper.clone());
         stops += &text;
+    }
+    for command in experiments {
+        // A quick run leaves the other experiments to `tour.rs`.
+        if is_full_run()
+            || command.starts_with("synod simulate --")
+            || command.contains("synod check")
+        {
+            shell.run(&command);
+        }
     }
     assert_eq!(stops, outputs[0]);
     let html = std::fs::read_to_string(shell.directory.path().join("tour.html")).expect("the page");

@@ -22,8 +22,7 @@ use synod_rig::Program;
 use crate::common::authority::Authority;
 use crate::common::relay;
 use crate::common::{
-    CallError, Client, Cluster, Member, Process, SYNOD, TIMING, base64, ended, free_ports, number,
-    until,
+    CallError, Client, Cluster, Member, Process, SYNOD, base64, ended, free_ports, number, until,
 };
 
 /// A cluster with its keys.
@@ -39,8 +38,7 @@ impl Four {
 
     /// Starts members with additional flags, which may depend on the client port.
     fn start_with(flags: impl Fn(u16) -> Vec<String>) -> Four {
-        let program =
-            Program::synod(SYNOD).with_flags(TIMING).with_flags(["--protocol=pbft"]).with_keys();
+        let program = Program::synod(SYNOD).with_flags(["--protocol=pbft"]).with_keys();
         let cluster = Cluster::of(program, 4);
         let keys = cluster.directory().join("keys");
         for member in &cluster.members {

@@ -76,9 +76,8 @@ fn result(output: &Output, status: i32) -> Value {
 fn a_correct_cluster_is_valid() {
     let sandbox = Sandbox::new();
     let schedule = "kill@0.5+0.5:busiest,pause@1.5+0.7:ack,partition:one-alone@2.5+1.2:busiest,members@4.5+1:n1";
-    let arguments = format!(
-        "--time-limit 5 --seed 1 --schedule {schedule} -- --heartbeat-interval=50 --election-timeout=500"
-    );
+    let arguments =
+        format!("--time-limit 5 --seed 1 --schedule {schedule} -- --heartbeat-interval=50");
     let result = result(&sandbox.run(sandbox.wrapper(""), &arguments), 0);
     for workload in ["register", "watch", "lease", "lock"] {
         assert!(result["workloads"][workload].as_u64() > Some(0), "{workload}: {result}");

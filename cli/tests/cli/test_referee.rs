@@ -1,6 +1,7 @@
 //! The referee of `synod test`: for each workload a correct node passes, and none with a generated
 //! misbehavior does.
 
+use crate::common::sample;
 use crate::test_nodes::{Sandbox, side_by_side};
 
 const WORKLOADS: &str = "echo unique-ids broadcast g-set g-counter pn-counter kafka lin-kv txn-list-append txn-rw-register";
@@ -33,8 +34,12 @@ fn judge(sandbox: &Sandbox, workload: &str, kind: &str, seed: u64) {
 #[test]
 fn only_the_honest_node_passes() {
     let seeds = std::env::var("SYNOD_SEEDS").map_or(1, |seeds| seeds.parse().expect("a number"));
-    side_by_side(&WORKLOADS.split(' ').collect::<Vec<_>>(), |sandbox, workload| {
-        for kind in ["none", "drop", "invent", "refuse", "reorder", "forget"] {
+    let workloads: Vec<_> = WORKLOADS.split(' ').enumerate().collect();
+    side_by_side(&workloads, |sandbox, (number, workload)| {
+        // The samples of the workloads differ, so that a quick run has every kind.
+        let mut kinds = ["drop", "invent", "refuse", "reorder", "forget"];
+        kinds.rotate_left(number % 5);
+        for kind in ["none"].into_iter().chain(sample(kinds)) {
             (1..=seeds).for_each(|seed| judge(sandbox, workload, kind, seed));
         }
     });

@@ -12,7 +12,7 @@ use std::{fmt, fs};
 use serde_json::Value;
 
 use super::script::{self, Step};
-use crate::common::{SYNOD, assert_recorded, ended, etcd_directory};
+use crate::common::{SYNOD, assert_recorded, ended, etcd_directory, is_full_run};
 
 /// Each is given to every line of the script's `[every format]` sections.
 const FORMATS: [&str; 8] =
@@ -31,13 +31,14 @@ fn content_lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// Runs the script in every format, each against a cluster of its own. `programs` contains `etcd`
+/// Runs the script in these formats, each against a cluster of its own. `programs` contains `etcd`
 /// and `etcdctl`.
-fn run_all(programs: &Path) -> Vec<Value> {
+fn run_all(programs: &Path, formats: &[&str]) -> Vec<Value> {
     let steps = script::parse(content_lines(&read("script.txt")));
     let steps: &[Step] = &steps;
     std::thread::scope(|scope| {
-        let runs = FORMATS.map(|format| scope.spawn(move || script::run(programs, format, steps)));
+        let start = |&format| scope.spawn(move || script::run(programs, format, steps));
+        let runs: Vec<_> = formats.iter().map(start).collect();
         runs.into_iter().flat_map(|run| run.join().expect("the script runs")).collect()
     })
 }
@@ -97,12 +98,13 @@ fn the_record_is_etcdctls() {
     list_commands(&programs, "", &mut commands);
     assert!(commands.contains("member add: --learner"), "the help has another layout: {commands}");
     assert_recorded(&path("commands.txt"), &commands);
-    let records = run_all(&programs);
+    let records = run_all(&programs, &FORMATS);
     if std::env::var_os("SYNOD_UPDATE").is_some() {
         let lines: String = records.iter().map(|record| format!("{record}\n")).collect();
         fs::write(path("recorded.jsonl"), lines).expect("written");
     }
-    let differences: String = differences(&records).iter().map(Difference::to_string).collect();
+    let differences: String =
+        differences(&records, &FORMATS).iter().map(Difference::to_string).collect();
     assert!(differences.is_empty(), "etcdctl differs from its record:\n{differences}");
 }
 
@@ -179,10 +181,11 @@ fn name(record: &Value) -> String {
 }
 
 /// Compares a run of the script with the record.
-fn differences(run: &[Value]) -> Vec<Difference> {
+fn differences(run: &[Value], formats: &[&str]) -> Vec<Difference> {
     let recorded = read("recorded.jsonl");
-    let recorded: Vec<Value> =
+    let mut recorded: Vec<Value> =
         recorded.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    recorded.retain(|record| formats.iter().any(|format| record["format"] == *format));
     assert!(
         recorded.iter().map(name).eq(run.iter().map(name)),
         "script.txt has changed: just record-etcdctl"
@@ -213,7 +216,8 @@ fn output_is_etcdctls() {
     let accepted = read("differences.txt");
     let mut unused: BTreeSet<&str> = content_lines(&accepted).collect();
     let mut unknown = String::new();
-    for difference in differences(&run_all(synod_as_etcd().path())) {
+    let formats = if is_full_run() { &FORMATS[..] } else { &FORMATS[..3] };
+    for difference in differences(&run_all(synod_as_etcd().path(), formats), formats) {
         match content_lines(&accepted)
             .find(|known| covers(known, difference.stream, &difference.record))
         {
@@ -222,5 +226,8 @@ fn output_is_etcdctls() {
         }
     }
     assert!(unknown.is_empty(), "differences that differences.txt does not list:\n{unknown}");
-    assert!(unused.is_empty(), "differences.txt lists what no longer differs: {unused:#?}");
+    assert!(
+        unused.is_empty() || !is_full_run(),
+        "differences.txt lists what no longer differs: {unused:#?}"
+    );
 }

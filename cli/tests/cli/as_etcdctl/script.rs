@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use synod_rig::Program;
 
 use super::normalise::{self, Replacements};
-use crate::common::{Client, Cluster, Process, Signal, base64, free_ports, number, until};
+use crate::common::{
+    Client, Cluster, Process, SLOW_HEARTBEAT, Signal, base64, free_ports, number, until,
+};
 
 /// A line of the script.
 pub(crate) struct Step {
@@ -41,8 +43,7 @@ struct Run {
 
 /// Returns the normalised output of every command line.
 pub(crate) fn run(programs: &Path, format: &str, steps: &[Step]) -> Vec<Value> {
-    // The long election timeout keeps the leader in place on a loaded machine.
-    let flags = ["--bcrypt-cost=4", "--strict-reconfig-check=false", "--election-timeout=3000"];
+    let flags = ["--bcrypt-cost=4", "--strict-reconfig-check=false", SLOW_HEARTBEAT];
     let mut cluster =
         Cluster::of(Program::etcd(&programs.join("etcd")).expect("etcd").with_flags(flags), 1);
     cluster.prepare_member();

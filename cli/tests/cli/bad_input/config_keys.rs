@@ -11,7 +11,7 @@ use synod_member::config::{self, Invocation, Support, all_flags};
 use synod_rig::Port;
 
 use crate::common::authority::Authority;
-use crate::common::{Process, SYNOD, eventually};
+use crate::common::{Process, SYNOD, eventually, sample};
 
 /// Keys that restrict access and that Synod cannot enforce, so that it refuses a value. `TLSInfo`
 /// is that of clients and peers. The last three are refused only without TLS, as in the recorded
@@ -121,6 +121,7 @@ fn every_key_is_treated_as_etcd_treats_it() {
         record.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let (head, rows) = rows.split_first().expect("a head");
     assert!(rows.len() > 500, "{} rows", rows.len());
+    let rows: Vec<Value> = sample(rows).cloned().collect();
     let problem = |row: &Value| {
         let (key, form) =
             (row["key"].as_str().expect("a key"), row["form"].as_str().expect("a form"));

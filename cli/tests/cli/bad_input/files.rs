@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::Command;
 
 use super::specimen::{End, Outcome, Specimen};
+use crate::common::sample;
 
 const LOG_HEADER: usize = 128;
 const BATCH_HEADER: usize = 40;
@@ -135,7 +136,7 @@ fn truncated() {
     let specimen = with_snapshot(End::Killed);
     for file in needed(&specimen) {
         let content = specimen.content(&file);
-        for at in places(&file, &content) {
+        for at in sample(places(&file, &content)) {
             let outcome = spoil(&specimen, &file, &format!("cut at {at}"), |path| {
                 fs::write(path, &content[..at]).expect("written");
             });
@@ -170,7 +171,7 @@ fn flipped() {
     let specimen = with_snapshot(End::Orderly);
     for file in needed(&specimen) {
         let content = specimen.content(&file);
-        for (turn, at) in places(&file, &content).into_iter().enumerate() {
+        for (turn, at) in sample(places(&file, &content)).enumerate() {
             let mut spoilt = content.clone();
             spoilt[at] ^= [0x01, 0x80, 0xff][turn % 3];
             let outcome = spoil(&specimen, &file, &format!("flipped at {at}"), |path| {

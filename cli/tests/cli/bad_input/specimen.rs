@@ -9,7 +9,7 @@ use crate::common::{Client, Cluster, Process, base64, number, until};
 
 /// Short timers, because each test starts a member many times. A single member cannot lose an
 /// election.
-const QUICK: [&str; 2] = ["--heartbeat-interval=5", "--election-timeout=25"];
+const QUICK: &str = "--heartbeat-interval=5";
 
 /// The folder of a stopped member, and its acknowledged writes.
 pub(crate) struct Specimen {
@@ -45,7 +45,7 @@ impl Specimen {
         end: End,
     ) -> Specimen {
         let flag = format!("--initial-cluster-token={token}");
-        let flags = [&QUICK[..], extra, &[flag.as_str()]].concat();
+        let flags = [&[QUICK], extra, &[flag.as_str()]].concat();
         let cluster = Cluster::start(1, &flags);
         let mut client = cluster.members[0].client();
         let acknowledged = (0..puts).map(|i| {

@@ -13,10 +13,9 @@ use super::client::Client;
 use super::process::{SYNOD, ended};
 use super::wait::{eventually, until};
 
-/// The timing of every cluster of several members, unless a test sets another. The default timeout
-/// adapts down to 300 ms, so a busy machine would cause elections. A killed leader is replaced
-/// without the timeout.
-pub(crate) const TIMING: [&str; 2] = ["--heartbeat-interval=50", "--election-timeout=2000"];
+/// For tests that an unplanned election would fail. The default failure detector stays in use, but
+/// allows a silence of at least 600 ms instead of 300 ms, which a busy machine may need.
+pub(crate) const SLOW_HEARTBEAT: &str = "--heartbeat-interval=200";
 
 /// Ports that nobody else gets. Connections to them are refused until a server listens there.
 pub(crate) fn free_ports(count: usize) -> Vec<u16> {
@@ -41,11 +40,10 @@ impl Cluster {
 
     /// Prepares a cluster without starting it.
     pub(crate) fn prepare(count: usize, flags: &[&str]) -> Cluster {
-        let timing = if count > 1 { &TIMING[..] } else { &[] };
-        Cluster::of(Program::synod(SYNOD).with_flags(timing).with_flags(flags), count)
+        Cluster::of(Program::synod(SYNOD).with_flags(flags), count)
     }
 
-    /// Prepares a cluster of any program, with the timing that it has.
+    /// Prepares a cluster of any program.
     pub(crate) fn of(program: Program, count: usize) -> Cluster {
         // The tests of one process share this limit, and some open thousands of connections.
         let maximum = getrlimit(Resource::Nofile).maximum;

@@ -23,9 +23,19 @@ pub(crate) use synod_rig::Signal;
 pub(crate) use synod_rig::http::{CallError, base64, number};
 
 pub(crate) use self::client::Client;
-pub(crate) use self::cluster::{Cluster, Member, TIMING, free_ports};
+pub(crate) use self::cluster::{Cluster, Member, SLOW_HEARTBEAT, free_ports};
 pub(crate) use self::process::{Process, SYNOD, ended, quiet, synod};
 pub(crate) use self::wait::{PATIENCE, eventually, until};
+
+/// Whether tests run all their cases, as in the gate of `just prove`, which sets `SYNOD_FULL`.
+pub(crate) fn is_full_run() -> bool {
+    std::env::var_os("SYNOD_FULL").is_some()
+}
+
+/// All cases in a [full run](is_full_run), and otherwise every fifth.
+pub(crate) fn sample<T>(cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    cases.into_iter().step_by(if is_full_run() { 1 } else { 5 })
+}
 
 /// Compares what a command printed with the page that is committed in `docs/evidence/papers`.
 pub(crate) fn is_the_page(name: &str, printed: &[u8]) {

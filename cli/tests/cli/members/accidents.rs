@@ -6,12 +6,12 @@ use std::path::Path;
 use std::process::Command;
 
 use super::{LEADER_BASED, for_each_protocol, holds, id_of, put};
-use crate::common::{Cluster, Member, TIMING, eventually, synod, until};
+use crate::common::{Cluster, Member, eventually, synod, until};
 
 const OTHER_HISTORY: &str = "this member is on another history";
 
 fn start(count: usize, flags: &[&str]) -> Cluster {
-    let cluster = Cluster::start(count, &[&TIMING[..], flags].concat());
+    let cluster = Cluster::start(count, flags);
     (0..count).for_each(|member| put(&cluster, member, "before"));
     cluster
 }

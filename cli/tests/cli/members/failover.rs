@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 
 use super::{LEADER_BASED, for_each_protocol, holds, put};
 use crate::common::load::StopOnDrop;
-use crate::common::{CallError, Cluster, Member, SYNOD, base64, ended, number, until};
+use crate::common::{
+    CallError, Cluster, Member, SLOW_HEARTBEAT, SYNOD, base64, ended, number, until,
+};
 
 /// Waits until a follower of an idle leader has had a heartbeat: nothing else makes this count grow
 /// again and again.
@@ -191,11 +193,11 @@ fn leases_keep_their_time_across_a_failover() {
 /// Returns false if the failover took several elections.
 fn leases_across_a_failover() -> bool {
     const TTL: i64 = 12;
-    const ELECTION_SECONDS: i64 = 2;
+    const ELECTION_SECONDS: i64 = 1;
     const IDLE: i64 = 1;
     const RENEWED: i64 = 2;
     // Long heartbeats keep the candidates apart.
-    let cluster = Cluster::start(3, &["--heartbeat-interval=400", "--election-timeout=2000"]);
+    let cluster = Cluster::start(3, &[SLOW_HEARTBEAT]);
     let leader = cluster.await_leader();
     let mut client = cluster.members[(leader + 1) % 3].client();
     let mut call =

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use synod_front::contract::{Call, Level};
 use synod_member::protocol::{Chosen, PROTOCOLS, ServedProtocol};
 
-use crate::common::{CallError, Cluster, TIMING, base64, eventually, free_ports, until};
+use crate::common::{CallError, Cluster, base64, eventually, free_ports, until};
 
 const LEADER_BASED: [&str; 3] = ["raft", "multipaxos", "primary-backup"];
 
@@ -202,8 +202,7 @@ fn a_dead_member_is_replaced_in_every_family() {
 #[test]
 fn a_single_member_gets_a_second_voter_in_every_family() {
     in_every_family(|protocol| {
-        let flags = [TIMING[0], TIMING[1], protocol];
-        let mut cluster = Cluster::start(1, &flags);
+        let mut cluster = Cluster::start(1, &[protocol]);
         put(&cluster, 0, "before");
         let new = cluster.prepare_member();
         let added = call(&cluster, 0, "add", &json!({ "peerURLs": [url(&cluster, new)] }));
@@ -343,7 +342,7 @@ fn invalid_changes_are_refused() {
 /// that moves is found at its new address.
 #[test]
 fn from_one_to_two_and_back() {
-    let mut cluster = Cluster::start(1, &TIMING);
+    let mut cluster = Cluster::start(1, &[]);
     let only = id_of(&cluster, 0, 0);
     let last = call(&cluster, 0, "remove", &json!({ "ID": only })).expect_err("the last one");
     assert!(last.contains("not enough started members"), "{last}");
@@ -374,7 +373,7 @@ fn from_one_to_two_and_back() {
 /// commit without it afterwards.
 #[test]
 fn a_disconnected_learner_is_not_promoted() {
-    let mut cluster = Cluster::start(1, &TIMING);
+    let mut cluster = Cluster::start(1, &[]);
     put(&cluster, 0, "before");
     let new = cluster.prepare_member();
     let learner = json!({ "peerURLs": [url(&cluster, new)], "isLearner": true });

@@ -7,7 +7,7 @@ use serde_json::json;
 use synod_rig::{Latency, Program};
 
 use super::put;
-use crate::common::{Cluster, SYNOD, TIMING, base64, until};
+use crate::common::{Cluster, SYNOD, base64, until};
 
 /// A member's metric, added up over its peers.
 fn sum(member: &synod_rig::Member, metric: &str) -> u64 {
@@ -22,7 +22,7 @@ fn sum(member: &synod_rig::Member, metric: &str) -> u64 {
 /// and take writes.
 #[test]
 fn members_switch_to_their_second_network() {
-    let program = Program::synod(SYNOD).with_flags(TIMING);
+    let program = Program::synod(SYNOD);
     let builder = synod_rig::Cluster::builder(&program, 3).relayed(Latency::default());
     let cluster = builder.second_network().start().expect("a cluster");
     cluster.heal();

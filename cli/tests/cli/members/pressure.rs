@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::{LEADER_BASED, for_each_protocol, put};
-use crate::common::{Cluster, TIMING, eventually, until};
+use crate::common::{Cluster, eventually, until};
 
 /// Renewals at every member keep a lease alive, and add nothing to the log.
 #[test]
@@ -40,10 +40,7 @@ fn renewals_need_no_log() {
 /// Its backup cannot take over alone, so it needs no lease.
 #[test]
 fn an_asynchronous_primary_outlives_its_only_backup() {
-    let cluster = Cluster::start(
-        2,
-        &[&TIMING[..], &["--protocol=primary-backup", "--replication=async"]].concat(),
-    );
+    let cluster = Cluster::start(2, &["--protocol=primary-backup", "--replication=async"]);
     put(&cluster, 0, "before");
     let primary = eventually("a primary", || {
         (0..2).find(|it| cluster.members[*it].metric("etcd_server_is_leader") == Some(1))

@@ -6,10 +6,10 @@ use std::path::Path;
 use serde_json::json;
 
 use super::{LEADER_BASED, call, for_each_protocol, holds, id_of, list, put, url};
-use crate::common::{Cluster, Member, TIMING, eventually, until};
+use crate::common::{Cluster, Member, eventually, until};
 
 fn start(count: usize, flag: &str) -> Cluster {
-    let cluster = Cluster::start(count, &[TIMING[0], TIMING[1], "--auto-replace", flag]);
+    let cluster = Cluster::start(count, &["--auto-replace", flag]);
     put(&cluster, 0, "before");
     until("all have published", || list(&cluster, 0).iter().all(|it| it["clientURLs"].is_array()));
     cluster

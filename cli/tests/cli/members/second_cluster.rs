@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::json;
 
 use super::{call, holds, id_of, put, url};
-use crate::common::{Client, Cluster, Member, TIMING, eventually, synod, until};
+use crate::common::{Client, Cluster, Member, eventually, synod, until};
 
 const CONFLICTS: &str = "synod_history_conflicts_total";
 const HOLDS_A_BACKUP: &str = "--backup-url holds a backup of this cluster";
@@ -56,7 +56,7 @@ fn advised_commands(member: &Member, prefix: &str) -> Vec<Vec<String>> {
 /// A restored cluster of two, which has removed its founder and added a new member at that address.
 /// The founder is stopped, its directory is empty, and its flags still list only itself.
 fn restored_cluster_with_replaced_founder() -> Cluster {
-    let mut cluster = Cluster::start(1, &[TIMING[0], TIMING[1], "--auto-promote"]);
+    let mut cluster = Cluster::start(1, &["--auto-promote"]);
     put(&cluster, 0, "before");
     let file = save(&cluster);
     restore(&cluster.members[0], &file, &cluster.members[0].flags());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::{LEADER_BASED, for_each_protocol, holds, put};
-use crate::common::{Cluster, Member, TIMING, eventually, until};
+use crate::common::{Cluster, Member, eventually, until};
 
 const LOSSES: &str = "synod_rollback_losses_total";
 
@@ -58,7 +58,7 @@ fn assert_continues_from_newest(cluster: &Cluster) {
 #[test]
 fn all_volumes_are_put_back() {
     for_each_protocol(&LEADER_BASED, |protocol| {
-        let cluster = Cluster::start(3, &[&TIMING[..], &[protocol]].concat());
+        let cluster = Cluster::start(3, &[protocol]);
         let snapshots = take_snapshots(&cluster);
         put_back(&cluster, &snapshots);
         cluster.members.iter().rev().for_each(Member::start);
@@ -73,7 +73,7 @@ fn all_volumes_are_put_back() {
 /// A voter that is down may have the newest copy, so the others wait for it and say so.
 #[test]
 fn the_older_copies_wait_for_every_voter() {
-    let cluster = Cluster::start(3, &TIMING);
+    let cluster = Cluster::start(3, &[]);
     let snapshots = take_snapshots(&cluster);
     put_back(&cluster, &snapshots);
     let [oldest, older, newest] = [0, 1, 2].map(|number| &cluster.members[number]);

@@ -13,7 +13,7 @@ use crate::site::{Site, fails_with, leader, until};
 #[tokio::test]
 async fn the_leaders_task_and_the_status_follow_the_leadership() {
     let site = Site::with_founders(3);
-    let nodes = site.ledgers(|config| config.election_timeout(Duration::from_secs(5))).await;
+    let nodes = site.ledgers(|config| config).await;
     let (sender, mut tasks) = mpsc::unbounded_channel();
     for (place, node) in nodes.iter().cloned().enumerate() {
         let sender = sender.clone();

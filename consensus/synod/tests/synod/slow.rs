@@ -30,12 +30,8 @@ impl StateMachine for Lengths {
 #[tokio::test]
 async fn a_stalled_leader_keeps_leading_and_pushes_back() {
     let (site, timeout) = (Site::with_founders(3), Duration::from_secs(4));
-    let nodes = site
-        .start_each::<Raft, _>(
-            |it| it.election_timeout(timeout).request_timeout(timeout),
-            |_| Lengths::default(),
-        )
-        .await;
+    let nodes =
+        site.start_each::<Raft, _>(|it| it.request_timeout(timeout), |_| Lengths::default()).await;
     let place = leader(&nodes).await;
     let (term, follower) = (nodes[place].status().term, &nodes[(place + 1) % 3]);
     static TOGETHER: Barrier = Barrier::new(3);

@@ -9,18 +9,22 @@ use synod_backup_sim::run;
 #[test]
 fn reported_revisions_are_restorable() {
     let mut times = 0;
-    for seed in 1..=crate::seeds(100) {
+    let wanted = crate::seeds(100) / 4;
+    for seed in 1.. {
         let outcome = run(seed);
         assert_eq!(outcome.violation, None, "synod simulate backup --seed {seed} --trace");
         times += outcome.counts.get("times restored").unwrap_or(&0);
+        if crate::is_enough(seed, 100, times >= wanted) {
+            break;
+        }
     }
-    assert!(times >= crate::seeds(100) / 4, "only {times} times were restored");
+    assert!(times >= wanted, "only {times} times were restored");
 }
 
 /// A seed gives the same faults, status lines and objects again.
 #[test]
 fn a_seed_repeats() {
-    (1..=5).for_each(|seed| assert_eq!(run(seed), run(seed)));
+    (1..=crate::seeds(5)).for_each(|seed| assert_eq!(run(seed), run(seed)));
 }
 
 /// With an interval of a second, a month costs less than $14, or $0.50 when idle; a restore lists

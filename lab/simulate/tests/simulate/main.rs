@@ -24,8 +24,24 @@ fn run_options(faults: &str, seconds: u64) -> RunOptions {
     RunOptions { faults, safety: Duration::from_secs(seconds), ..RunOptions::default() }
 }
 
-/// The number of seeds of a sweep: `SYNOD_SEEDS`, or else the usual one.
-fn seeds(usual: u64) -> u64 {
-    std::env::var("SYNOD_SEEDS")
-        .map_or(usual, |count| count.parse().expect("SYNOD_SEEDS is a number"))
+/// Whether tests run all their cases, as in the gate of `just prove`, which sets `SYNOD_FULL`.
+fn is_full_run() -> bool {
+    std::env::var_os("SYNOD_FULL").is_some()
+}
+
+/// The number of seeds of a sweep: `SYNOD_SEEDS`, or else `full` in a full run and a fifth of that
+/// in a quick one.
+fn seeds(full: u64) -> u64 {
+    match std::env::var("SYNOD_SEEDS") {
+        Ok(count) => count.parse().expect("SYNOD_SEEDS is a number"),
+        Err(_) if is_full_run() => full,
+        Err(_) => full.div_ceil(5),
+    }
+}
+
+/// Whether a sweep that must cover some rare event may end after `done` seeds. It runs its
+/// [`seeds`], and then continues until the event `is_covered`, up to the `full` number.
+fn is_enough(done: u64, full: u64, is_covered: bool) -> bool {
+    let needs_more = !is_covered && done < full;
+    done >= seeds(full) && !needs_more
 }

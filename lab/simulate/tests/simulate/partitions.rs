@@ -104,10 +104,11 @@ fn longest_stall_while_flapping(
 #[test]
 fn every_shape_that_leaves_a_quorum_recovers() {
     println!("{:<20}{:>6}{:>10}{:>10}{:>10}", "shape", "nodes", "quorum", "worst", "stuck");
+    let seeds = crate::seeds(20);
     for shape in Shape::ALL {
         for nodes in [3, 5, 7] {
             let (mut worst, mut stuck, mut quorums) = (0.0f64, 0, 0);
-            for seed in 1..=20 {
+            for seed in 1..=seeds {
                 let (quorum, took) = recovery(shape, nodes, seed);
                 quorums += u64::from(quorum);
                 match took {
@@ -123,7 +124,10 @@ fn every_shape_that_leaves_a_quorum_recovers() {
                     );
                 }
             }
-            println!("{:<20}{nodes:>6}{quorums:>7}/20{worst:>10.2}{stuck:>7}/20", shape.name());
+            println!(
+                "{:<20}{nodes:>6}{quorums:>7}/{seeds}{worst:>10.2}{stuck:>7}/{seeds}",
+                shape.name()
+            );
         }
     }
 }

@@ -22,7 +22,7 @@ fn wishes(liars: usize) -> RunOptions {
 /// that the test works.
 #[test]
 fn one_liar_more_than_it_bears_is_noticed() {
-    for seed in 1..=25 {
+    for seed in 1..=crate::seeds(25) {
         let outcome = PBFT.run(seed, &wishes(1), Recorder::default()).expect("it runs");
         assert_eq!(
             outcome.violation, None,

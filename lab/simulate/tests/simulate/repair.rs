@@ -96,15 +96,18 @@ fn sweep(sim: &Simulator) {
     let decays =
         |seed: &u64| sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::Decay));
     let (mut repaired, mut failures) = (0, 0);
-    for seed in (0..).filter(decays).take(count as usize) {
+    for (done, seed) in (1..).zip((0..).filter(decays)) {
         let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
         repaired += outcome.counts.repaired;
         if let Some(violation) = outcome.violation {
             println!("{}, seed {seed}: {violation:?}", sim.name());
             failures += 1;
         }
+        if crate::is_enough(done, 40, repaired > count / 2) {
+            break;
+        }
     }
-    println!("{}: {count} seeds, {repaired} repairs, {failures} failures", sim.name());
+    println!("{}: {repaired} repairs, {failures} failures", sim.name());
     assert!(failures == 0 && repaired > count / 2);
 }
 
@@ -121,10 +124,13 @@ fn read_errors(sim: &Simulator, nodes: u64) {
         sim.draw(*seed, &options).is_ok_and(|plan| plan.faults.has(FaultKind::ReadError))
     };
     let mut repaired = 0;
-    for seed in (0..).filter(draws).take(crate::seeds(15) as usize) {
+    for (done, seed) in (1..).zip((0..).filter(draws)) {
         let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
         assert_eq!(outcome.violation, None, "seed {seed}, {nodes} members");
         repaired += outcome.counts.repaired;
+        if crate::is_enough(done, 15, repaired > 0) {
+            break;
+        }
     }
     assert!(repaired > 0, "{nodes} members");
 }
@@ -145,8 +151,9 @@ macro_rules! tests {
             /// A sample of those ways.
             #[test]
             fn some_ways_to_damage_four_entries() {
-                let repaired = (0..4096).step_by(13).filter(|case| super::damage($simulator, *case)).count();
-                assert!((150..250).contains(&repaired), "{repaired} of 316");
+                let (step, expected) = if crate::is_full_run() { (13, 150..250) } else { (67, 30..50) };
+                let repaired = (0..4096).step_by(step).filter(|case| super::damage($simulator, *case)).count();
+                assert!(expected.contains(&repaired), "{repaired} were repaired");
             }
 
             /// Unreadable sectors and damaged values lose nothing, with peers and without.

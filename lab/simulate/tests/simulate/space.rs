@@ -14,12 +14,16 @@ fn nearly_full_volumes_have_a_way_out() {
     };
     let (faults, mut complete) =
         (Filter { kinds: vec!["fault".to_owned()], ..Filter::default() }, 0);
-    for seed in (1..).filter(is_drawn).take(100) {
+    let wanted = if crate::is_full_run() { 3 } else { 1 };
+    for (done, seed) in (1..).zip((1..).filter(is_drawn)) {
         let outcome = RAFT.run(seed, &options, Recorder::recording()).expect("it was drawn");
         assert_eq!(outcome.violation, None, "seed {seed}");
         complete += usize::from(
             trace::text(&outcome.happenings, &faults).matches("free bytes\n").count() == 3,
         );
+        if crate::is_enough(done, 100, complete >= wanted) {
+            break;
+        }
     }
-    assert!(complete >= 3, "{complete} runs with all trials");
+    assert!(complete >= wanted, "{complete} runs with all trials");
 }

@@ -7,7 +7,7 @@ use synod_sim::sweep::Proceed;
 use synod_sim::trace::Recorder;
 use synod_store_sim::protocols::{self, BACKUP, MULTIPAXOS, RAFT, Simulator};
 
-use crate::run_options;
+use crate::{is_enough, run_options};
 
 fn sweep(sim: &Simulator, faults: &str, mut seeds: std::ops::Range<u64>, seconds: u64) {
     let report = sim.campaign(&mut seeds, &run_options(faults, seconds), &mut |_, _| Proceed::Yes);
@@ -49,7 +49,7 @@ macro_rules! stories {
                 super::protocols::find(name).expect("every protocol is simulated")
             }
 
-            /// A hundred seeds with all faults: no property is violated, and every healed core
+            /// With all faults, no property is violated, and every healed core
             /// decides again.
             #[test]
             fn all_faults() {
@@ -60,7 +60,7 @@ macro_rules! stories {
             /// acknowledged is lost.
             #[test]
             fn unsynced_data_lost_everywhere_at_once() {
-                super::sweep(simulator(), "blackout,power,crash-point", 1000..1020, 15);
+                super::sweep(simulator(), "blackout,power,crash-point", 1000..1000 + crate::seeds(20), 15);
             }
 
             /// A seed always gives the same run, recorded or not, after any earlier runs, and on
@@ -98,7 +98,14 @@ fn wiped_members_replace_themselves() {
             );
             outcome.counts.admitted
         };
-        (0..1000).filter(replaces).take(12).map(run).sum()
+        let mut admitted = 0;
+        for (done, seed) in (1..).zip((0..1000).filter(replaces)) {
+            admitted += run(seed);
+            if is_enough(done, 12, admitted > 0) {
+                break;
+            }
+        }
+        admitted
     }
     let admitted = [RAFT, MULTIPAXOS, BACKUP].map(admitted);
     assert!(!admitted.contains(&0), "{admitted:?}");
@@ -108,18 +115,18 @@ fn wiped_members_replace_themselves() {
 /// acknowledged is lost.
 #[test]
 fn the_power_fails_in_files_of_values() {
+    let wanted = BTreeSet::from([Call::Create, Call::Write, Call::SyncData, Call::Remove]);
     let mut cut = BTreeSet::new();
     let options = run_options("power,crash-point", 15);
-    let report = RAFT.campaign(&mut (0..150), &options, &mut |_, outcome| {
+    let report = RAFT.campaign(&mut (0..150), &options, &mut |seed, outcome| {
         let sites = outcome.coverage.sites.iter();
         let hit = sites.filter(|(site, _, cuts)| site.file == "file of values" && *cuts > 0);
         cut.extend(hit.map(|(site, ..)| site.call));
-        Proceed::Yes
+        if is_enough(seed + 1, 150, cut.is_superset(&wanted)) { Proceed::No } else { Proceed::Yes }
     });
     let report = report.expect("it runs");
     assert!(report.failures.is_empty(), "{}", report.table());
-    let wanted = [Call::Create, Call::Write, Call::SyncData, Call::Remove];
-    assert!(cut.is_superset(&wanted.into()), "{cut:?}");
+    assert!(cut.is_superset(&wanted), "{cut:?}");
 }
 
 /// The slow heartbeat of a long run suits every protocol's other timeouts.

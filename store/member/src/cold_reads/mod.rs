@@ -47,7 +47,7 @@ impl Served {
             format!("--initial-advertise-peer-urls={}", urls[number]),
             format!("--listen-client-urls={}", urls[3 + number]),
             format!("--advertise-client-urls={}", urls[3 + number]),
-            "--election-timeout=3000".to_owned(),
+            "--heartbeat-interval=200".to_owned(),
             "--value-cache-bytes=0".to_owned(),
         ];
         let Ok(Invocation::Run(values)) = parse(&words, std::iter::empty()) else {
