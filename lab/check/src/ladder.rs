@@ -348,10 +348,14 @@ fn key_reports(history: &History, parts: Vec<PartVerdict>, budget: &Budget<'_>) 
         }
         if part.len() <= operations_left && ladder.decided(Level::Sequential).is_none() {
             operations_left -= part.len();
-            let judged = ladder.findings.len();
+            // Only a verdict from before has positions in the whole history already. An unknown
+            // verdict may be replaced, which changes the order of the findings.
+            let was_decided = ladder.decided(Level::Linearizable).is_some();
             ladder.judge_weaker(&history.restricted(part));
-            for finding in &mut ladder.findings[judged..] {
-                translate(&mut finding.verdict, part);
+            for finding in &mut ladder.findings {
+                if finding.level != Level::Linearizable || !was_decided {
+                    translate(&mut finding.verdict, part);
+                }
             }
         }
         reports.push(KeyReport { key, operations: part.len(), findings: ladder.into_sorted() });

@@ -129,3 +129,25 @@ fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
     let Verdict::Violated(evidence) = &finding.verdict else { panic!("{finding:?}") };
     assert!(evidence.operations.contains(&2) && evidence.operations.contains(&3), "{evidence:?}");
 }
+
+/// The evidence on a key names operations of that key, also if its search ran out of memory.
+#[test]
+fn evidence_on_a_key_stays_in_that_key() {
+    let text = r#"
+{"process":0,"f":"write","key":"x","value":1,"start":0,"end":1}
+{"process":0,"f":"write","key":"y","value":1,"start":2,"end":3}
+{"process":0,"f":"write","key":"y","value":2,"start":4,"end":5}
+{"process":0,"f":"read","key":"y","value":1,"start":6,"end":7}
+{"process":0,"f":"write","key":"y","value":2,"start":8,"end":9}
+"#;
+    let history = read_all(text.as_bytes(), "keys", &Options::default()).unwrap().remove(0);
+    let report = ladder::check(&history, &Budget { memory_max: 100, ..Budget::default() });
+    let key = &report.keys[0];
+    assert!(key.findings[0].algorithm.starts_with("implied by"), "{key:?}");
+    for finding in &key.findings {
+        if let Verdict::Violated(evidence) = &finding.verdict {
+            let is_of_key = |&i: &u32| history.operations[i as usize].key == key.key;
+            assert!(evidence.operations.iter().all(is_of_key), "{finding:?}");
+        }
+    }
+}
