@@ -13,8 +13,8 @@ use prost_reflect::DescriptorPool;
 pub use method::{Method, Shape};
 
 macro_rules! generated {
-    ($(#[$doc:meta] $name:ident = $file:literal;)*) => {$(
-        #[$doc]
+    ($($(#[$doc:meta])+ $name:ident = $file:literal;)*) => {$(
+        $(#[$doc])+
         #[allow(missing_docs, clippy::all, unreachable_pub)]
         pub mod $name {
             include!(concat!("gen/", $file));
