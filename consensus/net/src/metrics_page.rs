@@ -102,7 +102,7 @@ impl Page {
 /// Writes metrics without labels: above each, its help text.
 #[macro_export]
 macro_rules! unlabelled {
-    ($page:ident; $( #[doc = $help:literal] $kind:ident $name:literal = $value:expr; )*) => {
-        $( $page.$kind($name, $help.trim_ascii(), $value); )*
+    ($page:ident; $( $(#[doc = $help:literal])+ $kind:ident $name:literal = $value:expr; )*) => {
+        $( $page.$kind($name, concat!($($help),+).trim_ascii(), $value); )*
     };
 }

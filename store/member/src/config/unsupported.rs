@@ -4,14 +4,17 @@ use crate::flag::{Flag, Kind, Support};
 
 /// Flags that are accepted at any value: above them, what is logged if it is not the default.
 macro_rules! told {
-    ($( #[doc = $instead:literal] $($name:literal = $default:literal,)+ )*) => {
-        &[$($( Flag {
-            name: $name,
-            kind: Kind::of($default),
-            default: $default,
-            support: Support::Told($instead.trim_ascii()),
-            help: "",
-        } ),+),*]
+    ($( $(#[doc = $instead:literal])+ $($name:literal = $default:literal,)+ )*) => {
+        &[$({
+            const INSTEAD: &str = concat!($($instead),+).trim_ascii();
+            &[$( Flag {
+                name: $name,
+                kind: Kind::of($default),
+                default: $default,
+                support: Support::Told(INSTEAD),
+                help: "",
+            } ),+]
+        }),*]
     };
 }
 
@@ -50,7 +53,7 @@ const REFUSED: &[Flag] = &[
 ];
 
 /// The flags that change nothing: etcd's inner workings, or something that Synod does otherwise.
-const TOLD: &[Flag] = told! {
+const TOLD: &[&[Flag]] = told! {
     /// the log kept for lagging members is bounded in bytes, not in entries
     "snapshot-catchup-entries" = "5000",
     "experimental-snapshot-catchup-entries" = "5000",
@@ -120,5 +123,5 @@ const TOLD: &[Flag] = told! {
 
 /// The flags without an effect.
 pub(super) fn unsupported() -> impl Iterator<Item = &'static Flag> {
-    REFUSED.iter().chain(TOLD)
+    REFUSED.iter().chain(TOLD.iter().copied().flatten())
 }
