@@ -7,7 +7,6 @@
 //! |---|---|
 //! | [`listener`] | connections: HTTP/2 or HTTP/1.1, with their limits |
 //! | [`tls`] | TLS for those connections |
-//! | `http1_fallback` | HTTP/1 while the system clock is before 1970 or after 9999 |
 //! | `websocket` | streams of the JSON gateway over WebSocket |
 //! | `http2` | an HTTP/2 connection and its streams |
 //! | [`http`] | routes: gRPC, the JSON gateway, health and metrics pages |
@@ -33,7 +32,6 @@ pub mod fairness;
 pub mod fuzzing;
 pub mod grpc;
 pub mod http;
-mod http1_fallback;
 mod http2;
 pub mod intercept;
 pub mod listener;

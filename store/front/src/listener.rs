@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use synod_http2::frame::PREFACE;
 use synod_net::descriptors::PortKind;
-use synod_net::{Accepted, Listener, TlsPort};
+use synod_net::{Accepted, Listener, Throttle, TlsPort};
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
@@ -32,7 +32,7 @@ use crate::call::origin::Remote;
 use crate::call::stream::poll_once;
 use crate::http::{Front, Scope, date, route};
 use crate::tls::{self, PlainText, Stream};
-use crate::{http1_fallback, websocket};
+use crate::websocket;
 
 /// The pause after a failed `accept`: usually the process is out of file descriptors, and a retry
 /// at once would spin.
@@ -68,6 +68,21 @@ pub struct Port {
 impl From<TcpListener> for Port {
     fn from(listener: TcpListener) -> Port {
         Port { listener: Listener::Tcp(listener), tls: None, plain: PlainText::Served }
+    }
+}
+
+/// Checks that HTTP can express the time of the system clock. Call it before starting a server.
+///
+/// hyper's HTTP/1 server formats the date even with its `Date` header off, and panics if it cannot.
+///
+/// # Errors
+/// The clock is before 1970 or after 9999.
+pub fn check_system_clock() -> io::Result<()> {
+    match date(SystemTime::now()) {
+        Some(_) => Ok(()),
+        None => Err(io::Error::other(
+            "the system clock is before 1970 or after 9999; set the correct time",
+        )),
     }
 }
 
@@ -240,13 +255,14 @@ async fn serve_http1<B: Backend>(
     if let Some(socket) = stream.stream.tcp() {
         let _ = SockRef::from(socket).set_tcp_user_timeout(Some(UNTAKEN));
     }
-    // hyper reads the clock in its first poll. A clock that is set back later does no harm.
-    if date(SystemTime::now()).is_none() {
-        return tokio::select! {
-            // Boxed, so that other connections do not pay for its size.
-            ended = Box::pin(http1_fallback::serve(front, stream, remote)) => ended.map_err(|error| error.to_string()),
-            () = drained(front, &mut stopping) => Ok(()),
-        };
+    // The clock was valid at startup, but may have jumped since. Until it is corrected, new HTTP/1
+    // connections are closed before hyper can panic. HTTP/2, and so gRPC, does not use hyper.
+    if let Err(error) = check_system_clock() {
+        static REFUSED: Throttle = Throttle::new();
+        if let Some(others) = REFUSED.event() {
+            tracing::warn!(%error, others, "refused an HTTP/1 connection");
+        }
+        return Ok(());
     }
     let closing = stopping.clone();
     // The request that has turned the connection into a WebSocket.

@@ -102,7 +102,7 @@ pub enum MemberError {
         /// The system's error.
         source: io::Error,
     },
-    /// A thread, timer or socket could not be created.
+    /// A thread, timer or socket could not be created, or the system clock is unusable.
     #[error("cannot start: {0}")]
     Start(io::Error),
     /// The options contradict each other.

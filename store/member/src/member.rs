@@ -125,6 +125,7 @@ fn run(
     ready: oneshot::Sender<()>,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), MemberError> {
+    synod_front::listener::check_system_clock().map_err(MemberError::Start)?;
     let ready = Arc::new(Mutex::new(Some(ready)));
     let has_run = Cell::new(false);
     let attempt = |loss| {

@@ -45,7 +45,7 @@ pub use self::state::Proxy;
 use crate::keys::read_public;
 use synod_front::contract::Contract;
 use synod_front::http::{Access, Front, Scope};
-use synod_front::listener::{Port, serve_listener};
+use synod_front::listener::{Port, check_system_clock, serve_listener};
 use synod_front::metrics::{Detail, Metrics};
 use synod_front::options::ConnectionLimits;
 use synod_front::service;
@@ -91,6 +91,7 @@ pub async fn run(
     mut stop: watch::Receiver<bool>,
     ready: impl FnOnce(),
 ) -> Result<(), ConfigError> {
+    check_system_clock().map_err(|error| ConfigError::new(error.to_string()))?;
     let keys = keys(&settings.keys, settings.endpoints.len())?;
     let tls = settings.clients_tls.clone().map(ServerFiles::open).transpose();
     let tls = tls.map_err(|wrong| ConfigError::new(wrong.to_string()))?;

@@ -289,7 +289,8 @@ fn ipv6() {
     assert!(std::net::TcpStream::connect(("::1", client)).is_ok(), "and over IPv6");
 }
 
-/// A clock before 1970 or after 9999, or one that goes back between two runs, breaks no guarantee.
+/// A member refuses to start with a clock before 1970 or after 9999. A clock that goes back between
+/// two runs breaks no guarantee.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[test]
 fn wrong_clocks() {
@@ -302,18 +303,22 @@ fn wrong_clocks() {
         ended(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source));
     assert!(status.success(), "{said}");
 
-    let clocks = [
-        (60 * YEAR, "2029"),
-        (-1, "1969"),
-        (0, "1970"),
-        (9000 * YEAR, "10964"),
-        (56 * YEAR, "2025"),
-    ];
-    for (round, (seconds, year)) in clocks.into_iter().enumerate() {
+    let set_clock = |seconds: i64| {
         member.configure(|launch| {
             launch.env.insert("LD_PRELOAD".into(), Some(library.clone().into()));
             launch.env.insert("WRONG_CLOCK".into(), Some(seconds.to_string().into()));
         });
+    };
+    for seconds in [-1, 9000 * YEAR] {
+        set_clock(seconds);
+        let (status, said) = ended(&mut member.command());
+        assert_eq!(status.code(), Some(1), "{said}");
+        assert!(said.contains("the system clock is before 1970 or after 9999"), "{said}");
+    }
+
+    let clocks = [(60 * YEAR, "2029"), (0, "1970"), (56 * YEAR, "2025")];
+    for (round, (seconds, year)) in clocks.into_iter().enumerate() {
+        set_clock(seconds);
         cluster.revive(0);
         member.await_log(&format!("{year}-"));
         let key = format!("round-{round}");
