@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use synod_http2::frame::{
-    self, HEAD, Head, PAYLOAD_MAX, PREFACE, WINDOW, WINDOW_MAX, flag, kind, setting,
+    self, FrameHeader, HEAD, PAYLOAD_MAX, PREFACE, WINDOW, WINDOW_MAX, flag, kind, setting,
 };
 use synod_http2::hpack::{Decoder, TABLE_SIZE, place, put_indexed, put_literal, put_remembered};
 
@@ -279,7 +279,7 @@ impl Wire {
                 arrived = &arrived[missing..];
             };
             lengthen(&mut cut, HEAD);
-            if let Some(head) = Head::read(&cut) {
+            if let Some(head) = FrameHeader::read(&cut) {
                 lengthen(&mut cut, HEAD + head.length);
             }
             let used = self.take_frames(&cut, received)?;
@@ -302,7 +302,7 @@ impl Wire {
         received: &mut dyn FnMut(Received<'_>),
     ) -> Result<usize, String> {
         let mut used = 0;
-        while let Some(head) = Head::read(&bytes[used..]) {
+        while let Some(head) = FrameHeader::read(&bytes[used..]) {
             let Some(payload) = bytes.get(used + HEAD..used + HEAD + head.length) else { break };
             used += HEAD + head.length;
             self.on_frame(head, payload, received)?;
@@ -312,7 +312,7 @@ impl Wire {
 
     fn on_frame(
         &mut self,
-        head: Head,
+        head: FrameHeader,
         payload: &[u8],
         received: &mut dyn FnMut(Received<'_>),
     ) -> Result<(), String> {
@@ -377,7 +377,7 @@ impl Wire {
 
     fn on_data(
         &mut self,
-        head: Head,
+        head: FrameHeader,
         payload: &[u8],
         received: &mut dyn FnMut(Received<'_>),
     ) -> Result<(), String> {
@@ -412,7 +412,7 @@ impl Wire {
 
     fn on_headers(
         &mut self,
-        head: Head,
+        head: FrameHeader,
         payload: &[u8],
         received: &mut dyn FnMut(Received<'_>),
     ) -> Result<(), String> {
@@ -518,7 +518,7 @@ mod tests {
             .enumerate()
         {
             wire.begin(&Ask { method, framed: Bytes::from_static(b"\0\0\0\0\0") }, 0, Wants::End);
-            let head = Head::read(&wire.out).unwrap();
+            let head = FrameHeader::read(&wire.out).unwrap();
             assert_eq!((head.kind, head.flags), (kind::HEADERS, flag::END_HEADERS));
             wire.out.advance(HEAD);
             let block = wire.out.split_to(head.length);

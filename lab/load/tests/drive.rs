@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use synod_client::ServerAddress;
-use synod_http2::frame::{self, HEAD, Head, PREFACE, flag, kind};
+use synod_http2::frame::{self, FrameHeader, HEAD, PREFACE, flag, kind};
 use synod_load::drive::{Outcome, Shared, run};
 use synod_load::plan::{End, Pace, Plan};
 
@@ -47,7 +47,7 @@ fn serve(mut stream: TcpStream, mood: Mood, seen: &AtomicU64) -> std::io::Result
     loop {
         let mut head = [0; HEAD];
         stream.read_exact(&mut head)?;
-        let head = Head::read(&head).unwrap();
+        let head = FrameHeader::read(&head).unwrap();
         stream.read_exact(&mut vec![0; head.length])?;
         if head.kind != kind::DATA {
             continue;

@@ -45,7 +45,7 @@ numbers! {
 
 /// A frame's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct FrameHeader {
     /// The length of the payload.
     pub length: usize,
     /// The frame type ([`kind`]).
@@ -56,12 +56,12 @@ pub struct Head {
     pub stream: u32,
 }
 
-impl Head {
+impl FrameHeader {
     /// Reads a header; `None` for less than nine bytes.
     #[must_use]
-    pub fn read(bytes: &[u8]) -> Option<Head> {
+    pub fn read(bytes: &[u8]) -> Option<FrameHeader> {
         let bytes: &[u8; HEAD] = bytes.first_chunk()?;
-        Some(Head {
+        Some(FrameHeader {
             length: u32::from_be_bytes([0, bytes[0], bytes[1], bytes[2]]) as usize,
             kind: bytes[3],
             flags: bytes[4],
@@ -133,7 +133,7 @@ pub fn put_goaway(out: &mut BytesMut, last_stream: u32, reason: u32, word: &str)
 
 /// The payload without its padding (6.1); `None` if the padding is longer than the payload.
 #[must_use]
-pub fn unpadded(head: Head, payload: &[u8]) -> Option<&[u8]> {
+pub fn unpadded(head: FrameHeader, payload: &[u8]) -> Option<&[u8]> {
     if !head.has(flag::PADDED) {
         return Some(payload);
     }
@@ -160,20 +160,20 @@ mod tests {
     fn heads_survive() {
         let mut out = BytesMut::new();
         put_head(&mut out, 0x01_02_03, kind::DATA, flag::END_STREAM, 0x7abb_ccdd);
-        let head = Head::read(&out).unwrap();
+        let head = FrameHeader::read(&out).unwrap();
         assert_eq!(
             head,
-            Head { length: 0x01_02_03, kind: kind::DATA, flags: 1, stream: 0x7abb_ccdd }
+            FrameHeader { length: 0x01_02_03, kind: kind::DATA, flags: 1, stream: 0x7abb_ccdd }
         );
         out[5] |= 0x80;
-        assert_eq!(Head::read(&out), Some(head));
-        assert_eq!(Head::read(&out[..8]), None);
+        assert_eq!(FrameHeader::read(&out), Some(head));
+        assert_eq!(FrameHeader::read(&out[..8]), None);
     }
 
     /// Padding is removed, and refused if it is longer than the frame.
     #[test]
     fn padding() {
-        let head = Head { length: 0, kind: kind::DATA, flags: flag::PADDED, stream: 1 };
+        let head = FrameHeader { length: 0, kind: kind::DATA, flags: flag::PADDED, stream: 1 };
         assert_eq!(unpadded(head, &[2, 7, 8, 0, 0]), Some(&[7, 8][..]));
         assert_eq!(unpadded(head, &[4, 7, 8, 0, 0]), Some(&[][..]));
         assert_eq!(unpadded(head, &[5, 7, 8, 0, 0]), None);

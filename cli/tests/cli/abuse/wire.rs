@@ -4,7 +4,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use bytes::{BufMut, BytesMut};
-use synod_http2::frame::{HEAD, Head, PREFACE, flag, kind, put_head, put_ping, put_settings};
+use synod_http2::frame::{
+    FrameHeader, HEAD, PREFACE, flag, kind, put_head, put_ping, put_settings,
+};
 use synod_http2::hpack::put_literal;
 
 use crate::common::PATIENCE;
@@ -16,7 +18,7 @@ pub(crate) struct Wire {
 
 /// A received frame.
 pub(crate) struct Came {
-    pub(crate) head: Head,
+    pub(crate) head: FrameHeader,
     pub(crate) payload: Vec<u8>,
 }
 
@@ -41,7 +43,7 @@ impl Wire {
     pub(crate) fn next(&mut self) -> Option<Came> {
         let mut head = [0; HEAD];
         self.socket.read_exact(&mut head).ok()?;
-        let head = Head::read(&head)?;
+        let head = FrameHeader::read(&head)?;
         let mut payload = vec![0; head.length];
         self.socket.read_exact(&mut payload).ok()?;
         if let (kind::PING, false, Ok(asked)) =

@@ -50,7 +50,7 @@ fn forward_requests(
     loop {
         let mut head = [0; frame::HEAD];
         from.read_exact(&mut head)?;
-        let head = frame::Head::read(&head).expect("a whole head");
+        let head = frame::FrameHeader::read(&head).expect("a whole head");
         let mut payload = BytesMut::zeroed(head.length);
         from.read_exact(&mut payload)?;
         if head.kind == frame::kind::HEADERS {

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use futures_util::future::{AbortHandle, AbortRegistration};
 use hashbrown::HashMap;
-use synod_http2::frame::{self, HEAD, Head, flag, kind, reason, setting};
+use synod_http2::frame::{self, FrameHeader, HEAD, flag, kind, reason, setting};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::buffer::Buffer;
@@ -310,7 +310,7 @@ impl Connection {
         // Only the frame that was cut is copied together: first its head, which has its length.
         while !self.rest.is_empty() && !arrived.is_empty() && self.broken.is_none() {
             let mut held = std::mem::take(&mut self.rest);
-            let whole = HEAD + Head::read(&held).map_or(0, |head| head.length);
+            let whole = HEAD + FrameHeader::read(&held).map_or(0, |head| head.length);
             let (missing, after) = arrived.split_at(arrived.len().min(whole - held.len()));
             held.extend_from_slice(missing);
             arrived = after;
@@ -331,7 +331,7 @@ impl Connection {
     fn take_frames(&mut self, bytes: &[u8]) -> usize {
         let mut used = 0;
         while self.broken.is_none()
-            && let Some(head) = Head::read(&bytes[used..])
+            && let Some(head) = FrameHeader::read(&bytes[used..])
         {
             if head.length > frame::PAYLOAD_MAX {
                 self.fail((reason::FRAME_SIZE_ERROR, "a frame is longer than 16,384 bytes"));
@@ -359,7 +359,7 @@ impl Connection {
         }
     }
 
-    fn on_frame_in(&mut self, head: Head, payload: &[u8]) -> FrameResult {
+    fn on_frame_in(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
         if let Some(block) = &self.block
             && (head.kind != kind::CONTINUATION || head.stream != block.stream)
         {
@@ -384,7 +384,7 @@ impl Connection {
         }
     }
 
-    fn on_headers(&mut self, head: Head, payload: &[u8]) -> FrameResult {
+    fn on_headers(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
         if head.stream.is_multiple_of(2) {
             return Err((reason::PROTOCOL_ERROR, "a client's stream IDs must be odd"));
         }
@@ -406,7 +406,7 @@ impl Connection {
         Ok(())
     }
 
-    fn on_continuation(&mut self, head: Head, payload: &[u8]) -> FrameResult {
+    fn on_continuation(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
         let Some(mut block) = self.block.take() else {
             return Err((reason::PROTOCOL_ERROR, "CONTINUATION without a header block"));
         };
@@ -497,7 +497,7 @@ impl Connection {
         self.streams.insert(id, stream);
     }
 
-    fn on_data(&mut self, head: Head, payload: &[u8]) -> FrameResult {
+    fn on_data(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
         let id = head.stream;
         if self.is_idle(id) {
             return Err((reason::PROTOCOL_ERROR, "DATA on an idle stream"));

@@ -1,7 +1,7 @@
 //! Control frames (RST_STREAM, PING, GOAWAY, PRIORITY), and the states of streams that are not open
 //! (RFC 9113, 5.1).
 
-use synod_http2::frame::{self, Head, flag, reason};
+use synod_http2::frame::{self, FrameHeader, flag, reason};
 
 use super::connection::{Connection, FrameResult, check_dependency};
 use super::probe::PROBE;
@@ -14,7 +14,7 @@ impl Connection {
         id > self.last_stream || id.is_multiple_of(2)
     }
 
-    pub(super) fn on_reset(&mut self, head: Head) -> FrameResult {
+    pub(super) fn on_reset(&mut self, head: FrameHeader) -> FrameResult {
         if head.length != 4 {
             return Err((reason::FRAME_SIZE_ERROR, "RST_STREAM must have four bytes"));
         }
@@ -25,7 +25,7 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn on_ping(&mut self, head: Head, payload: &[u8]) -> FrameResult {
+    pub(super) fn on_ping(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
         if head.stream != 0 {
             return Err((reason::PROTOCOL_ERROR, "PING on a stream"));
         }
@@ -45,10 +45,10 @@ impl Connection {
     }
 
     /// The client will open no further streams; open ones continue.
-    pub(super) fn on_goaway(head: Head) -> FrameResult {
+    pub(super) fn on_goaway(head: FrameHeader) -> FrameResult {
         match head {
-            Head { stream: 1.., .. } => Err((reason::PROTOCOL_ERROR, "GOAWAY on a stream")),
-            Head { length: ..8, .. } => {
+            FrameHeader { stream: 1.., .. } => Err((reason::PROTOCOL_ERROR, "GOAWAY on a stream")),
+            FrameHeader { length: ..8, .. } => {
                 Err((reason::FRAME_SIZE_ERROR, "GOAWAY must have at least eight bytes"))
             }
             _ => Ok(()),
@@ -57,7 +57,7 @@ impl Connection {
 
     /// Errors close the connection, because the stream may be idle and then cannot be reset (RFC
     /// 9113, 6.4).
-    pub(super) fn on_priority(head: Head, payload: &[u8]) -> FrameResult {
+    pub(super) fn on_priority(head: FrameHeader, payload: &[u8]) -> FrameResult {
         if head.stream == 0 {
             return Err((reason::PROTOCOL_ERROR, "PRIORITY without a stream"));
         }

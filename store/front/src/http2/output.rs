@@ -430,7 +430,7 @@ mod tests {
     use super::*;
     use crate::http2::stream::Request;
     use bytes::Buf;
-    use synod_http2::frame::Head;
+    use synod_http2::frame::FrameHeader;
     use synod_http2::hpack::Decoder;
     use tokio::io::AsyncReadExt;
 
@@ -441,7 +441,7 @@ mod tests {
     /// The written frames as a client decodes them: type, flags, payload or fields.
     fn read(output: &mut Output, decoder: &mut Decoder) -> Vec<(u8, u8, String)> {
         let mut frames = Vec::new();
-        while let Some(head) = Head::read(&output.buffer.bytes) {
+        while let Some(head) = FrameHeader::read(&output.buffer.bytes) {
             output.buffer.bytes.advance(frame::HEAD);
             let payload = output.buffer.bytes.split_to(head.length);
             let text = if head.kind == kind::HEADERS {
@@ -579,7 +579,7 @@ mod tests {
         read.unwrap();
         let mut rest = &written[..];
         for bytes in sent {
-            let head = Head::read(rest).unwrap();
+            let head = FrameHeader::read(rest).unwrap();
             let (frame, after) = rest.split_at(frame::HEAD + head.length);
             assert_eq!((head.kind, &frame[frame::HEAD..]), (kind::DATA, &bytes[..]));
             rest = after;
@@ -594,12 +594,12 @@ mod tests {
         let mut fields = HeaderMap::new();
         fields.insert("x", "y".repeat(PAYLOAD_MAX + 10).parse().unwrap());
         output.put_fields(1, Some(404), &fields, true);
-        let first = Head::read(&output.buffer.bytes).unwrap();
+        let first = FrameHeader::read(&output.buffer.bytes).unwrap();
         assert_eq!(
             (first.kind, first.flags, first.length),
             (kind::HEADERS, flag::END_STREAM, PAYLOAD_MAX)
         );
-        let second = Head::read(&output.buffer.bytes[frame::HEAD + PAYLOAD_MAX..]).unwrap();
+        let second = FrameHeader::read(&output.buffer.bytes[frame::HEAD + PAYLOAD_MAX..]).unwrap();
         assert_eq!((second.kind, second.flags), (kind::CONTINUATION, flag::END_HEADERS));
     }
 }

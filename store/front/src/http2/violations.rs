@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use synod_http2::frame::flag::{ACK, END_HEADERS, END_STREAM};
 use synod_http2::frame::reason::{FRAME_SIZE_ERROR, PROTOCOL_ERROR, STREAM_CLOSED};
-use synod_http2::frame::{self, HEAD, Head, flag, kind};
+use synod_http2::frame::{self, FrameHeader, HEAD, flag, kind};
 use synod_http2::hpack;
 
 use super::connection::Connection;
@@ -75,7 +75,7 @@ fn react(connection: &mut Connection, frames: &[BytesMut]) -> Vec<Reaction> {
     connection.drain_output(true);
     connection.take(&frames.concat());
     let (mut sent, mut reactions) = (&connection.output.control()[..], Vec::new());
-    while let Some(head) = Head::read(sent) {
+    while let Some(head) = FrameHeader::read(sent) {
         let code =
             |at: usize| u32::from_be_bytes(*sent[HEAD + at..].first_chunk().expect("a code"));
         match head.kind {

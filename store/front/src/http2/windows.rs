@@ -1,6 +1,6 @@
 //! Settings and flow control, in both directions (RFC 9113, 5.2 and 6.9).
 
-use synod_http2::frame::{self, Head, WINDOW_MAX, flag, reason, setting};
+use synod_http2::frame::{self, FrameHeader, WINDOW_MAX, flag, reason, setting};
 
 use super::connection::{CONNECTION_WINDOW, Connection, FrameResult};
 
@@ -8,7 +8,7 @@ use super::connection::{CONNECTION_WINDOW, Connection, FrameResult};
 const SETTINGS_MAX: u32 = 1000;
 
 impl Connection {
-    pub(super) fn on_settings(&mut self, head: Head, payload: &[u8]) -> FrameResult {
+    pub(super) fn on_settings(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
         if head.stream != 0 {
             return Err((reason::PROTOCOL_ERROR, "SETTINGS on a stream"));
         }
@@ -76,7 +76,7 @@ impl Connection {
         Ok(())
     }
 
-    pub(super) fn on_window_update(&mut self, head: Head, payload: &[u8]) -> FrameResult {
+    pub(super) fn on_window_update(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
         let increment: [u8; 4] = payload
             .try_into()
             .map_err(|_| (reason::FRAME_SIZE_ERROR, "WINDOW_UPDATE must have four bytes"))?;

@@ -10,7 +10,7 @@ use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request};
 use prost::Message;
 use synod_api::Method;
-use synod_http2::frame::{self, Head, flag, kind};
+use synod_http2::frame::{self, FrameHeader, flag, kind};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -291,10 +291,10 @@ pub(crate) fn put_call(out: &mut BytesMut, stream: u32, block: &[u8], message: &
 }
 
 /// The head of the next frame; its payload is dropped. `buffer` keeps what was read beyond it.
-pub(crate) async fn next_frame(socket: &mut TcpStream, buffer: &mut BytesMut) -> Head {
+pub(crate) async fn next_frame(socket: &mut TcpStream, buffer: &mut BytesMut) -> FrameHeader {
     loop {
         if let Some(head) =
-            Head::read(buffer).filter(|head| buffer.len() >= frame::HEAD + head.length)
+            FrameHeader::read(buffer).filter(|head| buffer.len() >= frame::HEAD + head.length)
         {
             buffer.advance(frame::HEAD + head.length);
             return head;

@@ -6,7 +6,7 @@ use prost::Message;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_front::backend::Backend;
 use synod_front::fairness::{ClientId, Turn};
-use synod_http2::frame::{self, Head, flag, kind};
+use synod_http2::frame::{self, FrameHeader, flag, kind};
 use synod_http2::hpack;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -107,7 +107,7 @@ impl Client {
         self.socket.write_all(&out).await.unwrap();
     }
 
-    async fn await_frame(&mut self, is_wanted: impl Fn(&Head) -> bool) {
+    async fn await_frame(&mut self, is_wanted: impl Fn(&FrameHeader) -> bool) {
         while !is_wanted(&soon(next_frame(&mut self.socket, &mut self.received)).await) {}
     }
 
