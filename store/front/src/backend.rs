@@ -17,9 +17,11 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use synod_api::Method;
 use synod_core::{NodeId, Role};
@@ -91,9 +93,15 @@ pub fn awaits_values(hub: &mut Hub, stream: StreamId, wakers: &Arc<WatchWakers>)
 }
 
 /// The replica as the services see it.
+///
+/// The services use it as a trait object, so that they are compiled once for all backends. Its
+/// futures are therefore boxed. The frequent calls do not pay for that: a write needs no boxed
+/// future, and the reads of a connection share one read barrier.
 pub trait Backend: Send + Sync + 'static {
     /// Whether the services answer reads from [`Backend::store`], which the proxy has not.
-    const HAS_STORE: bool = true;
+    fn has_store(&self) -> bool {
+        true
+    }
 
     /// The store, with all entries applied by this replica.
     fn store(&self) -> &SharedStore;
@@ -110,7 +118,7 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Waits until this replica has applied up to all of these positions; [`Failure::Behind`] on
     /// timeout.
-    fn reach(&self, places: Vec<Place>) -> impl Future<Output = Result<(), Failure>> + Send;
+    fn reach(&self, places: Vec<Place>) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// The member's role, leader, term and log positions. Cheap: read for every response header.
     fn status(&self) -> MemberStatus;
@@ -119,19 +127,19 @@ pub trait Backend: Send + Sync + 'static {
     fn submit(&self, op: Op, waiter: Waiter);
 
     /// Proposes a command and waits for its outcome.
-    fn propose(&self, op: Op) -> impl Future<Output = Outcome> + Send {
+    fn propose(&self, op: Op) -> PendingOutcome {
         self.propose_for(ClientId::default(), op)
     }
 
     /// As [`Backend::propose`], for a client.
-    fn propose_for(&self, client: ClientId, op: Op) -> impl Future<Output = Outcome> + Send {
+    fn propose_for(&self, client: ClientId, op: Op) -> PendingOutcome {
         let (sender, answered) = oneshot::channel();
         self.submit_for(client, op, Waiter::Future(sender));
-        async move { answered.await.unwrap_or(Err(Failure::Stopped)) }
+        PendingOutcome(answered)
     }
 
     /// Whether a write of this flow is refused with [`Failure::Busy`] before it is decoded.
-    fn refuses(&self, _flow: impl FnOnce() -> Flow) -> bool {
+    fn refuses(&self, _flow: &dyn Fn() -> Flow) -> bool {
         false
     }
 
@@ -142,31 +150,25 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Waits until the store includes every write acknowledged by any member before the call (a
     /// linearizable read's read barrier). Concurrent read barriers share one round.
-    fn read_barrier(&self) -> impl Future<Output = Result<(), Failure>> + Send;
+    fn read_barrier(&self) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// Waits until this member has freed the memory of everything compacted at `revision`.
-    fn compacted(&self, revision: i64) -> impl Future<Output = Result<(), Failure>> + Send;
+    fn compacted(&self, revision: i64) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// Renews a lease at the leader; a follower forwards. Returns the granted TTL in seconds,
     /// `None` for an unknown lease.
-    fn renew_lease(&self, id: i64) -> impl Future<Output = Result<Option<i64>, Failure>> + Send;
+    fn renew_lease(&self, id: i64) -> BoxFuture<'_, Result<Option<i64>, Failure>>;
 
     /// The remaining and granted TTL of a lease by the leader's clock; a follower asks the leader.
     /// `None` for an unknown lease.
-    fn lease_time(
-        &self,
-        id: i64,
-    ) -> impl Future<Output = Result<Option<LeaseTime>, Failure>> + Send;
+    fn lease_time(&self, id: i64) -> BoxFuture<'_, Result<Option<LeaseTime>, Failure>>;
 
     /// All leases, ordered by expiry; by id where this member does not keep the leases' time.
-    fn leases(&self) -> impl Future<Output = Result<Vec<i64>, Failure>> + Send;
+    fn leases(&self) -> BoxFuture<'_, Result<Vec<i64>, Failure>>;
 
     /// Has the coordinator check and make a membership change, and waits until it is in force
     /// there.
-    fn change_members(
-        &self,
-        change: MemberChange,
-    ) -> impl Future<Output = Result<(), Failure>> + Send;
+    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// One line about the continuous backup, if there is one.
     fn backup_status(&self) -> Option<String> {
@@ -175,8 +177,8 @@ pub trait Backend: Send + Sync + 'static {
 
     /// The page `/chain`: the best chain's blocks from a height downward, as JSON. `None` for a
     /// protocol without blocks.
-    fn chain(&self, _height: u64) -> impl Future<Output = Option<String>> + Send {
-        std::future::ready(None)
+    fn chain(&self, _height: u64) -> BoxFuture<'_, Option<String>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Whether this member's writes wait or are refused for lack of disk space.
@@ -195,26 +197,26 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Resolves once this member reaches neither a leader nor a quorum.
-    fn isolated(&self) -> impl Future<Output = ()> + Send {
-        std::future::pending()
+    fn isolated(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
     }
 
     /// Transfers leadership to `to` and waits until it has taken over. [`Failure::NotLeader`] on
     /// any member but the leader, [`Failure::BadTransferee`] for a target that cannot lead.
-    fn move_leader(&self, to: NodeId) -> impl Future<Output = Result<(), Failure>> + Send;
+    fn move_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// The members, by ascending id.
     fn members(&self) -> Vec<MemberInfo>;
 
     /// Returns unused disk space to the file system, where the store can; waits until it is done.
-    fn defragment(&self) -> impl Future<Output = Result<(), Failure>> + Send;
+    fn defragment(&self) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// The current coordinator and its changes; see [`MemberStatus::coordinator`].
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>>;
 
     /// Takes a consistent snapshot of the state, to be read in pieces while the replica goes on
     /// applying.
-    fn snapshot(&self) -> impl Future<Output = Result<Image, Failure>> + Send;
+    fn snapshot(&self) -> BoxFuture<'_, Result<Image, Failure>>;
 
     /// Tells the node that the store has work without a proposal: watchers that lag behind must
     /// catch up, and their streams be woken. Cheap, and does nothing when there is no such work.
@@ -253,6 +255,20 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Writes the metrics that only the node has: protocol, disk, peers.
     fn write_metrics(&self, page: &mut Page);
+}
+
+/// The future outcome of a command that has been submitted.
+#[must_use = "the command may be dropped if nobody waits for its outcome"]
+pub struct PendingOutcome(oneshot::Receiver<Outcome>);
+
+impl Future for PendingOutcome {
+    type Output = Outcome;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome> {
+        Pin::new(&mut self.0)
+            .poll(context)
+            .map(|received| received.unwrap_or(Err(Failure::Stopped)))
+    }
 }
 
 /// The receiver of a command's outcome.

@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -27,7 +28,6 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::either::Either;
 
-use crate::backend::Backend;
 use crate::call::origin::Remote;
 use crate::call::stream::poll_once;
 use crate::http::{Front, Scope, date, route};
@@ -87,12 +87,18 @@ pub fn check_system_clock() -> io::Result<()> {
 }
 
 /// Accepts connections until shutdown, then drains the open ones, each for at most the drain time.
-pub async fn serve_listener<B: Backend>(
-    front: Arc<Front<B>>,
-    port: impl Into<Port>,
-    mut stopping: watch::Receiver<bool>,
-) {
-    let Port { listener, tls, plain } = port.into();
+pub fn serve_listener(
+    front: Arc<Front>,
+    port: Port,
+    stopping: watch::Receiver<bool>,
+) -> BoxFuture<'static, ()> {
+    // The code of an `async fn` is generated in each crate that polls it. The box keeps the code of
+    // the whole client port in this crate.
+    Box::pin(accept_connections(front, port, stopping))
+}
+
+async fn accept_connections(front: Arc<Front>, port: Port, mut stopping: watch::Receiver<bool>) {
+    let Port { listener, tls, plain } = port;
     let kind = if front.scope == Scope::Metrics { PortKind::Metrics } else { PortKind::Client };
     let mut connections = tokio::task::JoinSet::new();
     let serving = stopping.clone();
@@ -132,8 +138,8 @@ pub async fn serve_listener<B: Backend>(
 }
 
 /// Serves one connection until it closes.
-async fn serve_connection<B: Backend>(
-    front: &Arc<Front<B>>,
+async fn serve_connection(
+    front: &Arc<Front>,
     tls: Option<Arc<TlsPort>>,
     plain: PlainText,
     stream: Accepted,
@@ -171,8 +177,8 @@ async fn serve_connection<B: Backend>(
 }
 
 /// Detects the version of HTTP, and serves it until the connection closes.
-async fn serve_stream<B: Backend, S: Stream>(
-    front: &Arc<Front<B>>,
+async fn serve_stream<S: Stream>(
+    front: &Arc<Front>,
     mut stream: S,
     certificate_name: Option<String>,
     peer: &str,
@@ -245,8 +251,8 @@ fn is_other_protocol(said: &[u8]) -> bool {
     is_text && !line.windows(8).any(|part| part == b" HTTP/1.")
 }
 
-async fn serve_http1<B: Backend>(
-    front: &Arc<Front<B>>,
+async fn serve_http1(
+    front: &Arc<Front>,
     stream: PrefixedStream<impl Stream>,
     remote: Arc<Remote>,
     mut stopping: watch::Receiver<bool>,
@@ -315,7 +321,7 @@ async fn serve_http1<B: Backend>(
 }
 
 /// Resolves at shutdown, once requests in flight have had their time.
-async fn drained<B>(front: &Front<B>, stopping: &mut watch::Receiver<bool>) {
+async fn drained(front: &Front, stopping: &mut watch::Receiver<bool>) {
     last_word(stopping).await;
     tokio::time::sleep(front.limits.drain).await;
 }

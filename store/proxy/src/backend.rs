@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use synod_api::Method;
 use synod_core::{NodeId, Role};
 use synod_front::backend::{
-    Answer, Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus,
+    Answer, Backend, BoxFuture, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus,
     SharedStore, Waiter,
 };
 use synod_front::call::session::Place;
@@ -61,7 +61,9 @@ impl ProxyBackend {
 }
 
 impl Backend for ProxyBackend {
-    const HAS_STORE: bool = false;
+    fn has_store(&self) -> bool {
+        false
+    }
 
     fn store(&self) -> &SharedStore {
         &self.store
@@ -80,8 +82,8 @@ impl Backend for ProxyBackend {
         Place::Index(0)
     }
 
-    async fn reach(&self, _: Vec<Place>) -> Result<(), Failure> {
-        Ok(())
+    fn reach(&self, _: Vec<Place>) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Ok(()) })
     }
 
     fn status(&self) -> MemberStatus {
@@ -102,48 +104,48 @@ impl Backend for ProxyBackend {
         tokio::spawn(async move { waiter.complete(proxy.carry_out(&ClientRequest::Op(op)).await) });
     }
 
-    async fn read_barrier(&self) -> Result<(), Failure> {
-        self.proxy.read_revision().await.map(drop)
+    fn read_barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { self.proxy.read_revision().await.map(drop) })
     }
 
-    async fn compacted(&self, _: i64) -> Result<(), Failure> {
-        Ok(())
+    fn compacted(&self, _: i64) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Ok(()) })
     }
 
-    async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Failure> {
-        self.proxy.seconds(id, true).await
+    fn renew_lease(&self, id: i64) -> BoxFuture<'_, Result<Option<i64>, Failure>> {
+        Box::pin(self.proxy.seconds(id, true))
     }
 
-    async fn lease_time(&self, _: i64) -> Result<Option<LeaseTime>, Failure> {
-        Err(NOT_HERE)
+    fn lease_time(&self, _: i64) -> BoxFuture<'_, Result<Option<LeaseTime>, Failure>> {
+        Box::pin(async move { Err(NOT_HERE) })
     }
 
-    async fn leases(&self) -> Result<Vec<i64>, Failure> {
-        Err(NOT_HERE)
+    fn leases(&self) -> BoxFuture<'_, Result<Vec<i64>, Failure>> {
+        Box::pin(async move { Err(NOT_HERE) })
     }
 
-    async fn change_members(&self, _: MemberChange) -> Result<(), Failure> {
-        Err(NOT_HERE)
+    fn change_members(&self, _: MemberChange) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Err(NOT_HERE) })
     }
 
-    async fn move_leader(&self, _: NodeId) -> Result<(), Failure> {
-        Err(NOT_HERE)
+    fn move_leader(&self, _: NodeId) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Err(NOT_HERE) })
     }
 
     fn members(&self) -> Vec<MemberInfo> {
         Vec::new()
     }
 
-    async fn defragment(&self) -> Result<(), Failure> {
-        Err(NOT_HERE)
+    fn defragment(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Err(NOT_HERE) })
     }
 
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>> {
         self.coordinator.subscribe()
     }
 
-    async fn snapshot(&self) -> Result<Image, Failure> {
-        Err(NOT_HERE)
+    fn snapshot(&self) -> BoxFuture<'_, Result<Image, Failure>> {
+        Box::pin(async move { Err(NOT_HERE) })
     }
 
     fn nudge(&self) {}

@@ -21,7 +21,6 @@ use synod_kv::OpError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use self::pieces::BackgroundPieces;
-use crate::backend::Backend;
 use crate::call::clients::Load;
 use crate::call::payload::{Payload, Pieces, put_prefix};
 use crate::call::session;
@@ -330,7 +329,7 @@ pub struct GrpcForm {
 impl GrpcForm {
     /// Sends a session token in the trailers.
     #[must_use]
-    pub fn with_token<B: Backend>(service: Arc<Service<B>>) -> GrpcForm {
+    pub fn with_token(service: Arc<Service>) -> GrpcForm {
         GrpcForm { token: Some(Box::new(move || service.token())) }
     }
 }

@@ -17,7 +17,6 @@ use http_body_util::BodyExt;
 use synod_api::{Method, Shape};
 
 pub(crate) use self::deframe::Deframer;
-use crate::backend::Backend;
 use crate::body;
 use crate::body::{Body, GrpcForm, Upload};
 use crate::call::budget::Share;
@@ -49,10 +48,7 @@ pub fn is_grpc<T>(request: &Request<T>) -> bool {
 }
 
 /// Handles one call.
-pub async fn serve<B: Backend>(
-    service: &Arc<Service<B>>,
-    mut request: Request<impl Upload>,
-) -> Response<Body> {
+pub async fn serve(service: &Arc<Service>, mut request: Request<impl Upload>) -> Response<Body> {
     let Some(method) = Method::by_path(request.uri().path()) else {
         return refuse(&unknown(request.uri().path()));
     };
@@ -126,8 +122,8 @@ pub async fn serve<B: Backend>(
     }
 }
 
-async fn unary<B: Backend>(
-    service: &Arc<Service<B>>,
+async fn unary(
+    service: &Arc<Service>,
     record: &mut Record,
     metadata: &Metadata,
     mut frames: Frames<impl Upload>,

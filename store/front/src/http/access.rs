@@ -69,9 +69,9 @@ impl Access {
     }
 }
 
-impl<B> Front<B> {
+impl Front {
     /// The same for a connection with TLS, which may name any host.
-    pub(crate) fn over_tls(&self) -> Front<B> {
+    pub(crate) fn over_tls(&self) -> Front {
         let access = Access::new(Vec::new(), self.access.origins.clone());
         Front { service: self.service.clone(), access, ..*self }
     }

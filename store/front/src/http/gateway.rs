@@ -17,7 +17,6 @@ use tokio::sync::oneshot;
 
 use super::json::{self, Objects};
 use super::render::{self, Joiner};
-use crate::backend::Backend;
 use crate::background::{AT_ONCE_BYTES, run_if_large, run_short};
 use crate::body::{Body, Form, FrameQueue, Upload};
 use crate::call::budget::Share;
@@ -34,8 +33,8 @@ use crate::status::{self, Code, Status};
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Handles a request below `/v3/`.
-pub(super) async fn serve<B: Backend>(
-    service: &Arc<Service<B>>,
+pub(super) async fn serve(
+    service: &Arc<Service>,
     path: &str,
     request: Request<impl Upload>,
 ) -> Response<Body> {
@@ -104,8 +103,8 @@ pub(super) async fn serve<B: Backend>(
 }
 
 /// The body of the response, and the length of its message.
-async fn unary<B: Backend>(
-    service: &Arc<Service<B>>,
+async fn unary(
+    service: &Arc<Service>,
     record: &mut Record,
     metadata: &Metadata,
     body: impl Upload,

@@ -18,7 +18,6 @@ use synod_api::Method;
 pub use self::access::Access;
 pub(crate) use self::access::foreign_origin;
 pub use self::probes::{DASHBOARD, DASHBOARD_POLICY};
-use crate::backend::Backend;
 use crate::body::{Body, Upload};
 use crate::grpc;
 pub use crate::options::ConnectionLimits;
@@ -62,9 +61,9 @@ impl Scope {
 }
 
 /// The shared state of a listener's connections.
-pub struct Front<B> {
+pub struct Front {
     /// The RPC handlers.
-    pub service: Arc<Service<B>>,
+    pub service: Arc<Service>,
     /// The allowed hosts and origins.
     pub access: Access,
     /// The limits of a connection.
@@ -74,10 +73,7 @@ pub struct Front<B> {
 }
 
 /// Handles one request.
-pub(crate) async fn route<B: Backend>(
-    front: &Front<B>,
-    request: Request<impl Upload>,
-) -> Response<Body> {
+pub(crate) async fn route(front: &Front, request: Request<impl Upload>) -> Response<Body> {
     if front.scope.has_calls() && grpc::is_grpc(&request) {
         if request.version() != Version::HTTP_2 {
             return probes::text(StatusCode::HTTP_VERSION_NOT_SUPPORTED, "gRPC needs HTTP/2\n");
@@ -120,7 +116,7 @@ pub(crate) fn gateway_path(path: &str) -> Option<String> {
         .map(|rest| format!("/v3/{rest}"))
 }
 
-async fn plain<B: Backend>(front: &Front<B>, mut request: Request<impl Upload>) -> Response<Body> {
+async fn plain(front: &Front, mut request: Request<impl Upload>) -> Response<Body> {
     if front.scope.has_gateway()
         && let Some(path) = gateway_path(request.uri().path())
     {

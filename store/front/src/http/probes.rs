@@ -13,8 +13,8 @@ use crate::service::Service;
 use crate::service::probe::{Check, Freshness};
 
 /// Handles the request if it is for one of these pages.
-pub(super) async fn serve<B: Backend>(
-    service: &Arc<Service<B>>,
+pub(super) async fn serve(
+    service: &Arc<Service>,
     scope: Scope,
     request: &Request<()>,
 ) -> Option<Response<Body>> {
@@ -98,7 +98,7 @@ fn redirect(url: &str) -> Response<Body> {
 }
 
 /// `/chain?height=N`: blocks of proof of work, for `synod chain`.
-async fn chain(backend: &impl Backend, query: &str) -> Response<Body> {
+async fn chain(backend: &dyn Backend, query: &str) -> Response<Body> {
     let Ok(height) = values(query, "height").next().map_or(Ok(u64::MAX), |text| text.parse())
     else {
         return text(StatusCode::BAD_REQUEST, "height: expected a whole number\n");
@@ -144,7 +144,7 @@ fn unescaped(text: &str) -> String {
 }
 
 /// `/health`: checks alarms, the leader, and a read.
-async fn health<B: Backend>(service: &Arc<Service<B>>, query: &str) -> Response<Body> {
+async fn health(service: &Arc<Service>, query: &str) -> Response<Body> {
     let freshness = match values(query, "serializable").next().is_some_and(|value| value == "true")
     {
         true => Freshness::Local,
@@ -164,8 +164,8 @@ async fn health<B: Backend>(service: &Arc<Service<B>>, query: &str) -> Response<
 }
 
 /// `/livez` and `/readyz`: a list of checks, which can be selected or excluded.
-async fn checks<B: Backend>(
-    service: &Arc<Service<B>>,
+async fn checks(
+    service: &Arc<Service>,
     page: &'static str,
     all: &[Check],
     only: Option<&str>,

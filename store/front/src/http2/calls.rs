@@ -5,35 +5,36 @@
 //! stream's id.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
+use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use futures_util::future::{BoxFuture, Join, join};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use hashbrown::HashMap;
 use tokio::time::Instant;
 
 use super::deadlines::Deadlines;
 use super::request::Call;
-use crate::backend::Backend;
 use crate::call::completions::{CompletedCall, Completions};
 use crate::fairness::FairQueue;
+use crate::outcome::Failure;
 use crate::service::Service;
 use crate::service::short::{Answer, CallFuture, OpenCall, PendingRead, PendingWrite, Progress};
 use crate::status::{self, Status};
 
 /// A read barrier, and the streams of the reads that share it.
-type Barrier<'a> = Pin<Box<dyn Future<Output = (Vec<u32>, Result<(), Status>)> + Send + 'a>>;
+type Barrier<'a> = Join<BoxFuture<'a, Result<(), Failure>>, Ready<Vec<u32>>>;
 
 /// Reads of single keys that a connection serves in order of arrival; further ones wait by key
 /// prefix.
 const READS_IN_ORDER_MAX: usize = 1024;
 
 /// The calls of a connection that have no answer yet.
-pub(super) struct Calls<'a, B> {
-    service: &'a Service<B>,
+pub(super) struct Calls<'a> {
+    service: &'a Service,
     completions: Arc<Completions>,
     writes: HashMap<u32, PendingWrite<'a>, FixedState>,
     /// The outcomes of writes.
@@ -54,8 +55,8 @@ pub(super) struct Calls<'a, B> {
     running: FuturesUnordered<CallFuture<'a>>,
 }
 
-impl<'a, B: Backend> Calls<'a, B> {
-    pub(super) fn new(service: &'a Service<B>, completions: Arc<Completions>) -> Calls<'a, B> {
+impl<'a> Calls<'a> {
+    pub(super) fn new(service: &'a Service, completions: Arc<Completions>) -> Calls<'a> {
         Calls {
             service,
             completions,
@@ -125,10 +126,11 @@ impl<'a, B: Backend> Calls<'a, B> {
     pub(super) fn refresh(&mut self, context: &mut Context<'_>) {
         self.completions.take_completed(&mut self.completed, context.waker());
         if !self.awaiting_barrier.is_empty() {
-            let (service, streams) = (self.service, std::mem::take(&mut self.awaiting_barrier));
-            self.barriers.push(Box::pin(async move { (streams, service.read_barrier().await) }));
+            let streams = std::mem::take(&mut self.awaiting_barrier);
+            self.barriers.push(join(self.service.backend().read_barrier(), ready(streams)));
         }
-        while let Poll::Ready(Some((streams, outcome))) = self.barriers.poll_next_unpin(context) {
+        while let Poll::Ready(Some((outcome, streams))) = self.barriers.poll_next_unpin(context) {
+            let outcome = outcome.map_err(|failure| self.service.barrier_failed(failure));
             for stream in streams {
                 let Some(read) = self.reads.get(&stream) else { continue };
                 let is_quick = read.is_of_one_key()
@@ -192,7 +194,7 @@ impl<'a, B: Backend> Calls<'a, B> {
 }
 
 /// Later outcomes are dropped.
-impl<B> Drop for Calls<'_, B> {
+impl Drop for Calls<'_> {
     fn drop(&mut self) {
         self.completions.close();
     }

@@ -23,7 +23,6 @@ use super::connection::{Connection, Fault, Job};
 use super::lanes::{Lanes, Polled};
 use super::urgency::Urgency;
 use super::work::{WorkCount, WorkTimer};
-use crate::backend::Backend;
 use crate::call::clients::Load;
 use crate::call::origin::Remote;
 use crate::call::payload::Payload;
@@ -102,11 +101,11 @@ enum Start {
 }
 
 /// A connection and its pending futures.
-pub(super) struct Driver<'a, B> {
-    front: &'a Arc<Front<B>>,
+pub(super) struct Driver<'a> {
+    front: &'a Arc<Front>,
     remote: Arc<Remote>,
     pub(super) connection: Connection,
-    calls: Calls<'a, B>,
+    calls: Calls<'a>,
     arrivals: Arrivals<'a>,
     lanes: Lanes,
     /// Whether the last poll ran out of time.
@@ -124,12 +123,8 @@ async fn use_turn(turn: Turn) {
     drop(turn);
 }
 
-impl<'a, B: Backend> Driver<'a, B> {
-    pub(super) fn new(
-        front: &'a Arc<Front<B>>,
-        remote: Arc<Remote>,
-        connection: Connection,
-    ) -> Self {
+impl<'a> Driver<'a> {
+    pub(super) fn new(front: &'a Arc<Front>, remote: Arc<Remote>, connection: Connection) -> Self {
         let mut tick = tokio::time::interval_at(Instant::now() + TICK, TICK);
         // Time in which the member was frozen must not count against its clients' timeouts.
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

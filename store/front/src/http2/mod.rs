@@ -71,7 +71,6 @@ use self::closing::LINGER_MAX;
 use self::connection::{Connection, Fault};
 use self::driver::Driver;
 use self::request::Heads;
-use crate::backend::Backend;
 use crate::call::origin::Remote;
 use crate::grpc;
 use crate::http::Front;
@@ -79,8 +78,8 @@ use crate::tls::Stream;
 
 /// Serves a connection that sent, or begins with, the HTTP/2 preface; `begun` holds the bytes
 /// already read.
-pub(crate) async fn serve<B: Backend>(
-    front: &Arc<Front<B>>,
+pub(crate) async fn serve(
+    front: &Arc<Front>,
     socket: impl Stream,
     remote: Arc<Remote>,
     begun: &[u8],

@@ -17,7 +17,6 @@ use synod_kv::op::{Op, Signed};
 use super::caller::{Requester, TOKEN_LETTERS, digest};
 use super::{Service, decode};
 use crate::auth::{self, TokenKind};
-use crate::backend::Backend;
 use crate::background::{failed, run_short};
 use crate::call::payload::Payload;
 use crate::call::session::Place;
@@ -61,7 +60,7 @@ macro_rules! changes {
     )*};
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     changes! {
         auth_enable AuthEnableRequest AuthEnableResponse _it AuthOp::Enable;
         auth_disable AuthDisableRequest AuthDisableResponse _it AuthOp::Disable;

@@ -19,7 +19,6 @@ use synod_kv::{OpError, Store};
 
 use super::Service;
 use crate::auth::TokenKind;
-use crate::backend::Backend;
 use crate::call::metadata::Metadata;
 use crate::call::session::Place;
 use crate::fairness::ClientId;
@@ -184,7 +183,7 @@ pub(super) fn digest(letters: &str) -> synod_kv::auth::tokens::Digest {
     Sha256::digest(letters.as_bytes()).into()
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Whether authentication is enabled.
     pub(super) fn is_guarded(&self) -> bool {
         self.auth_switch.load(Relaxed)

@@ -9,7 +9,7 @@ use synod_core::NodeId;
 use synod_node::{Edit, Guard, MemberChange};
 
 use super::{Service, decode};
-use crate::backend::{Backend, MemberInfo, spelled_as_known};
+use crate::backend::{MemberInfo, spelled_as_known};
 use crate::call::payload::Payload;
 use crate::contract::{Call, Level};
 use crate::status::{Code, Status};
@@ -50,7 +50,7 @@ fn addresses(urls: &[String]) -> Result<Vec<Address>, Status> {
     Ok(addresses)
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) async fn member_list(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberListRequest = decode(body)?;
         if request.linearizable {

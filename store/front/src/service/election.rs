@@ -14,14 +14,13 @@ use synod_kv::watch::{WatchOutput, WatchRequest};
 use super::caller::Requester;
 use super::queue::{self, KeyQueue};
 use super::{Service, decode};
-use crate::backend::Backend;
 use crate::background::{failed, run_reading};
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::status::{self, Status};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns once the candidate is elected; waits as long as the client does.
     pub(super) async fn campaign(
         &self,

@@ -13,7 +13,6 @@ use synod_kv::{OpError, Store};
 
 use super::caller::Requester;
 use super::{Service, decode};
-use crate::backend::Backend;
 use crate::background::{failed, run_if_large, run_long, run_reading};
 use crate::call::budget::Share;
 use crate::call::metadata::Metadata;
@@ -174,7 +173,7 @@ impl FrozenRange {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) async fn range(
         &self,
         who: &Requester,

@@ -14,7 +14,6 @@ use synod_kv::op::{Op, OpReply};
 
 use super::caller::Requester;
 use super::{Service, decode};
-use crate::backend::Backend;
 use crate::background::{AT_A_TIME, run_if_large};
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
@@ -25,7 +24,7 @@ use crate::status::{self, Status};
 /// Attempts to find a free lease id.
 const ID_TRIES_MAX: usize = 4;
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) async fn lease_grant(
         &self,
         who: &Requester,

@@ -13,7 +13,6 @@ use http::HeaderValue;
 use synod_api::Method;
 
 use super::Service;
-use crate::backend::Backend;
 use crate::call::metadata::Metadata;
 use crate::call::session::{Place, Token};
 use crate::contract::{Call, Level};
@@ -46,7 +45,7 @@ impl Freshness {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Checks that the protocol supports the call at this level.
     pub(super) fn allow(&self, call: Call, level: Level) -> Result<(), Status> {
         self.backend.contract().check(call, level)

@@ -6,12 +6,11 @@ use synod_kv::op::{DeleteRange, Op};
 
 use super::Service;
 use super::caller::Requester;
-use crate::backend::Backend;
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::status::{self, Status};
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Returns once the lock is held; waits as long as the client does.
     pub(super) async fn lock(
         &self,

@@ -13,7 +13,7 @@ use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op, OpReply};
 
 use super::caller::Requester;
 use super::{Service, decode};
-use crate::backend::{Backend, Image};
+use crate::backend::Image;
 use crate::background::{run_long, run_upkeep};
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
@@ -59,7 +59,7 @@ pub struct StatusExtension {
     pub release: String,
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) fn status(&self, body: Bytes) -> Result<Payload, Status> {
         let request: StatusRequestExtension = decode(body)?;
         let status = self.backend.status();

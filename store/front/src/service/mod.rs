@@ -50,6 +50,7 @@ use crate::fairness::{ClientId, ReadAdmission, Turn, Turns};
 use crate::intercept::Interceptor;
 use crate::metrics::{Metrics, Page};
 pub use crate::options::{ETCD_VERSION, Options};
+use crate::outcome::Failure;
 use crate::status::{self, Code, Status};
 
 /// Ranges over many keys that are counted and sorted at a time; further ones wait.
@@ -60,8 +61,8 @@ const BROAD_MAX: usize = 2;
 const BUSY_CONNECTIONS_MAX: usize = 1;
 
 /// The services of one member.
-pub struct Service<B> {
-    backend: Arc<B>,
+pub struct Service {
+    backend: Arc<dyn Backend>,
     options: Options,
     metrics: Arc<Metrics>,
     intake: Arc<MemoryBudget>,
@@ -98,10 +99,10 @@ pub fn decode<M: Message + Default>(body: Bytes) -> Result<M, Status> {
     })
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// The services for a replica. Must be called within a runtime: a task that lives as long as
     /// the service sends progress notifications to idle watches.
-    pub fn new(backend: Arc<B>, options: Options, metrics: Arc<Metrics>) -> Arc<Service<B>> {
+    pub fn new(backend: Arc<dyn Backend>, options: Options, metrics: Arc<Metrics>) -> Arc<Service> {
         let gateway_calls = (options.gateway_calls_max as usize).min(Semaphore::MAX_PERMITS);
         let auth_switch = backend.store().read().auth_switch();
         let service = Arc::new(Service {
@@ -164,8 +165,8 @@ impl<B: Backend> Service<B> {
 
     /// The replica.
     #[must_use]
-    pub fn backend(&self) -> &B {
-        &self.backend
+    pub fn backend(&self) -> &dyn Backend {
+        &*self.backend
     }
 
     /// Handles a unary call.
@@ -424,11 +425,14 @@ impl<B: Backend> Service<B> {
     }
 
     /// Waits until the store includes every write acknowledged before.
-    pub(crate) async fn read_barrier(&self) -> Result<(), Status> {
-        self.backend.read_barrier().await.map_err(|failure| {
-            self.metrics.read_barriers_failed.fetch_add(1, Relaxed);
-            failure.into()
-        })
+    async fn read_barrier(&self) -> Result<(), Status> {
+        self.backend.read_barrier().await.map_err(|failure| self.barrier_failed(failure))
+    }
+
+    /// Counts a failed read barrier, and returns the status for the reads that waited for it.
+    pub(crate) fn barrier_failed(&self, failure: Failure) -> Status {
+        self.metrics.read_barriers_failed.fetch_add(1, Relaxed);
+        failure.into()
     }
 
     /// Refuses requests that exceed the log's record size.

@@ -8,7 +8,6 @@ use synod_core::Role;
 use synod_kv::op::{AlarmKind, Content, RangeRequest};
 
 use super::{Service, decode};
-use crate::backend::Backend;
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::outcome::Failure;
@@ -59,7 +58,7 @@ impl Check {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Runs one check.
     ///
     /// # Errors

@@ -92,8 +92,8 @@ impl KeyQueue {
 }
 
 /// A key in a queue, deleted on drop unless [`Ticket::keep`] was called.
-pub(super) struct Ticket<B: Backend> {
-    backend: Arc<B>,
+pub(super) struct Ticket {
+    backend: Arc<dyn Backend>,
     queue: KeyQueue,
     pub(super) key: Bytes,
     pub(super) lease: i64,
@@ -104,7 +104,7 @@ pub(super) struct Ticket<B: Backend> {
     given_up: bool,
 }
 
-impl<B: Backend> Ticket<B> {
+impl Ticket {
     /// Keeps the key when the call ends.
     pub(super) fn keep(&mut self) {
         self.given_up = false;
@@ -122,7 +122,7 @@ impl<B: Backend> Ticket<B> {
     }
 }
 
-impl<B: Backend> Drop for Ticket<B> {
+impl Drop for Ticket {
     fn drop(&mut self) {
         // Without a runtime the process is ending, and the lease will expire.
         let (true, Ok(runtime)) = (self.given_up, tokio::runtime::Handle::try_current()) else {
@@ -167,14 +167,14 @@ pub(super) fn put_if(put: Put, revision: i64) -> Op {
 }
 
 /// A watch stream for internal use.
-pub(super) struct InternalWatch<'a, B: Backend> {
-    service: &'a Service<B>,
+pub(super) struct InternalWatch<'a> {
+    service: &'a Service,
     pub(super) stream: StreamId,
     _opened: HubStream,
     waker: WatchWaker,
 }
 
-impl<B: Backend> InternalWatch<'_, B> {
+impl InternalWatch<'_> {
     /// The next output, except for confirmations of new watches.
     pub(super) async fn next(&self) -> WatchOutput {
         loop {
@@ -196,14 +196,14 @@ impl<B: Backend> InternalWatch<'_, B> {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Checks that the protocol gives what a queue needs.
     pub(super) fn allow_queue(&self) -> Result<(), Status> {
         self.allow(Call::Queue, Level::Linearizable)
     }
 
     /// Opens a watch stream.
-    pub(super) fn listen(&self) -> InternalWatch<'_, B> {
+    pub(super) fn listen(&self) -> InternalWatch<'_> {
         let opened = HubStream::open(self.backend.store());
         let (stream, waker) = (opened.id, self.backend.wakers().register(opened.id));
         InternalWatch { service: self, stream, _opened: opened, waker }
@@ -217,7 +217,7 @@ impl<B: Backend> Service<B> {
         name: &[u8],
         lease: i64,
         value: Bytes,
-    ) -> Result<Ticket<B>, Status> {
+    ) -> Result<Ticket, Status> {
         self.allow_queue()?;
         let queue = KeyQueue::of(name);
         who.check(&self.backend.store().read(), |auth, caller| auth.read(caller, &queue.front()))?;
@@ -270,7 +270,7 @@ impl<B: Backend> Service<B> {
     pub(super) async fn wait_for_turn(
         &self,
         who: &Requester,
-        ticket: &Ticket<B>,
+        ticket: &Ticket,
         metadata: &Metadata,
         lost: fn() -> Status,
     ) -> Result<(), Status> {
@@ -293,7 +293,7 @@ impl<B: Backend> Service<B> {
     async fn wait_for_one(
         &self,
         who: &Requester,
-        ticket: &Ticket<B>,
+        ticket: &Ticket,
         lost: fn() -> Status,
     ) -> Result<bool, Status> {
         let listening = self.listen();

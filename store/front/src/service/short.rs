@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::caller::Requester;
 use super::kv::{needs_room, read_of};
 use super::{Pending, Service};
-use crate::backend::{Backend, Waiter};
+use crate::backend::Waiter;
 use crate::call::completions::{Completions, ConnectionCall, PendingCall};
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
@@ -121,7 +121,7 @@ impl OpenCall {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     /// Starts a call. `body` may be a part of a large buffer, so whatever keeps it for long copies
     /// it.
     pub(crate) fn begin<'a>(
@@ -173,7 +173,7 @@ impl<B: Backend> Service<B> {
         body: &Bytes,
     ) -> Result<Option<Plan>, Status> {
         let is_frequent = matches!(method, Method::Put | Method::Txn | Method::DeleteRange)
-            || method == Method::Range && B::HAS_STORE;
+            || method == Method::Range && self.backend.has_store();
         if !is_frequent || metadata.extensions.wants_token || self.interceptor_for(method).is_some()
         {
             return Ok(None);
@@ -188,7 +188,7 @@ impl<B: Backend> Service<B> {
             return Ok(Some(Plan::Read(who, range, level)));
         }
         // Under overload most calls end here, so this comes before decoding.
-        if self.backend.refuses(|| who.client.flow(first_key(method, body).unwrap_or_default())) {
+        if self.backend.refuses(&|| who.client.flow(first_key(method, body).unwrap_or_default())) {
             self.metrics.proposals_failed.fetch_add(1, Relaxed);
             return Err(Failure::Busy.into());
         }

@@ -11,7 +11,6 @@ use synod_kv::quota::{QUOTA_PREFIX_BYTES_MAX, Quota, QuotaLimits, kubernetes};
 
 use super::caller::Requester;
 use super::{Service, decode};
-use crate::backend::Backend;
 use crate::background::{failed, run_short};
 use crate::call::clients::INTERVAL;
 use crate::call::payload::Payload;
@@ -19,7 +18,7 @@ use crate::call::record::printable;
 use crate::metrics::{Kind, Page};
 use crate::status::{Code, Status};
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) async fn quota_set(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let pb::QuotaSetRequest { prefix, max_bytes, max_keys } = decode(body)?;
         if prefix.len() > QUOTA_PREFIX_BYTES_MAX {
@@ -90,7 +89,7 @@ impl<B: Backend> Service<B> {
 
     /// Whether a write would raise the NOSPACE alarm if it were applied to this member's state.
     pub(super) fn would_raise_alarm(&self, op: &Op) -> bool {
-        B::HAS_STORE && self.backend.store().read().would_raise_alarm(op)
+        self.backend.has_store() && self.backend.store().read().would_raise_alarm(op)
     }
 
     /// Keeps such a write out of the log if it would fail anyway, for example at the quota of its

@@ -12,7 +12,6 @@ use tokio::sync::oneshot;
 use super::Service;
 use super::caller::Requester;
 use super::tenants::quota_message;
-use crate::backend::Backend;
 use crate::background::{failed, run_long};
 use crate::call::payload::Payload;
 use crate::status::{Code, Status};
@@ -31,7 +30,7 @@ pub const USAGE_ROWS: u32 = 20;
 /// The revisions in which it counts writes by default.
 pub const USAGE_RECENT: u64 = 10_000;
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) async fn usage(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         self.check_size(&body)?;
         let request: pb::UsageRequest = super::decode(body)?;

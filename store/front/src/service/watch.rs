@@ -18,7 +18,7 @@ use synod_kv::watch::{
 
 use super::caller::Requester;
 use super::{Service, decode};
-use crate::backend::{Backend, HubStream, awaits_values};
+use crate::backend::{HubStream, awaits_values};
 use crate::call::metadata::Metadata;
 use crate::call::payload::{Framed, Payload};
 use crate::call::stream::{Inbox, Outbox, poll_once};
@@ -72,7 +72,7 @@ impl LastMessage {
     }
 }
 
-impl<B: Backend> Service<B> {
+impl Service {
     pub(super) async fn watch(
         &self,
         metadata: &Metadata,

@@ -27,7 +27,7 @@ const KEY_DECODER: GeneralPurpose =
 /// The streaming method of the gateway that a request wants to call over a WebSocket.
 ///
 /// A POST is an ordinary call of the gateway, whatever its headers say.
-pub(crate) fn requested_method<B, T>(front: &Front<B>, request: &Request<T>) -> Option<Method> {
+pub(crate) fn requested_method<T>(front: &Front, request: &Request<T>) -> Option<Method> {
     let wants_websocket = has_token(request.headers(), header::UPGRADE, "websocket");
     if !wants_websocket || !front.scope.has_gateway() || request.method() == http::Method::POST {
         return None;
@@ -38,7 +38,7 @@ pub(crate) fn requested_method<B, T>(front: &Front<B>, request: &Request<T>) -> 
 
 /// The response to such a request. If its status is 101, `request` has become the call to
 /// [`serve`](super::serve).
-pub(crate) fn handshake<B>(front: &Front<B>, request: &mut Request<()>) -> Response<Body> {
+pub(crate) fn handshake(front: &Front, request: &mut Request<()>) -> Response<Body> {
     if let Some(refusal) =
         front.access.refuse_websocket(request).or_else(|| refuse_invalid(request))
     {

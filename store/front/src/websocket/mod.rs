@@ -24,7 +24,6 @@ use tokio_websockets::proto::ProtocolError;
 use tokio_websockets::{CloseCode, Error, Limits, Message, ServerBuilder, WebSocketStream};
 
 pub(crate) use self::handshake::{handshake, requested_method};
-use crate::backend::Backend;
 use crate::body::Body;
 use crate::http::{Front, route};
 
@@ -43,8 +42,8 @@ type Socket = WebSocketStream<TokioIo<Upgraded>>;
 type Requests = mpsc::Sender<Result<Frame<Bytes>, Infallible>>;
 
 /// Serves a call of `method` until either side ends it.
-pub(crate) async fn serve<B: Backend>(
-    front: &Front<B>,
+pub(crate) async fn serve(
+    front: &Front,
     method: Method,
     mut request: Request<()>,
     stopping: watch::Receiver<bool>,

@@ -1,6 +1,5 @@
 //! A backend within the test's process, without log or peers, and a client port that serves it.
 
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,8 +9,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use synod_core::{Audience, NodeId, Role, Time};
 use synod_front::backend::{
-    Backend, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus, SharedStore,
-    Waiter,
+    Backend, BoxFuture, Identity, Image, LeaseTime, MemberChange, MemberInfo, MemberStatus,
+    SharedStore, Waiter,
 };
 use synod_front::call::session::Place;
 use synod_front::call::wakers::WatchWakers;
@@ -116,11 +115,13 @@ impl Backend for Fake {
         Place::Index(self.status().applied)
     }
 
-    async fn reach(&self, places: Vec<Place>) -> Result<(), Failure> {
-        match places.iter().all(|place| matches!(place, Place::Index(index) if *index <= 9)) {
-            true => Ok(()),
-            false => Err(Failure::Behind),
-        }
+    fn reach(&self, places: Vec<Place>) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            match places.iter().all(|place| matches!(place, Place::Index(index) if *index <= 9)) {
+                true => Ok(()),
+                false => Err(Failure::Behind),
+            }
+        })
     }
 
     fn status(&self) -> MemberStatus {
@@ -151,41 +152,49 @@ impl Backend for Fake {
         waiter.complete(Ok(reply));
     }
 
-    async fn read_barrier(&self) -> Result<(), Failure> {
-        self.barriers.fetch_add(1, Ordering::Relaxed);
-        self.unless_stuck().await;
-        match *self.leader.borrow() {
-            Some(_) => Ok(()),
-            None => Err(Failure::NoLeader),
-        }
+    fn read_barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            self.barriers.fetch_add(1, Ordering::Relaxed);
+            self.unless_stuck().await;
+            match *self.leader.borrow() {
+                Some(_) => Ok(()),
+                None => Err(Failure::NoLeader),
+            }
+        })
     }
 
-    async fn compacted(&self, _revision: i64) -> Result<(), Failure> {
-        Ok(())
+    fn compacted(&self, _revision: i64) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Ok(()) })
     }
 
-    async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Failure> {
-        let now = self.now();
-        Ok(self.store.write().lessor().renew(id, now).map(|renewed| renewed.ttl))
+    fn renew_lease(&self, id: i64) -> BoxFuture<'_, Result<Option<i64>, Failure>> {
+        Box::pin(async move {
+            let now = self.now();
+            Ok(self.store.write().lessor().renew(id, now).map(|renewed| renewed.ttl))
+        })
     }
 
-    async fn lease_time(&self, id: i64) -> Result<Option<LeaseTime>, Failure> {
-        let now = self.now();
-        let mut store = self.store.write();
-        let Some(granted) = store.leases().get(id).map(|lease| lease.ttl) else { return Ok(None) };
-        Ok(store.lessor().remaining(id, now).map(|remaining| LeaseTime { remaining, granted }))
+    fn lease_time(&self, id: i64) -> BoxFuture<'_, Result<Option<LeaseTime>, Failure>> {
+        Box::pin(async move {
+            let now = self.now();
+            let mut store = self.store.write();
+            let Some(granted) = store.leases().get(id).map(|lease| lease.ttl) else {
+                return Ok(None);
+            };
+            Ok(store.lessor().remaining(id, now).map(|remaining| LeaseTime { remaining, granted }))
+        })
     }
 
-    async fn leases(&self) -> Result<Vec<i64>, Failure> {
-        Ok(self.store.read().leases().iter().map(|(id, _)| id).collect())
+    fn leases(&self) -> BoxFuture<'_, Result<Vec<i64>, Failure>> {
+        Box::pin(async move { Ok(self.store.read().leases().iter().map(|(id, _)| id).collect()) })
     }
 
-    async fn change_members(&self, _change: MemberChange) -> Result<(), Failure> {
-        Err(Failure::Unsupported("the fake is alone"))
+    fn change_members(&self, _change: MemberChange) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Err(Failure::Unsupported("the fake is alone")) })
     }
 
-    async fn move_leader(&self, to: NodeId) -> Result<(), Failure> {
-        if to == ME { Ok(()) } else { Err(Failure::BadTransferee) }
+    fn move_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { if to == ME { Ok(()) } else { Err(Failure::BadTransferee) } })
     }
 
     fn members(&self) -> Vec<MemberInfo> {
@@ -198,22 +207,22 @@ impl Backend for Fake {
         }]
     }
 
-    async fn defragment(&self) -> Result<(), Failure> {
-        Ok(())
+    fn defragment(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { Ok(()) })
     }
 
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>> {
         self.leader.subscribe()
     }
 
-    fn snapshot(&self) -> impl Future<Output = Result<Image, Failure>> + Send {
+    fn snapshot(&self) -> BoxFuture<'_, Result<Image, Failure>> {
         let (sender, pieces) = mpsc::channel(1);
         tokio::spawn(async move {
             for _ in 0..3 {
                 let _ = sender.send(Ok(Bytes::from(vec![7; 33_333]))).await;
             }
         });
-        std::future::ready(Ok(Image { bytes: 99_999, pieces }))
+        Box::pin(std::future::ready(Ok(Image { bytes: 99_999, pieces })))
     }
 
     fn nudge(&self) {
@@ -237,7 +246,7 @@ impl Backend for Fake {
 pub(crate) struct Served {
     pub(crate) address: SocketAddr,
     pub(crate) backend: Arc<Fake>,
-    pub(crate) service: Arc<Service<Fake>>,
+    pub(crate) service: Arc<Service>,
     pub(crate) listening: tokio::task::JoinHandle<()>,
 }
 
@@ -266,7 +275,7 @@ impl Served {
             Service::new(backend.clone(), options, Arc::new(Metrics::new(Detail::Extensive)));
         let front =
             Arc::new(Front { service: service.clone(), access, limits, scope: Scope::Clients });
-        let listening = tokio::spawn(serve_listener(front, listener, backend.stopping()));
+        let listening = tokio::spawn(serve_listener(front, listener.into(), backend.stopping()));
         Served { address, backend, service, listening }
     }
 

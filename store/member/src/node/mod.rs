@@ -32,7 +32,7 @@ use synod_api::Method;
 use synod_core::Machine as _;
 use synod_core::{NodeId, Order};
 use synod_front::backend::{
-    Backend, Identity, Image, LeaseTime, MemberInfo, MemberStatus, SharedStore, Waiter,
+    Backend, BoxFuture, Identity, Image, LeaseTime, MemberInfo, MemberStatus, SharedStore, Waiter,
 };
 use synod_front::background::{AT_A_TIME, run_if_large};
 use synod_front::call::session::Place;
@@ -125,8 +125,8 @@ impl Backend for Handle {
         }
     }
 
-    async fn reach(&self, places: Vec<Place>) -> Result<(), Failure> {
-        self.engine().reach(places).await
+    fn reach(&self, places: Vec<Place>) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.engine().reach(places))
     }
 
     fn status(&self) -> MemberStatus {
@@ -140,16 +140,18 @@ impl Backend for Handle {
         self.engine().status().lacks_leader
     }
 
-    async fn isolated(&self) {
-        // The engine's handle keeps the sender alive.
-        let _ = self.engine().signals().wait_for(|signals| signals.is_isolated).await;
+    fn isolated(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // The engine's handle keeps the sender alive.
+            let _ = self.engine().signals().wait_for(|signals| signals.is_isolated).await;
+        })
     }
 
     fn submit(&self, op: Op, waiter: Waiter) {
         self.submit_for(ClientId::default(), op, waiter);
     }
 
-    fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
+    fn refuses(&self, flow: &dyn Fn() -> Flow) -> bool {
         self.0.proposals.refuses(flow)
     }
 
@@ -157,66 +159,76 @@ impl Backend for Handle {
         self.0.proposals.submit(self.engine(), client, &op, waiter);
     }
 
-    async fn read_barrier(&self) -> Result<(), Failure> {
-        self.engine().barrier().await
+    fn read_barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.engine().barrier())
     }
 
-    async fn compacted(&self, revision: i64) -> Result<(), Failure> {
-        let mut scrubbed = self.0.scrubbed.subscribe();
-        let mut stopping = self.0.stopping.subscribe();
-        tokio::select! {
-            done = scrubbed.wait_for(|done| *done >= revision) => done.map(|_| ()).map_err(|_| Failure::Stopped),
-            _ = stopping.wait_for(|stop| *stop) => Err(Failure::Stopped),
-        }
-    }
-
-    async fn renew_lease(&self, id: i64) -> Result<Option<i64>, Failure> {
-        Ok(self.ask_leader(MemberRequest::Renew(id)).await?.map(|(_, granted)| granted))
-    }
-
-    async fn lease_time(&self, id: i64) -> Result<Option<LeaseTime>, Failure> {
-        let told = self.ask_leader(MemberRequest::TimeLeft(id)).await?;
-        Ok(told.map(|(remaining, granted)| LeaseTime { remaining, granted }))
-    }
-
-    async fn leases(&self) -> Result<Vec<i64>, Failure> {
-        let now = self.engine().now();
-        let (mut timed, mut last) = (Vec::new(), i64::MIN);
-        loop {
-            let before = timed.len();
-            {
-                let mut store = self.0.store.write();
-                let ids: Vec<i64> =
-                    store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
-                timed.extend(ids.into_iter().map(|id| (store.lessor().remaining(id, now), id)));
+    fn compacted(&self, revision: i64) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let mut scrubbed = self.0.scrubbed.subscribe();
+            let mut stopping = self.0.stopping.subscribe();
+            tokio::select! {
+                done = scrubbed.wait_for(|done| *done >= revision) => done.map(|_| ()).map_err(|_| Failure::Stopped),
+                _ = stopping.wait_for(|stop| *stop) => Err(Failure::Stopped),
             }
-            if timed.len() < before + AT_A_TIME {
-                break;
-            }
-            last = timed.last().map_or(last, |(_, id)| *id);
-            tokio::task::yield_now().await;
-        }
-        let timed_bytes = size_of_val(&timed[..]);
-        let sorting = move || {
-            timed.sort_unstable();
-            timed.into_iter().map(|(_, id)| id).collect()
-        };
-        let sorted = run_if_large(timed_bytes, sorting).await;
-        sorted.map_err(|status| Failure::Io(status.message.into_owned()))
+        })
     }
 
-    async fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
-        self.engine().change_members(change).await
+    fn renew_lease(&self, id: i64) -> BoxFuture<'_, Result<Option<i64>, Failure>> {
+        Box::pin(async move {
+            Ok(self.ask_leader(MemberRequest::Renew(id)).await?.map(|(_, granted)| granted))
+        })
+    }
+
+    fn lease_time(&self, id: i64) -> BoxFuture<'_, Result<Option<LeaseTime>, Failure>> {
+        Box::pin(async move {
+            let told = self.ask_leader(MemberRequest::TimeLeft(id)).await?;
+            Ok(told.map(|(remaining, granted)| LeaseTime { remaining, granted }))
+        })
+    }
+
+    fn leases(&self) -> BoxFuture<'_, Result<Vec<i64>, Failure>> {
+        Box::pin(async move {
+            let now = self.engine().now();
+            let (mut timed, mut last) = (Vec::new(), i64::MIN);
+            loop {
+                let before = timed.len();
+                {
+                    let mut store = self.0.store.write();
+                    let ids: Vec<i64> =
+                        store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
+                    timed.extend(ids.into_iter().map(|id| (store.lessor().remaining(id, now), id)));
+                }
+                if timed.len() < before + AT_A_TIME {
+                    break;
+                }
+                last = timed.last().map_or(last, |(_, id)| *id);
+                tokio::task::yield_now().await;
+            }
+            let timed_bytes = size_of_val(&timed[..]);
+            let sorting = move || {
+                timed.sort_unstable();
+                timed.into_iter().map(|(_, id)| id).collect()
+            };
+            let sorted = run_if_large(timed_bytes, sorting).await;
+            sorted.map_err(|status| Failure::Io(status.message.into_owned()))
+        })
+    }
+
+    fn change_members(&self, change: MemberChange) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.engine().change_members(change))
     }
 
     fn backup_status(&self) -> Option<String> {
         self.0.backup.get().map(|backup| backup.health().to_string())
     }
 
-    async fn chain(&self, height: u64) -> Option<String> {
-        let page =
-            self.engine().inspect(move |pow| crate::chain::ChainPage::of(pow, height)).await?;
-        Some(page.to_json())
+    fn chain(&self, height: u64) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async move {
+            let page =
+                self.engine().inspect(move |pow| crate::chain::ChainPage::of(pow, height)).await?;
+            Some(page.to_json())
+        })
     }
 
     fn is_disk_full(&self) -> bool {
@@ -227,8 +239,8 @@ impl Backend for Handle {
         self.engine().status().is_disk_stalled
     }
 
-    async fn move_leader(&self, to: NodeId) -> Result<(), Failure> {
-        self.engine().move_leader(to).await
+    fn move_leader(&self, to: NodeId) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(self.engine().move_leader(to))
     }
 
     fn members(&self) -> Vec<MemberInfo> {
@@ -240,27 +252,33 @@ impl Backend for Handle {
             .collect()
     }
 
-    async fn defragment(&self) -> Result<(), Failure> {
-        // Memory is freed piece by piece after each compaction; wait until that is done.
-        let compacted = self.0.store.read().compacted();
-        if compacted > 0 { self.compacted(compacted).await } else { Ok(()) }
+    fn defragment(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            // Memory is freed piece by piece after each compaction; wait until that is done.
+            let compacted = self.0.store.read().compacted();
+            if compacted > 0 { self.compacted(compacted).await } else { Ok(()) }
+        })
     }
 
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>> {
         self.engine().coordinator()
     }
 
-    async fn snapshot(&self) -> Result<Image, Failure> {
-        let ((answer, answered), shared) = (oneshot::channel(), self.0.clone());
-        self.engine().between_batches(move || {
-            let store = shared.store.read().freeze();
-            match shared.order {
-                Order::Total => image::stream_for_etcd(store, shared.engine.status().term, answer),
-                // etcd's files have no place for the data that resolves concurrent writes.
-                Order::Causal => image::stream(store, answer),
-            }
-        });
-        answered.await.unwrap_or(Err(Failure::Stopped))
+    fn snapshot(&self) -> BoxFuture<'_, Result<Image, Failure>> {
+        Box::pin(async move {
+            let ((answer, answered), shared) = (oneshot::channel(), self.0.clone());
+            self.engine().between_batches(move || {
+                let store = shared.store.read().freeze();
+                match shared.order {
+                    Order::Total => {
+                        image::stream_for_etcd(store, shared.engine.status().term, answer)
+                    }
+                    // etcd's files have no place for the data that resolves concurrent writes.
+                    Order::Causal => image::stream(store, answer),
+                }
+            });
+            answered.await.unwrap_or(Err(Failure::Stopped))
+        })
     }
 
     fn nudge(&self) {
