@@ -135,6 +135,15 @@ pub(crate) fn first_key(method: Method, message: &[u8]) -> Option<&[u8]> {
         .find_map(|path| path.iter().try_fold(message, |message, number| field(message, *number)))
 }
 
+/// Whether the first operation on success of an encoded transaction is a put or a deletion.
+pub(crate) fn begins_with_write(txn: &[u8]) -> bool {
+    const SUCCESS: u32 = 2;
+    const REQUEST_PUT: u32 = 2;
+    const REQUEST_DELETE_RANGE: u32 = 3;
+    let Some(op) = field(txn, SUCCESS) else { return false };
+    field(op, REQUEST_PUT).is_some() || field(op, REQUEST_DELETE_RANGE).is_some()
+}
+
 /// The first field of bytes with this number.
 fn field(mut message: &[u8], wanted: u32) -> Option<&[u8]> {
     while !message.is_empty() {

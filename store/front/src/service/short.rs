@@ -24,7 +24,7 @@ use crate::backend::Waiter;
 use crate::call::completions::{Completions, ConnectionCall, PendingCall};
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
-use crate::call::record::first_key;
+use crate::call::record::{begins_with_write, first_key};
 use crate::contract::Level;
 use crate::convert::request;
 use crate::fairness::{AdmittedRead, Flow};
@@ -188,7 +188,8 @@ impl Service {
             return Ok(Some(Plan::Read(who, range, level)));
         }
         // Under overload most calls end here, so this comes before decoding.
-        if self.backend.refuses(&|| who.client.flow(first_key(method, body).unwrap_or_default())) {
+        let flow = || who.client.flow(first_key(method, body).unwrap_or_default());
+        if self.backend.refuses(&flow) && !self.is_read_only_txn(method, body) {
             self.metrics.proposals_failed.fetch_add(1, Relaxed);
             return Err(Failure::Busy.into());
         }
@@ -211,6 +212,15 @@ impl Service {
                 .ok()
                 .map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),
         })
+    }
+
+    /// Whether a request is a transaction without writes, which never enters the queue of writes.
+    fn is_read_only_txn(&self, method: Method, body: &Bytes) -> bool {
+        // The usual transaction, a compare-and-swap, is recognized without the cost of decoding it.
+        if method != Method::Txn || begins_with_write(body) {
+            return false;
+        }
+        request::txn(body.clone(), self.options.txn_ops_max).is_ok_and(|txn| txn.is_read_only())
     }
 
     /// Answers a write with its outcome.

@@ -15,6 +15,7 @@ use synod_front::backend::{
 use synod_front::call::session::Place;
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::{Cell, Contract, Offer};
+use synod_front::fairness::Flow;
 use synod_front::http::{Access, Front, Scope};
 use synod_front::listener::serve_listener;
 use synod_front::metrics::{Detail, Metrics, Page};
@@ -37,6 +38,8 @@ pub(crate) struct Fake {
     pub(crate) modest: AtomicBool,
     /// Whether proposals and fences block forever.
     pub(crate) stuck: AtomicBool,
+    /// Whether every write is refused, as by a full queue.
+    pub(crate) overloaded: AtomicBool,
     /// How many fences were requested.
     pub(crate) barriers: AtomicUsize,
     /// The blocked proposals.
@@ -56,6 +59,7 @@ impl Fake {
             learner: AtomicBool::new(false),
             modest: AtomicBool::new(false),
             stuck: AtomicBool::new(false),
+            overloaded: AtomicBool::new(false),
             barriers: AtomicUsize::new(0),
             blocked: Mutex::default(),
         };
@@ -137,7 +141,15 @@ impl Backend for Fake {
         }
     }
 
+    fn refuses(&self, _flow: &dyn Fn() -> Flow) -> bool {
+        self.overloaded.load(Ordering::Relaxed)
+    }
+
     fn submit(&self, op: Op, waiter: Waiter) {
+        if self.overloaded.load(Ordering::Relaxed) {
+            waiter.complete(Err(Failure::Busy));
+            return;
+        }
         if self.stuck.load(Ordering::Relaxed) {
             return self.blocked.lock().push((op, waiter));
         }

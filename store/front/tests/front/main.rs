@@ -10,6 +10,7 @@ mod fake;
 mod gateway;
 mod levels;
 mod lines;
+mod paths;
 mod users;
 mod waiting;
 mod watching;
