@@ -77,8 +77,10 @@ impl Drop for HubStream {
     }
 }
 
-/// Whether the next message of a stream waits for values on disk, so that the stream must not be
-/// polled yet. Another thread reads them then, and wakes the stream.
+/// Returns whether the next message of a stream needs values from disk, and starts reading them.
+///
+/// If so, do not poll the stream yet, because the event loop would wait for the disk. A background
+/// thread wakes the stream when the values are read.
 pub fn awaits_values(hub: &mut Hub, stream: StreamId, wakers: &Arc<WatchWakers>) -> bool {
     let Some(batches) = hub.take_unread(stream) else { return false };
     if !batches.is_empty() {
@@ -98,7 +100,8 @@ pub fn awaits_values(hub: &mut Hub, stream: StreamId, wakers: &Arc<WatchWakers>)
 /// futures are therefore boxed. The frequent calls do not pay for that: a write needs no boxed
 /// future, and the reads of a connection share one read barrier.
 pub trait Backend: Send + Sync + 'static {
-    /// Whether the services answer reads from [`Backend::store`], which the proxy has not.
+    /// Whether the services may answer reads from [`Backend::store`]. The proxy's store stays
+    /// empty.
     fn has_store(&self) -> bool {
         true
     }
@@ -131,14 +134,15 @@ pub trait Backend: Send + Sync + 'static {
         self.propose_for(ClientId::default(), op)
     }
 
-    /// As [`Backend::propose`], for a client.
+    /// Proposes a command within a client's fair share, and waits for its outcome.
     fn propose_for(&self, client: ClientId, op: Op) -> PendingOutcome {
         let (sender, answered) = oneshot::channel();
         self.submit_for(client, op, Waiter::Future(sender));
         PendingOutcome(answered)
     }
 
-    /// Whether a write of this flow is refused with [`Failure::Busy`] before it is decoded.
+    /// Whether a write of this flow should be refused with [`Failure::Busy`] before it is decoded.
+    /// The flow is a closure, because it is needed only under overload.
     fn refuses(&self, _flow: &dyn Fn() -> Flow) -> bool {
         false
     }
@@ -280,8 +284,8 @@ pub enum Waiter {
 }
 
 impl Waiter {
-    /// Delivers the outcome; ignored if the receiver is gone. An unread reply is completed on
-    /// another thread first.
+    /// Delivers the outcome, unless the receiver is gone. If the reply lacks values that are on
+    /// disk, a background thread reads them first.
     pub fn complete(self, outcome: Outcome) {
         match outcome {
             Ok(Reply { revision, result: Ok(mut reply) }) if reply.is_unread() => {
@@ -357,8 +361,8 @@ pub struct MemberInfo {
     pub is_learner: bool,
 }
 
-/// Peer URLs as text, each as a member spells the same address, if one does: the node compares
-/// texts.
+/// Converts peer URLs to text. An address that a member has already gets that member's spelling,
+/// because the node compares texts and would otherwise miss the duplicate.
 #[must_use]
 pub fn spelled_as_known(addresses: &[Address], members: &[MemberInfo]) -> Vec<String> {
     let known: Vec<Address> = members

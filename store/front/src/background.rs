@@ -24,7 +24,7 @@ pub const AT_ONCE_BYTES: usize = 16 * 1024;
 pub const AT_A_TIME: usize = 1000;
 
 /// The niceness of the background threads.
-const PATIENT: i32 = 5;
+const NICENESS: i32 = 5;
 
 /// The niceness of upkeep. It leaves a tenth of a contended core, so that a busy member still frees
 /// its disk.
@@ -33,8 +33,7 @@ const UPKEEP_NICENESS: i32 = 10;
 /// The size of the pool for small pieces of work.
 const THREADS_MAX: usize = 4;
 
-/// The size of the pool for work that may wait for the disk: so many requests wait before one
-/// delays another.
+/// The number of threads for work that may wait for the disk.
 const READERS: usize = 16;
 
 /// The status for background work that panicked, which is a bug.
@@ -96,11 +95,11 @@ pub async fn run_if_large<T: Send + 'static>(
 
 /// Drops a value on a background thread: it may be the last reference to a large amount of memory.
 pub fn drop_later<T: Send + 'static>(last: T) {
-    POOL.take(Box::new(move || drop(last)));
+    POOL.submit(Box::new(move || drop(last)));
 }
 
-/// Whether small pieces of work wait or run. They have a lower priority, so a thread that polls
-/// takes their processor.
+/// Whether any pool has work that waits or runs. The pools have a lower priority, so a thread that
+/// busy-polls would take the CPU from them.
 #[must_use]
 pub fn has_short_work() -> bool {
     UNFINISHED.load(Relaxed) > 0
@@ -111,7 +110,7 @@ pub(crate) fn is_backlogged() -> bool {
     POOL.queue.lock().unwrap_or_else(PoisonError::into_inner).len() > THREADS_MAX
 }
 
-/// The pieces of work that the pool has taken and not finished.
+/// The number of pieces of work that all pools have accepted and not finished.
 static UNFINISHED: AtomicUsize = AtomicUsize::new(0);
 
 type Work = Box<dyn FnOnce() + Send>;
@@ -119,11 +118,11 @@ type Work = Box<dyn FnOnce() + Send>;
 /// The pool for small pieces of work, shared by all members of this process.
 static POOL: LazyLock<Pool> = LazyLock::new(|| {
     let count = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
-    Pool::start(&POOL, "short", count, PATIENT)
+    Pool::start(&POOL, "short", count, NICENESS)
 });
 
 /// The pool for work that may wait for the disk.
-static READING: LazyLock<Pool> = LazyLock::new(|| Pool::start(&READING, "read", READERS, PATIENT));
+static READING: LazyLock<Pool> = LazyLock::new(|| Pool::start(&READING, "read", READERS, NICENESS));
 
 /// The thread for upkeep.
 static UPKEEP: LazyLock<Pool> =
@@ -138,15 +137,16 @@ struct Pool {
 }
 
 impl Pool {
-    /// Starts the threads of `pool`, which wait until it is set to the result.
+    /// Initializes the static `pool`. Its threads block on that static until this function has
+    /// returned.
     fn start(pool: &'static LazyLock<Pool>, name: &str, count: usize, niceness: i32) -> Pool {
-        let begin = |number| {
-            std::thread::Builder::new()
-                .name(format!("{name}-{number}"))
-                .spawn(move || pool.work(niceness))
-        };
-        // Fewer threads than planned are enough.
-        let has_threads = (0..count).filter(|number| begin(*number).is_ok()).count() > 0;
+        let mut has_threads = false;
+        for number in 0..count {
+            let builder = std::thread::Builder::new().name(format!("{name}-{number}"));
+            let spawned = builder.spawn(move || pool.work(niceness));
+            // Fewer threads than planned are enough.
+            has_threads |= spawned.is_ok();
+        }
         Pool { has_threads, ..Pool::default() }
     }
 
@@ -156,28 +156,31 @@ impl Pool {
     ) -> oneshot::Receiver<T> {
         let (sender, done) = oneshot::channel();
         // The receiver may be gone.
-        self.take(Box::new(move || drop(sender.send(work()))));
+        self.submit(Box::new(move || drop(sender.send(work()))));
         done
     }
 
-    fn take(&self, work: Work) {
+    fn submit(&self, work: Work) {
         if !self.has_threads {
-            return work();
+            work();
+            return;
         }
         UNFINISHED.fetch_add(1, Relaxed);
         self.queue.lock().unwrap_or_else(PoisonError::into_inner).push_back(work);
         self.ready.notify_one();
     }
 
+    /// The main loop of each of the pool's threads.
     fn work(&self, niceness: i32) {
         priority::lower(niceness);
         loop {
             let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
             let waiting = self.ready.wait_while(queue, |queue| queue.is_empty());
             let work = waiting.unwrap_or_else(PoisonError::into_inner).pop_front();
-            // The panic hook has reported the panic, and the receiver sees a closed channel.
-            let _ =
-                std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work.map(|work| work())));
+            let work = work.expect("the queue is not empty");
+            // The thread survives a panic. The panic hook has reported it, and the receiver sees a
+            // closed channel.
+            let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
             UNFINISHED.fetch_sub(1, Relaxed);
         }
     }
@@ -188,8 +191,9 @@ fn lower_priority() {
     thread_local! {
         static LOWERED: Cell<bool> = const { Cell::new(false) };
     }
-    if !LOWERED.replace(true) {
-        priority::lower(PATIENT);
+    if !LOWERED.get() {
+        LOWERED.set(true);
+        priority::lower(NICENESS);
     }
 }
 

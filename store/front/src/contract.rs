@@ -113,7 +113,7 @@ impl Level {
 pub enum Call {
     /// Range, RangeStream, and a Txn without writes.
     Read,
-    /// The same at a past revision.
+    /// A read at a past revision.
     ReadAt,
     /// An eventual read with `synod-max-staleness`.
     ReadBounded,
@@ -187,10 +187,9 @@ impl Contract {
             Call::Lease => ("leases", offer.leases),
             Call::Queue => {
                 let compares = ("comparisons in transactions", offer.compares);
-                worse(
-                    compares,
-                    worse(("leases", offer.leases), ("linearizable reads", offer.linearizable)),
-                )
+                let leases = ("leases", offer.leases);
+                let reads = ("linearizable reads", offer.linearizable);
+                worse(compares, worse(leases, reads))
             }
             Call::Reconfigure => ("membership changes", offer.reconfigure),
             Call::Transfer => ("leadership transfer", offer.transfer),
@@ -226,7 +225,8 @@ impl Contract {
     }
 }
 
-/// The refusal among the two if there is one, otherwise the remark.
+/// Combines two guarantees that a call needs. A refusal wins over a remark, and a remark over a
+/// plain yes.
 fn worse(one: (&'static str, Cell), other: (&'static str, Cell)) -> (&'static str, Cell) {
     match (one.1, other.1) {
         (Cell::No(_), _) | (Cell::Noted(_), Cell::Yes | Cell::Noted(_)) => one,

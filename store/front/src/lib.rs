@@ -1,7 +1,26 @@
 //! The client port: the etcd v3 API over gRPC and JSON, for any replica.
 //!
-//! [`backend::Backend`] is the interface to the replica. A call passes through these modules from
-//! top to bottom; each one uses only those below it.
+//! This crate turns bytes from a socket into reads of the store and proposals to the replica. It
+//! knows nothing of consensus. Existing etcd clients must work unchanged, so many rules exist only
+//! because etcd has them; the comments say "as in etcd" there.
+//!
+//! All connections share one thread, the *event loop*, with the consensus protocol. That explains
+//! most of the other rules: long work moves to [`background`] threads, and no client may hold
+//! unlimited memory or time.
+//!
+//! # Reading order
+//!
+//! 1. `backend.rs`: what the port needs from a replica.
+//! 2. `service/mod.rs`, then `kv.rs`, `levels.rs` and `watch.rs` beside it: what a call means.
+//! 3. `listener.rs`, `http/mod.rs` and `grpc/mod.rs`: how a request reaches its handler. This is
+//!    the *general path*, which can serve every request.
+//! 4. `http2/mod.rs` and `service/short.rs`: the *fast path*, on which the most frequent calls get
+//!    the same responses at a lower cost.
+//! 5. `fairness/mod.rs` and `call/budget.rs`: what happens under overload.
+//!
+//! # Modules
+//!
+//! A call passes through these modules from top to bottom.
 //!
 //! | module | what |
 //! |---|---|
@@ -11,7 +30,9 @@
 //! | `http2` | an HTTP/2 connection and its streams |
 //! | [`http`] | routes: gRPC, the JSON gateway, health and metrics pages |
 //! | [`grpc`] | gRPC's framing and metadata |
+//! | [`body`] | response bodies, which also run the handlers of streams |
 //! | [`service`] | the handler of each RPC |
+//! | [`auth`] | password hashes and JSON Web Tokens |
 //! | `convert` | conversion between etcd's messages and the store's operations |
 //! | [`backend`] | the interface to the replica |
 //! | [`call`] | the parts of a call, over any transport |

@@ -39,16 +39,16 @@ use crate::websocket;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// On shutdown, an idle client may still send a request for this long.
-const LAST_WORD: Duration = Duration::from_millis(200);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(200);
 
-/// TCP keepalive starts after this idle time, and repeats every [`ASKING`].
-const IDLE: Duration = Duration::from_secs(60);
-const ASKING: Duration = Duration::from_secs(10);
+/// TCP keepalive starts after a connection has been idle this long.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An HTTP/1 connection is closed when its client has read nothing of a pending response for this
 /// long, because the response holds memory. HTTP/2 has timeouts for its own streams.
 #[cfg(target_os = "linux")]
-const UNTAKEN: Duration = Duration::from_secs(600);
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Bytes of one read from an HTTP/1 connection. hyper doubles its buffer whenever a read fills it,
 /// up to 400 KiB, and the memory budget for incomplete requests does not count that buffer.
@@ -59,9 +59,9 @@ const HTTP1_READ_MAX: usize = 16_000;
 pub struct Port {
     /// The socket.
     pub listener: Listener,
-    /// None: plain text.
+    /// The TLS configuration, or `None` for a port with only plain text.
     pub tls: Option<Arc<TlsPort>>,
-    /// With TLS: whether plain text is served as well.
+    /// Whether a port with TLS serves plain text as well.
     pub plain: PlainText,
 }
 
@@ -103,11 +103,14 @@ async fn accept_connections(front: Arc<Front>, port: Port, mut stopping: watch::
     let mut connections = tokio::task::JoinSet::new();
     let serving = stopping.clone();
     let serve = |connections: &mut tokio::task::JoinSet<()>, stream: Accepted, peer: String| {
+        // Connections that have ended must not count towards the limit.
         while connections.try_join_next().is_some() {}
         let Some(slot) = kind.admit(&peer, connections.len(), front.limits.connections_max) else {
             return;
         };
-        let (front, tls, stopping) = (front.clone(), tls.clone(), serving.clone());
+        let front = front.clone();
+        let tls = tls.clone();
+        let stopping = serving.clone();
         connections.spawn(async move {
             serve_connection(&front, tls, plain, stream, peer, stopping).await;
             drop(slot);
@@ -151,27 +154,32 @@ async fn serve_connection(
         let _ = stream.set_nodelay(true);
         // Detects clients that vanished without closing. HTTP/2 sends pings, HTTP/1 relies on TCP:
         // without it a stream with nothing to send would stay forever.
-        let asking = TcpKeepalive::new().with_time(IDLE).with_interval(ASKING).with_retries(3);
-        let _ = SockRef::from(stream).set_tcp_keepalive(&asking);
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_IDLE)
+            .with_interval(KEEPALIVE_INTERVAL)
+            .with_retries(3);
+        let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
     }
     let socket = match (stream, &tls) {
         (Accepted::Tcp(stream), None) => {
-            return serve_stream(front, stream, None, &peer, stopping).await;
+            serve_stream(front, stream, None, &peer, stopping).await;
+            return;
         }
         (Accepted::Tcp(stream), Some(_)) => Socket::from(stream),
         (Accepted::Unix(stream), _) => Socket::from(stream),
     };
     let Some(tls) = tls else {
-        return serve_stream(front, Either::Left(socket), None, &peer, stopping).await;
+        serve_stream(front, Either::Left(socket), None, &peer, stopping).await;
+        return;
     };
     let secured = tokio::select! {
         secured = tls::secure(&tls, socket, &peer, front.limits.header_timeout, plain) => secured,
-        () = last_word(&mut stopping) => return,
+        () = after_shutdown_grace(&mut stopping) => return,
     };
     if let Some(stream) = secured {
         let name = tls::common_name(&stream);
-        let front =
-            if matches!(stream, Either::Right(_)) { &Arc::new(front.over_tls()) } else { front };
+        let is_tls = matches!(stream, Either::Right(_));
+        let front = if is_tls { &Arc::new(front.over_tls()) } else { front };
         serve_stream(front, stream, name, &peer, stopping).await;
     }
 }
@@ -184,33 +192,38 @@ async fn serve_stream<S: Stream>(
     peer: &str,
     mut stopping: watch::Receiver<bool>,
 ) {
-    let mut said = Vec::new();
-    let deciding =
-        tokio::time::timeout(front.limits.header_timeout, speaks_http2(&mut stream, &mut said));
+    let mut first_bytes = Vec::new();
+    let deciding = tokio::time::timeout(
+        front.limits.header_timeout,
+        speaks_http2(&mut stream, &mut first_bytes),
+    );
     let decided = tokio::select! {
         decided = deciding => decided,
         // On shutdown, a new client gets a moment to send its first request; an idle one does not
         // delay the shutdown.
-        () = last_word(&mut stopping) => return,
+        () = after_shutdown_grace(&mut stopping) => return,
     };
     let remote = Remote::new(&front.service.clients, peer, certificate_name);
-    let outcome = match decided {
-        // Closes a connection that does not begin with a known protocol in time.
-        Err(_) | Ok(Err(_)) => return,
-        Ok(Ok(true)) => {
-            let begun = said.split_off(PREFACE.len());
-            // `begun` holds the bytes read so far. The HTTP/2 connection reads the rest, and yields
-            // to other tasks itself.
-            let serving = crate::http2::serve(front, stream, remote, &begun, stopping);
-            tokio::task::unconstrained(serving).await.map_err(|fault| fault.to_string())
-        }
-        // Closed without a response, as by etcd: a client with an invalid HTTP/2 preface could not
-        // read one of HTTP/1.
-        Ok(Ok(false)) if is_other_protocol(&said) => return,
-        Ok(Ok(false)) => {
-            tls::log_refused_tls(&said, peer);
-            serve_http1(front, PrefixedStream { said: said.into(), stream }, remote, stopping).await
-        }
+    // A connection that fails or stays silent before its protocol is known is closed.
+    let Ok(Ok(is_http2)) = decided else { return };
+    let outcome = if is_http2 {
+        let after_preface = first_bytes.split_off(PREFACE.len());
+        let serving = crate::http2::serve(front, stream, remote, &after_preface, stopping);
+        // The connection measures its own work and yields, so Tokio's budget is switched off.
+        tokio::task::unconstrained(serving).await.map_err(|fault| fault.to_string())
+    } else if is_other_protocol(&first_bytes) {
+        // As in etcd, there is no response: a client with an invalid HTTP/2 preface could not read
+        // one in HTTP/1.
+        return;
+    } else {
+        tls::log_refused_tls(&first_bytes, peer);
+        serve_http1(
+            front,
+            PrefixedStream { first_bytes: first_bytes.into(), stream },
+            remote,
+            stopping,
+        )
+        .await
     };
     if let Err(error) = outcome {
         tracing::debug!(%peer, error, "a client connection failed");
@@ -218,22 +231,23 @@ async fn serve_stream<S: Stream>(
 }
 
 /// Resolves at shutdown, after a moment for clients that are about to send a request.
-async fn last_word(stopping: &mut watch::Receiver<bool>) {
+async fn after_shutdown_grace(stopping: &mut watch::Receiver<bool>) {
     drop(stopping.wait_for(|stop| *stop).await);
-    tokio::time::sleep(LAST_WORD).await;
+    tokio::time::sleep(SHUTDOWN_GRACE).await;
 }
 
-/// Reads until the HTTP version is known; `said` gets the bytes read.
+/// Reads into `first_bytes` until it is known whether they begin with the HTTP/2 preface.
 async fn speaks_http2(
     stream: &mut (impl AsyncRead + Unpin),
-    said: &mut Vec<u8>,
+    first_bytes: &mut Vec<u8>,
 ) -> io::Result<bool> {
     loop {
-        if stream.read_buf(said).await? == 0 {
+        let length = stream.read_buf(first_bytes).await?;
+        if length == 0 {
             return Ok(false);
         }
-        let seen = said.len().min(PREFACE.len());
-        if said[..seen] != PREFACE[..seen] {
+        let seen = first_bytes.len().min(PREFACE.len());
+        if first_bytes[..seen] != PREFACE[..seen] {
             return Ok(false);
         }
         if seen == PREFACE.len() {
@@ -243,14 +257,19 @@ async fn speaks_http2(
 }
 
 /// Whether the bytes begin with a complete line of text that is not an HTTP/1 request.
-fn is_other_protocol(said: &[u8]) -> bool {
-    let line =
-        said.trim_ascii_start().split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+fn is_other_protocol(first_bytes: &[u8]) -> bool {
+    let line = first_bytes
+        .trim_ascii_start()
+        .split_inclusive(|byte| *byte == b'\n')
+        .next()
+        .unwrap_or_default();
     let is_text = line.ends_with(b"\n")
         && line.trim_ascii_end().iter().all(|byte| matches!(byte, b' '..=b'~'));
     is_text && !line.windows(8).any(|part| part == b" HTTP/1.")
 }
 
+/// Serves HTTP/1 with hyper, and then the WebSocket if a request has upgraded the connection to
+/// one.
 async fn serve_http1(
     front: &Arc<Front>,
     stream: PrefixedStream<impl Stream>,
@@ -259,7 +278,7 @@ async fn serve_http1(
 ) -> Result<(), String> {
     #[cfg(target_os = "linux")]
     if let Some(socket) = stream.stream.tcp() {
-        let _ = SockRef::from(socket).set_tcp_user_timeout(Some(UNTAKEN));
+        let _ = SockRef::from(socket).set_tcp_user_timeout(Some(UNREAD_TIMEOUT));
     }
     // The clock was valid at startup, but may have jumped since. Until it is corrected, new HTTP/1
     // connections are closed before hyper can panic. HTTP/2, and so gRPC, does not use hyper.
@@ -305,7 +324,7 @@ async fn serve_http1(
     tokio::select! {
         biased;
         ended = connection.as_mut() => ended.map_err(|error| error.to_string())?,
-        () = last_word(&mut stopping) => {
+        () = after_shutdown_grace(&mut stopping) => {
             connection.as_mut().graceful_shutdown();
             // Requests still in flight after this are cut off.
             let _ = tokio::time::timeout(front.limits.drain, connection).await;
@@ -322,13 +341,13 @@ async fn serve_http1(
 
 /// Resolves at shutdown, once requests in flight have had their time.
 async fn drained(front: &Front, stopping: &mut watch::Receiver<bool>) {
-    last_word(stopping).await;
+    after_shutdown_grace(stopping).await;
     tokio::time::sleep(front.limits.drain).await;
 }
 
 /// An HTTP/1 stream whose first bytes were read already.
 struct PrefixedStream<S> {
-    said: Bytes,
+    first_bytes: Bytes,
     stream: S,
 }
 
@@ -338,7 +357,7 @@ impl<S: Stream> AsyncRead for PrefixedStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.said.is_empty() {
+        if self.first_bytes.is_empty() {
             let mut part =
                 ReadBuf::new(buffer.initialize_unfilled_to(buffer.remaining().min(HTTP1_READ_MAX)));
             ready!(Pin::new(&mut self.stream).poll_read(context, &mut part))?;
@@ -346,8 +365,8 @@ impl<S: Stream> AsyncRead for PrefixedStream<S> {
             buffer.advance(read);
             return Poll::Ready(Ok(()));
         }
-        let now = self.said.len().min(buffer.remaining());
-        buffer.put_slice(&self.said.split_to(now));
+        let now = self.first_bytes.len().min(buffer.remaining());
+        buffer.put_slice(&self.first_bytes.split_to(now));
         Poll::Ready(Ok(()))
     }
 }

@@ -68,9 +68,18 @@ const CLIENT_VERSIONS_MAX: usize = 32;
 /// One in this many calls of a method is timed, so that most calls do not read the precise clock.
 const TIMED_EVERY: u64 = 8;
 
+/// The number of calls of one kind, such as `unary`, from clients of one version.
+struct VersionCount {
+    kind: &'static str,
+    version: Box<str>,
+    count: u64,
+}
+
 /// The metrics of the client port.
 pub struct Metrics {
+    /// The calls that have started, by method.
     started: Box<[AtomicU64]>,
+    /// The calls that have ended, by method and status code.
     handled: Box<[[AtomicU64; CODES]]>,
     /// Latencies by method, with `--metrics=extensive`.
     handling: Option<Box<[Histogram]>>,
@@ -81,8 +90,8 @@ pub struct Metrics {
     pub slow_unary_ms: u32,
     /// Records calls as spans (`--enable-distributed-tracing`).
     pub tracer: Option<std::sync::Arc<Tracer>>,
-    /// Kind of call, version, count; few enough for a linear search.
-    client_versions: Mutex<Vec<(&'static str, Box<str>, u64)>>,
+    /// The calls by client version. There are few enough entries for a linear search.
+    client_versions: Mutex<Vec<VersionCount>>,
     /// Bytes of request messages.
     pub received_bytes: AtomicU64,
     /// Bytes of response messages.
@@ -91,6 +100,7 @@ pub struct Metrics {
     pub health_successes: AtomicU64,
     /// Failed `/health` checks.
     pub health_failures: AtomicU64,
+    /// The numbers of failures and of successes, by page (`livez`, `readyz`) and name of the check.
     checks: Mutex<HashMap<(&'static str, &'static str), [u64; 2], RandomState>>,
     /// Read barriers refused or timed out.
     pub read_barriers_failed: AtomicU64,
@@ -163,8 +173,8 @@ impl Metrics {
         if let Some(version) = client_version {
             self.count_client(method, version);
         }
-        let begun =
-            (self.handling.is_some() || number.is_multiple_of(TIMED_EVERY)).then(Instant::now);
+        let is_timed = self.handling.is_some() || number.is_multiple_of(TIMED_EVERY);
+        let begun = is_timed.then(Instant::now);
         Tally {
             metrics: self.clone(),
             record: Record::new(method, Origin::default()),
@@ -185,19 +195,28 @@ impl Metrics {
         let mut versions = self.client_versions.lock();
         // Bounds the memory for versions, which are client input.
         let full = versions.len() >= CLIENT_VERSIONS_MAX;
-        let version = if full && !versions.iter().any(|known| &*known.1 == version) {
+        let version = if full && !versions.iter().any(|known| &*known.version == version) {
             "other"
         } else {
             version
         };
-        match versions.iter_mut().find(|known| known.0 == kind && &*known.1 == version) {
-            Some(known) => known.2 += 1,
-            None => versions.push((kind, version.into(), 1)),
+        match versions.iter_mut().find(|known| known.kind == kind && &*known.version == version) {
+            Some(known) => known.count += 1,
+            None => versions.push(VersionCount { kind, version: version.into(), count: 1 }),
         }
     }
 
     /// Writes these metrics to the page.
     pub fn write(&self, page: &mut Page) {
+        self.write_calls(page);
+        self.write_operations(page);
+        self.write_traffic(page);
+        self.write_health(page);
+    }
+
+    /// Writes the started and the handled calls. Dashboards take their difference as the number of
+    /// open streams.
+    fn write_calls(&self, page: &mut Page) {
         page.family(
             "grpc_server_started_total",
             Kind::Counter,
@@ -222,6 +241,10 @@ impl Metrics {
                 }
             }
         }
+    }
+
+    /// Writes the counts and the latencies of operations.
+    fn write_operations(&self, page: &mut Page) {
         // etcd counts in its store; this counts the successful calls of this member's clients.
         for (name, method) in [
             ("etcd_mvcc_range_total", Method::Range),
@@ -260,9 +283,12 @@ impl Metrics {
                 );
             }
         }
+    }
+
+    fn write_traffic(&self, page: &mut Page) {
         let name = "etcd_server_client_requests_total";
         page.family(name, Kind::Counter, "The total number of client requests per client version.");
-        for (kind, version, count) in self.client_versions.lock().iter() {
+        for VersionCount { kind, version, count } in self.client_versions.lock().iter() {
             page.sample(name, &[("client_api_version", version), ("type", kind)], count);
         }
         unlabelled! { page;
@@ -270,6 +296,11 @@ impl Metrics {
             counter "etcd_network_client_grpc_received_bytes_total" = self.received_bytes.load(Relaxed);
             /// The total number of bytes sent to grpc clients.
             counter "etcd_network_client_grpc_sent_bytes_total" = self.sent_bytes.load(Relaxed);
+        }
+    }
+
+    fn write_health(&self, page: &mut Page) {
+        unlabelled! { page;
             /// The total number of successful health checks.
             counter "etcd_server_health_success" = self.health_successes.load(Relaxed);
             /// The total number of failed health checks.
@@ -304,7 +335,8 @@ pub enum Detail {
     Extensive,
 }
 
-/// In the order of their names, as Go's library writes labels: scripts compare whole lines.
+/// Returns the labels of a method, sorted by name as Go's library writes them. Scripts compare
+/// whole lines.
 fn labels(method: Method) -> [(&'static str, &'static str); 3] {
     [
         ("grpc_method", method.name()),
@@ -313,7 +345,8 @@ fn labels(method: Method) -> [(&'static str, &'static str); 3] {
     ]
 }
 
-/// Milliseconds of a clock that costs next to nothing, and is some milliseconds late.
+/// Reads a clock that is cheap enough for every call, in milliseconds. It is a few milliseconds
+/// late and wraps around, so use only differences.
 fn coarse_millis() -> u32 {
     #[cfg(target_os = "linux")]
     let now = rustix::time::clock_gettime(rustix::time::ClockId::MonotonicCoarse);
@@ -327,8 +360,9 @@ fn coarse_millis() -> u32 {
 pub struct Tally {
     metrics: std::sync::Arc<Metrics>,
     pub(crate) record: Record,
+    /// The precise start, if this call is timed for the histograms.
     begun: Option<Instant>,
-    /// When it began, by [`coarse_millis`].
+    /// The start by [`coarse_millis`], for the request log.
     coarse: u32,
     code: Code,
     span: Option<Box<Span>>,
@@ -354,11 +388,13 @@ impl Tally {
         self.end_with_length(answer.as_ref().map(Payload::len));
     }
 
-    /// The same for a response of this length that does not count as gRPC traffic.
+    /// Ends the call with the length of its response, without counting that as gRPC traffic.
     pub(crate) fn end_with_length(mut self, answer: Result<usize, &Status>) {
         self.record.response_bytes = answer.unwrap_or(0) as u32;
         self.code = answer.map_or_else(|status| status.code, |_| Code::Ok);
-        if let (Err(status), Code::ResourceExhausted) = (answer, self.code) {
+        if let Err(status) = answer
+            && status.code == Code::ResourceExhausted
+        {
             self.record.log_refusal(status);
         }
     }

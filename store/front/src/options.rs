@@ -36,6 +36,13 @@ pub struct Options {
 /// The newest etcd release whose client-visible behaviour is implemented completely.
 pub const ETCD_VERSION: &str = "3.7.4";
 
+impl Options {
+    /// Returns `version` without its patch number, for example `3.7`.
+    pub(crate) fn minor_version(&self) -> &'static str {
+        self.version.rsplit_once('.').map_or(self.version, |(minor, _)| minor)
+    }
+}
+
 impl Default for Options {
     fn default() -> Self {
         Options {

@@ -18,26 +18,33 @@ pub enum PlainText {
     Served,
 }
 
-/// As [`TlsPort::accept`]; plain text passes where it is served as well.
+/// Runs the TLS handshake, unless the client sends plain text and the port serves that too. Returns
+/// `None` if the connection is to be closed.
 pub(crate) async fn secure(
     port: &TlsPort,
     mut socket: Socket,
     peer: &str,
-    patience: Duration,
+    handshake_timeout: Duration,
     plain: PlainText,
-) -> Option<Secured> {
-    if plain == PlainText::Served && !timeout(patience, socket.begins_tls()).await.ok()?.ok()?? {
-        return Some(Either::Left(socket));
+) -> Option<MaybeTls> {
+    if plain == PlainText::Served {
+        let Ok(Ok(Some(is_tls))) = timeout(handshake_timeout, socket.begins_tls()).await else {
+            return None;
+        };
+        if !is_tls {
+            return Some(Either::Left(socket));
+        }
     }
-    let stream = port.accept(socket, peer, patience).await?;
+    let stream = port.accept(socket, peer, handshake_timeout).await?;
     Some(Either::Right(Box::new(stream)))
 }
 
-/// Logs that a TLS client has connected to a plain text port.
-pub(crate) fn log_refused_tls(said: &[u8], peer: &str) {
-    static HEARD: Throttle = Throttle::new();
-    if said.starts_with(&[0x16, 3])
-        && let Some(others) = HEARD.event()
+/// Logs a warning if the first bytes on a plain text port are those of a TLS client.
+pub(crate) fn log_refused_tls(first_bytes: &[u8], peer: &str) {
+    static REFUSED: Throttle = Throttle::new();
+    // A TLS connection begins with a handshake record (0x16) of version 3.x.
+    if first_bytes.starts_with(&[0x16, 3])
+        && let Some(others) = REFUSED.event()
     {
         tracing::warn!(%peer, others, "refused a client that speaks TLS: this port speaks plain text (http://)");
     }
@@ -56,11 +63,10 @@ impl Stream for TcpStream {
     }
 }
 
-/// A connection other than plain TCP: a Unix socket, or plain text on a port with TLS; or TLS over
-/// either.
-pub(crate) type Secured = Either<Socket, Box<TlsStream>>;
+/// A connection on a port with TLS or on a Unix socket. `Left` is plain text, and `Right` is TLS.
+pub(crate) type MaybeTls = Either<Socket, Box<TlsStream>>;
 
-impl Stream for Secured {
+impl Stream for MaybeTls {
     fn tcp(&self) -> Option<&TcpStream> {
         match self {
             Either::Left(socket) => socket.tcp(),
@@ -70,7 +76,7 @@ impl Stream for Secured {
 }
 
 /// The name in the client's certificate.
-pub(crate) fn common_name(stream: &Secured) -> Option<String> {
+pub(crate) fn common_name(stream: &MaybeTls) -> Option<String> {
     match stream {
         Either::Left(_) => None,
         Either::Right(stream) => stream.common_name(),

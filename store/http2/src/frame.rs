@@ -1,10 +1,19 @@
 //! Frames: a header of nine bytes, and the payload (RFC 9113, sections 4.1 and 6).
+//!
+//! | bytes | field, in big-endian order |
+//! |---|---|
+//! | 0 to 2 | the length of the payload |
+//! | 3 | the frame type |
+//! | 4 | the flags |
+//! | 5 to 8 | one reserved bit, which a receiver ignores, and the stream ID |
+//!
+//! Numbers in parentheses are sections of that RFC.
 
 use bytes::{BufMut, BytesMut};
 
 /// The connection preface of a client (3.4).
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The length of a frame's header.
+/// The length of a frame's header, in bytes.
 pub const HEAD: usize = 9;
 /// The largest payload that a peer must accept without a setting (6.5.2).
 pub const PAYLOAD_MAX: usize = 16_384;
@@ -13,6 +22,7 @@ pub const WINDOW: i64 = 65_535;
 /// The largest window (6.9.1).
 pub const WINDOW_MAX: i64 = (1 << 31) - 1;
 
+/// Declares a module of constants for each group, with the names that the RFC gives them.
 macro_rules! numbers {
     ($(#[$doc:meta] $module:ident: $type:ty { $($name:ident = $value:literal,)* })*) => {$(
         #[$doc]
@@ -82,6 +92,7 @@ impl FrameHeader {
 /// For a payload of 16 MiB or more, which no frame can have.
 pub fn put_head(out: &mut BytesMut, length: usize, kind: u8, flags: u8, stream: u32) {
     assert!(length < 1 << 24, "a frame's payload is shorter than 16 MiB");
+    // The first eight of the nine bytes are written as one number.
     out.put_u64(
         (length as u64) << 40
             | u64::from(kind) << 32
@@ -124,24 +135,27 @@ pub fn put_reset(out: &mut BytesMut, stream: u32, reason: u32) {
 }
 
 /// Appends a GOAWAY with a text for debugging.
-pub fn put_goaway(out: &mut BytesMut, last_stream: u32, reason: u32, word: &str) {
-    put_head(out, 8 + word.len(), kind::GOAWAY, 0, 0);
+pub fn put_goaway(out: &mut BytesMut, last_stream: u32, reason: u32, text: &str) {
+    put_head(out, 8 + text.len(), kind::GOAWAY, 0, 0);
     out.put_u32(last_stream);
     out.put_u32(reason);
-    out.put_slice(word.as_bytes());
+    out.put_slice(text.as_bytes());
 }
 
-/// The payload without its padding (6.1); `None` if the padding is longer than the payload.
+/// Returns the payload without its padding (6.1), or `None` if the padding is longer than the
+/// payload.
 #[must_use]
-pub fn unpadded(head: FrameHeader, payload: &[u8]) -> Option<&[u8]> {
-    if !head.has(flag::PADDED) {
+pub fn unpadded(header: FrameHeader, payload: &[u8]) -> Option<&[u8]> {
+    if !header.has(flag::PADDED) {
         return Some(payload);
     }
     let (padding, rest) = payload.split_first()?;
-    rest.get(..rest.len().checked_sub(usize::from(*padding))?)
+    let length = rest.len().checked_sub(usize::from(*padding))?;
+    rest.get(..length)
 }
 
-/// The settings of a SETTINGS frame, including unknown ones.
+/// Returns the identifier and the value of each setting in a SETTINGS frame, including unknown
+/// ones.
 pub fn settings(payload: &[u8]) -> impl Iterator<Item = (u16, u32)> + '_ {
     payload.chunks_exact(6).map(|entry| {
         (
@@ -160,23 +174,23 @@ mod tests {
     fn heads_survive() {
         let mut out = BytesMut::new();
         put_head(&mut out, 0x01_02_03, kind::DATA, flag::END_STREAM, 0x7abb_ccdd);
-        let head = FrameHeader::read(&out).unwrap();
+        let header = FrameHeader::read(&out).unwrap();
         assert_eq!(
-            head,
+            header,
             FrameHeader { length: 0x01_02_03, kind: kind::DATA, flags: 1, stream: 0x7abb_ccdd }
         );
         out[5] |= 0x80;
-        assert_eq!(FrameHeader::read(&out), Some(head));
+        assert_eq!(FrameHeader::read(&out), Some(header));
         assert_eq!(FrameHeader::read(&out[..8]), None);
     }
 
     /// Padding is removed, and refused if it is longer than the frame.
     #[test]
     fn padding() {
-        let head = FrameHeader { length: 0, kind: kind::DATA, flags: flag::PADDED, stream: 1 };
-        assert_eq!(unpadded(head, &[2, 7, 8, 0, 0]), Some(&[7, 8][..]));
-        assert_eq!(unpadded(head, &[4, 7, 8, 0, 0]), Some(&[][..]));
-        assert_eq!(unpadded(head, &[5, 7, 8, 0, 0]), None);
-        assert_eq!(unpadded(head, &[]), None);
+        let header = FrameHeader { length: 0, kind: kind::DATA, flags: flag::PADDED, stream: 1 };
+        assert_eq!(unpadded(header, &[2, 7, 8, 0, 0]), Some(&[7, 8][..]));
+        assert_eq!(unpadded(header, &[4, 7, 8, 0, 0]), Some(&[][..]));
+        assert_eq!(unpadded(header, &[5, 7, 8, 0, 0]), None);
+        assert_eq!(unpadded(header, &[]), None);
     }
 }

@@ -1,5 +1,11 @@
 //! HPACK, the header compression of HTTP/2 (RFC 7541): a complete decoder, and an encoder for the
 //! few forms that are used here.
+//!
+//! A field is sent either as a literal or as an index into a table. Indices 1 to 61 name the fixed
+//! *static table*. Higher ones name the *dynamic table*, to which the sender adds literals that it
+//! expects to repeat. Both sides must therefore process every block, in order.
+//!
+//! Numbers in parentheses are sections of that RFC.
 
 use std::collections::VecDeque;
 
@@ -17,7 +23,8 @@ pub struct Field {
 }
 
 impl Field {
-    /// Its size in the dynamic table, or in a header list (4.1).
+    /// Returns the bytes that the field counts in the dynamic table or in a header list: its text
+    /// and a fixed overhead (4.1).
     #[must_use]
     pub fn size(&self) -> usize {
         self.name.len() + self.value.len() + 32
@@ -54,7 +61,7 @@ pub struct Decoded {
     pub repeatable: bool,
 }
 
-/// The default size of the dynamic table.
+/// The default size of the dynamic table, in bytes.
 pub const TABLE_SIZE: usize = 4096;
 
 /// A decoder with its dynamic table; one for each connection and direction.
@@ -62,7 +69,9 @@ pub const TABLE_SIZE: usize = 4096;
 pub struct Decoder {
     /// The dynamic table, the newest entry first.
     table: VecDeque<Field>,
+    /// The sum of [`Field::size`] over the table. It never exceeds `size_max`.
     size: usize,
+    /// The table's capacity in bytes, as the sender has last set it.
     size_max: usize,
     /// The limit agreed in SETTINGS, which `size_max` never exceeds.
     agreed: usize,
@@ -92,21 +101,25 @@ impl Decoder {
         fields: &mut Vec<Field>,
     ) -> Result<Decoded, HpackError> {
         let mut from = Input(block);
-        let (mut listed, mut fresh) = (0, true);
+        let mut list_bytes = 0;
+        let mut is_at_start = true;
         let mut decoded = Decoded { cut: false, repeatable: true };
         while let Some(first) = from.0.first().copied() {
+            // The leading bits select the representation, and the others begin an integer.
             let field = match first {
-                0x80.. => self.entry(from.number(7)?)?,
-                0x40.. => {
+                // An indexed field (6.1).
+                0b1000_0000.. => self.entry(from.number(7)?)?,
+                // A literal that is added to the table (6.2.1).
+                0b0100_0000.. => {
                     let field = self.literal(&mut from, 6)?;
                     self.insert(field.clone());
                     decoded.repeatable = false;
                     field
                 }
-                0x20.. => {
-                    // Allowed only before the first field (4.2).
+                // A table size update (6.3), which is allowed only before the first field (4.2).
+                0b0010_0000.. => {
                     let size = from.number(5)?;
-                    if !fresh || size > self.agreed {
+                    if !is_at_start || size > self.agreed {
                         return Err(HpackError::TableSize);
                     }
                     self.size_max = size;
@@ -114,11 +127,14 @@ impl Decoder {
                     decoded.repeatable = false;
                     continue;
                 }
+                // A literal that is not added (6.2.2 and 6.2.3).
                 _ => self.literal(&mut from, 4)?,
             };
-            fresh = false;
-            listed += field.size();
-            if listed > list_max {
+            is_at_start = false;
+            list_bytes += field.size();
+            // One byte can stand for a large entry, so the block's length does not limit the list.
+            // Decoding continues beyond the limit, to keep the table in sync.
+            if list_bytes > list_max {
                 decoded.cut = true;
             } else {
                 fields.push(field);
@@ -127,14 +143,17 @@ impl Decoder {
         Ok(decoded)
     }
 
-    fn literal(&self, from: &mut Input<'_>, prefix: u8) -> Result<Field, HpackError> {
-        let name = match from.number(prefix)? {
+    /// Reads a literal field. Its name is an index, or a string if the index is 0.
+    fn literal(&self, from: &mut Input<'_>, prefix_bits: u8) -> Result<Field, HpackError> {
+        let name = match from.number(prefix_bits)? {
             0 => from.string()?,
             index => self.entry(index)?.name,
         };
         Ok(Field { name, value: from.string()? })
     }
 
+    /// Looks up an index, which counts from 1 through the static and then the dynamic table
+    /// (2.3.3).
     fn entry(&self, index: usize) -> Result<Field, HpackError> {
         if index == 0 {
             return Err(HpackError::Index);
@@ -178,9 +197,10 @@ impl Input<'_> {
         Ok(*first)
     }
 
-    /// Reads an integer that begins in the low bits of the next byte (5.1).
-    fn number(&mut self, prefix: u8) -> Result<usize, HpackError> {
-        let mask = (1usize << prefix) - 1;
+    /// Reads an integer that begins in the low `prefix_bits` of the next byte. If those are all
+    /// ones, further bytes add seven bits each (5.1).
+    fn number(&mut self, prefix_bits: u8) -> Result<usize, HpackError> {
+        let mask = (1usize << prefix_bits) - 1;
         let first = usize::from(self.byte()?) & mask;
         if first < mask {
             return Ok(first);
@@ -197,6 +217,8 @@ impl Input<'_> {
         Err(HpackError::Number)
     }
 
+    /// Reads a string: a bit that says whether it is Huffman-coded, its length, and its bytes
+    /// (5.2).
     fn string(&mut self) -> Result<Bytes, HpackError> {
         let coded = self.0.first().is_some_and(|first| first & 0x80 != 0);
         let length = self.number(7)?;
@@ -237,6 +259,7 @@ pub fn put_table_emptied(out: &mut BytesMut) {
     out.put_u8(0x20);
 }
 
+/// Appends a string without Huffman coding, after its length as an integer with a 7-bit prefix.
 fn put_string(out: &mut BytesMut, string: &[u8]) {
     let mut rest = string.len();
     if rest < 0x7f {

@@ -20,36 +20,61 @@ const LENGTHS: [u8; 257] = [
     22, 25, 25, 24, 24, 26, 23, 26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27, 27, 27, 26, 30,
 ];
 
+/// The length of the longest Huffman code, in bits.
 const LENGTH_MAX: usize = 30;
+/// The length of the shortest code, in bits.
+const SHORTEST: usize = 5;
+/// The end-of-string symbol. It must not occur in a string (RFC 7541, 5.2).
 const END: u16 = 256;
 
-/// For each length, the first code and the position of its symbols.
-struct Canon {
+/// The table for decoding. Its arrays are indexed by the length of a code.
+struct DecodingTable {
+    /// The lowest code of each length.
     first: [u32; LENGTH_MAX + 1],
+    /// The number of codes of each length.
     count: [u32; LENGTH_MAX + 1],
+    /// The position in `symbols` that belongs to `first`.
     offset: [usize; LENGTH_MAX + 1],
+    /// All symbols, in the order of their codes.
     symbols: Vec<u16>,
 }
 
-static CANON: LazyLock<Canon> = LazyLock::new(|| {
+impl DecodingTable {
+    /// Finds the code with which the low `bit_count` bits of `bits` begin. Returns its length and
+    /// its symbol.
+    fn lookup(&self, bits: u64, bit_count: usize) -> Option<(usize, u16)> {
+        for length in SHORTEST..=bit_count.min(LENGTH_MAX) {
+            let code = (bits >> (bit_count - length)) as u32 & ((1 << length) - 1);
+            let rank = code.wrapping_sub(self.first[length]);
+            if rank < self.count[length] {
+                return Some((length, self.symbols[self.offset[length] + rank as usize]));
+            }
+        }
+        None
+    }
+}
+
+static TABLE: LazyLock<DecodingTable> = LazyLock::new(|| {
     let mut symbols: Vec<u16> = (0..=END).collect();
     symbols.sort_by_key(|symbol| (LENGTHS[*symbol as usize], *symbol));
-    let mut canon = Canon {
+    let mut table = DecodingTable {
         first: [0; LENGTH_MAX + 1],
         count: [0; LENGTH_MAX + 1],
         offset: [0; LENGTH_MAX + 1],
         symbols,
     };
-    let (mut code, mut offset) = (0, 0);
+    let mut code = 0;
+    let mut offset = 0;
     for length in 1..=LENGTH_MAX {
         let count = LENGTHS.iter().filter(|own| **own as usize == length).count();
         code <<= 1;
-        (canon.first[length], canon.count[length], canon.offset[length]) =
-            (code, count as u32, offset);
+        table.first[length] = code;
+        table.count[length] = count as u32;
+        table.offset[length] = offset;
         code += count as u32;
         offset += count;
     }
-    canon
+    table
 });
 
 /// An invalid encoding: an unknown code, the end symbol, or wrong padding.
@@ -62,36 +87,31 @@ pub struct Malformed;
 /// # Errors
 /// [`Malformed`]; the data appended so far is meaningless.
 pub fn decode(coded: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
-    let canon = &*CANON;
-    let (mut bits, mut held) = (0u64, 0usize);
+    let table = &*TABLE;
+    // The low `bit_count` bits of `bits` are read and not decoded yet.
+    let mut bits = 0u64;
+    let mut bit_count = 0usize;
     let mut rest = coded.iter();
     loop {
-        while held <= 56
+        while bit_count <= 56
             && let Some(byte) = rest.next()
         {
             bits = bits << 8 | u64::from(*byte);
-            held += 8;
+            bit_count += 8;
         }
-        if held == 0 {
+        if bit_count == 0 {
             return Ok(());
         }
-        let mut found = None;
-        for length in 5..=held.min(LENGTH_MAX) {
-            let code = (bits >> (held - length)) as u32 & ((1 << length) - 1);
-            let place = code.wrapping_sub(canon.first[length]);
-            if place < canon.count[length] {
-                found = Some((length, canon.symbols[canon.offset[length] + place as usize]));
-                break;
-            }
-        }
-        match found {
+        match table.lookup(bits, bit_count) {
             Some((_, END)) => return Err(Malformed),
             Some((length, symbol)) => {
                 out.push(symbol as u8);
-                held -= length;
+                bit_count -= length;
             }
             // The padding is less than a byte of ones (RFC 7541, 5.2).
-            None if held < 8 && bits & ((1 << held) - 1) == (1 << held) - 1 => return Ok(()),
+            None if bit_count < 8 && bits & ((1 << bit_count) - 1) == (1 << bit_count) - 1 => {
+                return Ok(());
+            }
             None => return Err(Malformed),
         }
     }
@@ -102,22 +122,22 @@ mod tests {
     use super::*;
 
     fn encode(text: &[u8]) -> Vec<u8> {
-        let canon = &*CANON;
-        let (mut bits, mut held, mut out) = (0u64, 0, Vec::new());
+        let table = &*TABLE;
+        let (mut bits, mut bit_count, mut out) = (0u64, 0, Vec::new());
         for byte in text {
             let length = LENGTHS[*byte as usize] as usize;
-            let run = &canon.symbols[canon.offset[length]..][..canon.count[length] as usize];
+            let run = &table.symbols[table.offset[length]..][..table.count[length] as usize];
             let place = run.iter().position(|symbol| *symbol == u16::from(*byte)).unwrap();
-            bits = bits << length | u64::from(canon.first[length] + place as u32);
-            held += length;
-            while held >= 8 {
-                held -= 8;
-                out.push((bits >> held) as u8);
+            bits = bits << length | u64::from(table.first[length] + place as u32);
+            bit_count += length;
+            while bit_count >= 8 {
+                bit_count -= 8;
+                out.push((bits >> bit_count) as u8);
             }
-            bits &= (1 << held) - 1;
+            bits &= (1 << bit_count) - 1;
         }
-        if held > 0 {
-            out.push(((bits << (8 - held)) | ((1 << (8 - held)) - 1)) as u8);
+        if bit_count > 0 {
+            out.push(((bits << (8 - bit_count)) | ((1 << (8 - bit_count)) - 1)) as u8);
         }
         out
     }

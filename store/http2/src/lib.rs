@@ -6,6 +6,9 @@
 //! that the caller tracks); the decoder covers the whole standard.
 //!
 //! All input is validated and bounded: an invalid block or frame is an error, never a panic.
+//!
+//! Read [`frame`] first. The payload of its HEADERS frames is the subject of [`hpack`], whose
+//! strings may in turn use the code in [`huffman`].
 
 pub mod frame;
 pub mod hpack;

@@ -42,8 +42,8 @@ pub struct Jwt {
 /// The content of a token.
 struct Claims {
     caller: Caller,
-    /// The seconds in which it is valid. It is void from the second of its expiry on (RFC 7519,
-    /// 4.1.4).
+    /// The time in which the token is valid, in seconds since 1970. The second of its expiry is
+    /// excluded (RFC 7519, 4.1.4).
     validity: Range<f64>,
 }
 
@@ -53,7 +53,7 @@ impl Claims {
     }
 }
 
-/// Without the keys.
+/// Omits the keys, so that they cannot reach a log.
 impl fmt::Debug for Jwt {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "Jwt({}, {:?})", self.method, self.ttl)
@@ -64,19 +64,29 @@ fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// The header or the claims of a token.
+/// Decodes the header or the claims of a token.
 fn decode(part: &str) -> Option<Value> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
-impl Jwt {
-    /// Reads the options of `--auth-token=jwt,...`, and the key files.
-    ///
-    /// # Errors
-    /// One sentence that names what is wrong. It never contains a key.
-    pub fn from_options(options: &str) -> Result<Jwt, ConfigError> {
-        let wrong = |why: String| ConfigError::new(format!("--auth-token=jwt: {why}; {FORM}"));
-        let (mut method, mut private, mut public, mut ttl) = (None, None, None, TTL_DEFAULT);
+fn wrong(why: String) -> ConfigError {
+    ConfigError::new(format!("--auth-token=jwt: {why}; {FORM}"))
+}
+
+/// The options of `--auth-token=jwt,...`.
+struct JwtOptions<'a> {
+    method: &'a str,
+    private: Option<&'a Path>,
+    public: Option<&'a Path>,
+    ttl: Duration,
+}
+
+impl<'a> JwtOptions<'a> {
+    fn parse(options: &'a str) -> Result<JwtOptions<'a>, ConfigError> {
+        let mut method = None;
+        let mut private = None;
+        let mut public = None;
+        let mut ttl = TTL_DEFAULT;
         for option in options.split(',').map(str::trim).filter(|option| !option.is_empty()) {
             let Some((name, value)) = option.split_once('=') else {
                 return Err(wrong(format!("'{option}' is not NAME=VALUE")));
@@ -91,11 +101,24 @@ impl Jwt {
                 }
                 _ => return Err(wrong(format!("unknown option '{name}'"))),
             };
-            if place.replace(value).is_some() {
+            if place.is_some() {
                 return Err(wrong(format!("{name} is given twice")));
             }
+            *place = Some(value);
         }
         let Some(method) = method else { return Err(wrong("sign-method is missing".to_owned())) };
+        let path = |text: Option<&'a str>| text.filter(|text| !text.is_empty()).map(Path::new);
+        Ok(JwtOptions { method, private: path(private), public: path(public), ttl })
+    }
+}
+
+impl Jwt {
+    /// Reads the options of `--auth-token=jwt,...`, and the key files.
+    ///
+    /// # Errors
+    /// One sentence that names what is wrong. It never contains a key.
+    pub fn from_options(options: &str) -> Result<Jwt, ConfigError> {
+        let JwtOptions { method, private, public, ttl } = JwtOptions::parse(options)?;
         let Some(algorithm) = Method::named(method) else {
             return Err(wrong(format!("sign-method={method} is not supported; use {METHODS}")));
         };
@@ -105,8 +128,6 @@ impl Jwt {
         let unusable = |name: &str, why: String| {
             ConfigError::new(format!("--auth-token=jwt: cannot use {name}={why}"))
         };
-        let [private, public] =
-            [private, public].map(|path| path.filter(|path| !path.is_empty()).map(Path::new));
         let signer = private
             .map(|path| algorithm.signer(path))
             .transpose()
@@ -126,17 +147,17 @@ impl Jwt {
             }
             _ => return Err(wrong(format!("{method} needs priv-key, or pub-key to verify only"))),
         };
-        if let Some(signer) = &signer
-            && !signer
-                .sign(b"probe")
-                .is_some_and(|signature| verifier.accepts(b"probe", &signature))
-        {
-            return Err(wrong("priv-key and pub-key do not match".to_owned()));
+        // With keys that do not match, every login would succeed and every token would be refused.
+        if let Some(signer) = &signer {
+            let signature = signer.sign(b"probe");
+            if !signature.is_some_and(|signature| verifier.accepts(b"probe", &signature)) {
+                return Err(wrong("priv-key and pub-key do not match".to_owned()));
+            }
         }
         Ok(Jwt { method: method.to_owned(), signer, verifier, ttl, verified: Mutex::default() })
     }
 
-    /// A token for a user; `None` without a private key.
+    /// Creates a token for a user. Returns `None` without a private key.
     #[must_use]
     pub fn sign(&self, caller: &Caller) -> Option<String> {
         let expiry = now().saturating_add(self.ttl).as_secs();
@@ -153,8 +174,8 @@ impl Jwt {
         Some(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// The user of a valid token. As in etcd, `exp` and `nbf` are optional, and claims such as
-    /// `aud` are ignored.
+    /// Returns the user of a valid token. As in etcd, `exp` and `nbf` are optional, and claims such
+    /// as `aud` are ignored.
     #[must_use]
     pub fn verify(&self, token: &str) -> Option<Caller> {
         self.verify_at(token, now())
@@ -173,24 +194,30 @@ impl Jwt {
         verified.entry(digest).or_insert(claims).caller_at(now)
     }
 
-    /// The claims of a token with a valid signature.
+    /// Returns the claims of a token with a valid signature, even if it has expired.
     fn claims(&self, token: &str) -> Option<Claims> {
-        // The configured algorithm decides, and nothing is parsed before the signature is verified.
+        // The configured algorithm verifies the signature before anything is parsed. If the token's
+        // header chose the algorithm, a forger could name `none` (RFC 8725, 2.1).
         let (message, signature) = token.rsplit_once('.')?;
         if !self.verifier.accepts(message.as_bytes(), &URL_SAFE_NO_PAD.decode(signature).ok()?) {
             return None;
         }
         let (header, claims) = message.split_once('.')?;
-        let (header, claims) = (decode(header)?, decode(claims)?);
-        let time = |name: &str, absent: f64| {
-            claims.get(name).map_or(Some(absent), Value::as_f64).map(f64::floor)
+        let header = decode(header)?;
+        if header["alg"] != *self.method {
+            return None;
+        }
+        let claims = decode(claims)?;
+        let time = |name: &str, absent: f64| match claims.get(name) {
+            Some(seconds) => seconds.as_f64().map(f64::floor),
+            None => Some(absent),
         };
         let validity = time("nbf", f64::MIN)?..time("exp", f64::MAX)?;
         let revision = claims["revision"].as_f64().filter(|revision| *revision >= 0.0)? as u64;
-        // A caller without a name is a member.
+        // The empty name stands for the member itself, which no client may claim to be.
         let name = claims["username"].as_str().filter(|name| !name.is_empty())?;
         let caller = Caller { name: name.to_owned(), revision };
-        (header["alg"] == *self.method).then_some(Claims { caller, validity })
+        Some(Claims { caller, validity })
     }
 }
 

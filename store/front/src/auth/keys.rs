@@ -44,7 +44,7 @@ impl Method {
         })
     }
 
-    /// Says that a file has another kind of key than the method needs.
+    /// Returns the error for a file with another kind of key than the method needs.
     fn misfit(self, path: &Path) -> String {
         let needed = match self {
             Method::Hmac(_) => "a shared secret".to_owned(),
@@ -105,14 +105,14 @@ impl Method {
         let algorithm: &'static dyn VerificationAlgorithm = match self {
             Method::Hmac(_) => return None,
             Method::Rsa(_, parameters) => {
-                // The library checks the size only when it verifies, which would refuse every token
-                // without a word.
-                let bits =
-                    RsaParameters::public_modulus_len(rsa::PublicKey::from_der(key).ok()?.as_ref())
-                        .ok()?;
-                (parameters.min_modulus_len()..=parameters.max_modulus_len())
-                    .contains(&bits)
-                    .then_some(parameters)?
+                // The library checks the size only when it verifies. A key of the wrong size would
+                // then refuse every token, instead of failing at startup.
+                let key = rsa::PublicKey::from_der(key).ok()?;
+                let bits = RsaParameters::public_modulus_len(key.as_ref()).ok()?;
+                if bits < parameters.min_modulus_len() || bits > parameters.max_modulus_len() {
+                    return None;
+                }
+                parameters
             }
             Method::Ecdsa(algorithm, _) => &**algorithm,
             Method::Ed25519 => &algorithms::ED25519,

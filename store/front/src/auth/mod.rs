@@ -31,9 +31,9 @@ pub struct AuthOptions {
 /// The kind of tokens.
 #[derive(Clone, Debug)]
 pub enum TokenKind {
-    /// Random text that all members remember; valid until it has not been used for `ttl`.
+    /// Random text that all members remember.
     Simple {
-        /// See above.
+        /// The duration without use after which a token expires.
         ttl: Duration,
     },
     /// Signed JSON Web Tokens.

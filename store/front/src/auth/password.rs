@@ -18,6 +18,8 @@ const PASSWORD_BYTES_MAX: usize = 72;
 
 static TURNS: Semaphore = Semaphore::const_new(HASHES_AT_ONCE_MAX);
 
+/// Runs bcrypt on a background thread, once it has a permit. Anyone may try to log in, so without
+/// the limit a flood of logins would take every core.
 async fn in_turn<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
@@ -30,7 +32,7 @@ async fn in_turn<T: Send + 'static>(
     .await
 }
 
-/// The hash of a new password.
+/// Hashes a new password.
 ///
 /// # Errors
 /// INVALID_ARGUMENT if the password is too long.

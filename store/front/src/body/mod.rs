@@ -47,19 +47,24 @@ impl From<Kind> for Body {
     }
 }
 
+/// The part of a body that has not been sent yet.
 enum Kind {
     Done,
     /// Plain bytes.
     Full(Bytes),
     /// One gRPC message and the trailers of success.
     Unary(Bytes),
-    /// One gRPC message that is encoded piece by piece, with the bytes that it still lacks; then
-    /// trailers.
-    Pieces(Option<Bytes>, BackgroundPieces, usize),
+    /// One gRPC message that is encoded piece by piece, and then trailers.
+    Pieces {
+        prefix: Option<Bytes>,
+        pieces: BackgroundPieces,
+        missing_bytes: usize,
+    },
     /// Plain bytes that are produced piece by piece, without trailers.
     Plain(BackgroundPieces),
+    /// Only the trailers of success.
     Trailers,
-    Streaming(Box<Streaming>),
+    Streaming(Box<MessageStream>),
 }
 
 /// Frames that wait to be sent.
@@ -79,7 +84,8 @@ pub trait Form: Send {
 }
 
 /// A stream of messages and the handler that produces them.
-struct Streaming {
+struct MessageStream {
+    /// `None` once the handler has returned.
     handler: Option<Handler>,
     outbox: Outbox,
     form: Box<dyn Form>,
@@ -115,11 +121,11 @@ impl Body {
             Payload::Pieces(Pieces { length, pieces, is_from_disk }) => {
                 let mut prefix = BytesMut::new();
                 put_prefix(&mut prefix, length);
-                Kind::Pieces(
-                    Some(prefix.freeze()),
-                    BackgroundPieces::new(pieces, is_from_disk),
-                    length,
-                )
+                Kind::Pieces {
+                    prefix: Some(prefix.freeze()),
+                    pieces: BackgroundPieces::new(pieces, is_from_disk),
+                    missing_bytes: length,
+                }
             }
         };
         kind.into()
@@ -149,16 +155,20 @@ impl Body {
         form: Box<dyn Form>,
         tally: Tally,
     ) -> Body {
-        let frames = VecDeque::new();
-        let is_endless = method.is_endless();
-        let tally = Some(tally);
-        let (handler, rendering, ended) = (Some(handler), None, None);
-        let streaming =
-            Streaming { handler, outbox, form, rendering, ended, frames, tally, is_endless };
+        let streaming = MessageStream {
+            handler: Some(handler),
+            outbox,
+            form,
+            rendering: None,
+            ended: None,
+            frames: VecDeque::new(),
+            tally: Some(tally),
+            is_endless: method.is_endless(),
+        };
         Kind::Streaming(Box::new(streaming)).into()
     }
 
-    /// The next frame of a body that is complete already.
+    /// Takes the next frame if it is ready. The fuzzer uses this, because it has no runtime.
     pub(crate) fn next_now(&mut self) -> Option<Frame<Bytes>> {
         let mut context = Context::from_waker(std::task::Waker::noop());
         match Pin::new(self).poll_frame(&mut context) {
@@ -197,20 +207,22 @@ impl HttpBody for Body {
                 self.kind = Kind::Trailers;
                 Some(Frame::data(bytes))
             }
-            Kind::Pieces(prefix, pieces, lacking) => {
-                let piece = match prefix.take() {
-                    Some(prefix) => Some(prefix),
-                    None => {
-                        ready!(pieces.poll_next(context)).inspect(|piece| *lacking -= piece.len())
-                    }
-                };
-                let is_whole = *lacking == 0;
-                if piece.is_none() {
+            Kind::Pieces { prefix, pieces, missing_bytes } => {
+                if let Some(prefix) = prefix.take() {
+                    Some(Frame::data(prefix))
+                } else if let Some(piece) = ready!(pieces.poll_next(context)) {
+                    *missing_bytes -= piece.len();
+                    Some(Frame::data(piece))
+                } else {
+                    // The pieces end early if a value cannot be read from disk.
+                    let trailers = if *missing_bytes == 0 {
+                        success()
+                    } else {
+                        failure(&OpError::Unreadable.into())
+                    };
                     self.kind = Kind::Done;
+                    Some(Frame::trailers(trailers))
                 }
-                let end =
-                    || if is_whole { success() } else { failure(&OpError::Unreadable.into()) };
-                Some(piece.map_or_else(|| Frame::trailers(end()), Frame::data))
             }
             Kind::Plain(pieces) => {
                 let piece = ready!(pieces.poll_next(context)).map(Frame::data);
@@ -240,7 +252,11 @@ impl HttpBody for Body {
     }
 }
 
-impl Streaming {
+impl MessageStream {
+    /// Returns the next frame.
+    ///
+    /// A message moves from `handler` through `outbox` and `rendering` to `frames`. A stage runs
+    /// only when all later ones are empty. That keeps the messages in order, and the status last.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Frame<Bytes>>> {
         loop {
             if let Some(frame) = self.frames.pop_front() {
@@ -255,10 +271,8 @@ impl Streaming {
             }
             if let Some(payload) = self.outbox.take() {
                 if let Some(tally) = &self.tally {
-                    tally
-                        .record
-                        .origin
-                        .add(Load { sent_bytes: payload.len() as u64, ..Load::default() });
+                    let load = Load { sent_bytes: payload.len() as u64, ..Load::default() };
+                    tally.record.origin.add(load);
                 }
                 self.rendering = self.form.message(payload, &mut self.frames);
                 continue;

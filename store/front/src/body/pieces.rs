@@ -21,12 +21,12 @@ type Source = Box<dyn Iterator<Item = Bytes> + Send>;
 const FIRST_BATCH_BYTES: usize = 64 * 1024;
 /// Batches grow to this size.
 const FULL_BATCH_BYTES: usize = 512 * 1024;
-/// A batch is this part of what was made before it.
+/// A batch has the size of all earlier batches together, divided by this number.
 const GROWTH_DIVISOR: usize = 2;
 
 /// The remaining pieces of a large response.
 pub(super) struct BackgroundPieces {
-    /// Produced, but not taken yet.
+    /// The pieces that are produced, but not taken yet.
     ready: VecDeque<Bytes>,
     source: SourceState,
     is_from_disk: bool,
@@ -35,14 +35,16 @@ pub(super) struct BackgroundPieces {
 }
 
 enum SourceState {
-    Here(Source),
-    Away(oneshot::Receiver<Produced>),
-    Over,
+    /// No batch is in progress.
+    Idle(Source),
+    /// A background thread has the source, and returns it with the batch.
+    Producing(oneshot::Receiver<Batch>),
+    Exhausted,
 }
 
-struct Produced {
+struct Batch {
     pieces: VecDeque<Bytes>,
-    /// `None` at the end.
+    /// The source of further pieces, or `None` after the last one.
     source: Option<Source>,
 }
 
@@ -50,7 +52,7 @@ impl BackgroundPieces {
     pub(super) fn new(source: Source, is_from_disk: bool) -> BackgroundPieces {
         BackgroundPieces {
             ready: VecDeque::new(),
-            source: SourceState::Here(source),
+            source: SourceState::Idle(source),
             is_from_disk,
             made_bytes: 0,
         }
@@ -62,33 +64,37 @@ impl BackgroundPieces {
             if let Some(piece) = self.ready.pop_front() {
                 return Poll::Ready(Some(piece));
             }
-            self.source = match std::mem::replace(&mut self.source, SourceState::Over) {
-                SourceState::Here(source) => self.begin_batch(source),
-                SourceState::Away(mut away) => match Pin::new(&mut away).poll(context) {
-                    Poll::Pending => {
-                        self.source = SourceState::Away(away);
+            self.source = match std::mem::replace(&mut self.source, SourceState::Exhausted) {
+                SourceState::Idle(source) => self.begin_batch(source),
+                SourceState::Producing(mut receiver) => {
+                    let Poll::Ready(batch) = Pin::new(&mut receiver).poll(context) else {
+                        self.source = SourceState::Producing(receiver);
                         return Poll::Pending;
-                    }
-                    Poll::Ready(made) => {
-                        let made = made.expect("making a piece of an answer does not fail");
-                        self.made_bytes += made.pieces.iter().map(Bytes::len).sum::<usize>();
-                        self.ready = made.pieces;
-                        let reads_ahead = self.made_bytes >= FULL_BATCH_BYTES;
-                        match made.source {
-                            Some(source) if reads_ahead => self.begin_batch(source),
-                            source => source.map_or(SourceState::Over, SourceState::Here),
-                        }
-                    }
-                },
-                SourceState::Over => return Poll::Ready(None),
+                    };
+                    self.accept(batch.expect("making a piece of an answer does not fail"))
+                }
+                SourceState::Exhausted => return Poll::Ready(None),
             };
+        }
+    }
+
+    /// Makes a batch available, and returns the next state of the source.
+    fn accept(&mut self, batch: Batch) -> SourceState {
+        self.made_bytes += batch.pieces.iter().map(Bytes::len).sum::<usize>();
+        self.ready = batch.pieces;
+        // Only a client that has shown that it reads gets a batch in advance.
+        let reads_ahead = self.made_bytes >= FULL_BATCH_BYTES;
+        match batch.source {
+            Some(source) if reads_ahead => self.begin_batch(source),
+            Some(source) => SourceState::Idle(source),
+            None => SourceState::Exhausted,
         }
     }
 
     fn begin_batch(&self, source: Source) -> SourceState {
         let bytes = (self.made_bytes / GROWTH_DIVISOR).clamp(FIRST_BATCH_BYTES, FULL_BATCH_BYTES);
-        let work = move || make(source, bytes);
-        SourceState::Away(if self.is_from_disk { run_reading(work) } else { run_short(work) })
+        let work = move || produce_batch(source, bytes);
+        SourceState::Producing(if self.is_from_disk { run_reading(work) } else { run_short(work) })
     }
 }
 
@@ -96,22 +102,25 @@ impl BackgroundPieces {
 /// memory.
 impl Drop for BackgroundPieces {
     fn drop(&mut self) {
-        match std::mem::replace(&mut self.source, SourceState::Over) {
-            SourceState::Over => {}
+        match std::mem::replace(&mut self.source, SourceState::Exhausted) {
+            SourceState::Exhausted => {}
             // A batch that was made ahead waits in the channel, with the source.
             held => drop_later(held),
         }
     }
 }
 
-fn make(mut source: Source, batch_bytes: usize) -> Produced {
-    let (mut pieces, mut bytes) = (VecDeque::new(), 0);
+fn produce_batch(mut source: Source, batch_bytes: usize) -> Batch {
+    let mut pieces = VecDeque::new();
+    let mut bytes = 0;
     while bytes < batch_bytes {
-        let Some(piece) = source.next() else { return Produced { pieces, source: None } };
+        let Some(piece) = source.next() else { return Batch { pieces, source: None } };
         bytes += piece.len();
-        pieces.extend(Some(piece).filter(|piece| !piece.is_empty()));
+        if !piece.is_empty() {
+            pieces.push_back(piece);
+        }
     }
-    Produced { pieces, source: Some(source) }
+    Batch { pieces, source: Some(source) }
 }
 
 #[cfg(test)]

@@ -16,22 +16,24 @@ pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
 /// Bytes of responses that wait for their clients.
 pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
 
-/// Smaller shares are not counted.
+/// A share of at most this many bytes is not counted, so small calls work even when the budget is
+/// exhausted.
 const UNCOUNTED: usize = 16 * 1024;
 
 /// A budget of bytes for all connections.
 #[derive(Debug)]
 pub struct MemoryBudget {
+    /// The sum of the bytes of all shares.
     held: AtomicUsize,
     bytes_max: usize,
-    /// For the part of one connection: the budget of all.
+    /// If this is the part of one connection, the budget of all connections. Bytes count in both.
     whole: Option<Arc<MemoryBudget>>,
 }
 
 /// The bytes held for one request or connection; returned to the budget when dropped.
 #[derive(Debug)]
 pub struct Share {
-    intake: Arc<MemoryBudget>,
+    budget: Arc<MemoryBudget>,
     bytes: usize,
 }
 
@@ -42,19 +44,21 @@ impl MemoryBudget {
         MemoryBudget { held: AtomicUsize::new(0), bytes_max, whole: None }
     }
 
-    /// The part of one connection. It may hold four times what is still free, so a flood always
-    /// leaves room for others.
+    /// Creates the part of one connection. It may grow until it holds four times what is still
+    /// free, so a flood always leaves room for others.
     pub(crate) fn part(self: &Arc<Self>) -> Arc<MemoryBudget> {
         Arc::new(MemoryBudget { whole: Some(self.clone()), ..MemoryBudget::new(self.bytes_max) })
     }
 
-    fn take(&self, bytes: usize) -> bool {
+    /// Reserves bytes if they fit, and returns whether they did.
+    fn try_reserve(&self, bytes: usize) -> bool {
+        // Adding first keeps two threads from both taking the last free bytes.
         let held = self.held.fetch_add(bytes, Relaxed);
         let fits = match &self.whole {
             None => held + bytes <= self.bytes_max,
             Some(whole) => {
-                held / 4 <= whole.bytes_max.saturating_sub(whole.held.load(Relaxed))
-                    && whole.take(bytes)
+                let free = whole.bytes_max.saturating_sub(whole.held.load(Relaxed));
+                if held / 4 <= free { whole.try_reserve(bytes) } else { false }
             }
         };
         if !fits {
@@ -79,7 +83,7 @@ impl MemoryBudget {
     /// A new, empty share.
     #[must_use]
     pub fn share(self: &Arc<Self>) -> Share {
-        Share { intake: self.clone(), bytes: 0 }
+        Share { budget: self.clone(), bytes: 0 }
     }
 }
 
@@ -91,18 +95,17 @@ impl Share {
     pub fn set(&mut self, bytes: usize) -> Result<(), Status> {
         let bytes = if bytes > UNCOUNTED { bytes } else { 0 };
         if bytes > self.bytes {
-            if !self.intake.take(bytes - self.bytes) {
+            let fits = self.budget.try_reserve(bytes - self.bytes);
+            if !fits {
                 return Err(status::too_many_requests());
             }
         } else if bytes < self.bytes {
-            self.intake.release(self.bytes - bytes);
+            self.budget.release(self.bytes - bytes);
         }
         self.bytes = bytes;
         Ok(())
     }
-}
 
-impl Share {
     /// The counted size of the share.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -112,14 +115,14 @@ impl Share {
     /// Whether more than half of the budget is in use.
     #[must_use]
     pub fn is_tight(&self) -> bool {
-        self.intake.is_tight()
+        self.budget.is_tight()
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            self.intake.release(self.bytes);
+            self.budget.release(self.bytes);
         }
     }
 }
@@ -131,29 +134,29 @@ mod tests {
     /// The budget is shared, a refusal takes nothing from it, and dropped shares are returned.
     #[test]
     fn the_bound_holds() {
-        let intake = Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX));
-        let mut large = intake.share();
+        let budget = Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX));
+        let mut large = budget.share();
         large.set(REQUESTS_BYTES_MAX - UNCOUNTED).unwrap();
-        let mut other = intake.share();
+        let mut other = budget.share();
         other.set(UNCOUNTED).unwrap();
         assert_eq!(other.set(UNCOUNTED + 1), Err(status::too_many_requests()));
         large.set(0).unwrap();
         other.set(UNCOUNTED + 1).unwrap();
         drop(other);
-        assert_eq!(intake.held.load(Relaxed), 0);
+        assert_eq!(budget.held.load(Relaxed), 0);
     }
 
     /// A connection that takes all it can leaves room for another, and returns everything.
     #[test]
     fn a_connection_leaves_room() {
         let whole = Arc::new(MemoryBudget::new(100 << 20));
-        let take = |part: &Arc<MemoryBudget>| {
+        let try_reserve = |part: &Arc<MemoryBudget>| {
             let mut share = part.share();
             share.set(1 << 20).ok().map(|()| share)
         };
         let greedy = whole.part();
-        let held: Vec<_> = std::iter::from_fn(|| take(&greedy)).collect();
-        assert!(held.len() >= 80 && take(&whole.part()).is_some());
+        let held: Vec<_> = std::iter::from_fn(|| try_reserve(&greedy)).collect();
+        assert!(held.len() >= 80 && try_reserve(&whole.part()).is_some());
         drop(held);
         assert_eq!(whole.held.load(Relaxed), 0);
     }

@@ -30,7 +30,7 @@ const CLOSED_CLIENTS_MAX: usize = 1024;
 /// Bytes of a user's name in the list of clients and in the request log; a longer one is cut.
 const USER_BYTES_MAX: usize = 128;
 
-/// What a client has caused.
+/// The calls and the traffic of a client within some time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Load {
     pub(crate) calls: u64,
@@ -40,7 +40,8 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// As in fair admission, a KiB counts as much as a call.
+    /// Returns the number by which clients are ranked. As in fair admission, a KiB counts as much
+    /// as a call.
     fn weight(&self) -> u64 {
         1024 * self.calls + self.received_bytes + self.sent_bytes
     }
@@ -55,6 +56,7 @@ impl AddAssign for Load {
     }
 }
 
+/// The load of two intervals. With only one, the list would be empty after each rotation.
 #[derive(Clone, Copy, Debug, Default)]
 struct RecentLoad {
     previous: Load,
@@ -90,11 +92,22 @@ impl ClientName {
 pub(crate) struct ClientTable(Mutex<Table>);
 
 struct Table {
+    /// The open accounts, by their numbers.
     open: BTreeMap<u64, (ClientName, Arc<Mutex<RecentLoad>>)>,
+    /// The sums of closed accounts, by user and host.
     closed: BTreeMap<ClientName, RecentLoad>,
+    /// The number of the newest account.
     opened: u64,
     /// The starts of the previous and of the current interval.
     starts: [Instant; 2],
+}
+
+/// The row that the connections of a user and host share if they have none of their own.
+#[derive(Default)]
+struct HostRow {
+    /// The number of its connections that have a row of their own.
+    own_rows: usize,
+    load: Load,
 }
 
 /// One user of one connection.
@@ -117,6 +130,7 @@ impl ClientTable {
         Arc::new(ClientTable(Mutex::new(table)))
     }
 
+    /// Opens an account, which stays in the table until it is dropped.
     pub(crate) fn open(self: &Arc<Self>, user: &str, address: Arc<str>) -> Account {
         let name =
             ClientName { user: user[..user.floor_char_boundary(USER_BYTES_MAX)].into(), address };
@@ -137,28 +151,35 @@ impl ClientTable {
         table.closed.values_mut().for_each(RecentLoad::rotate);
     }
 
-    /// The busiest clients first, and the time that their counts cover.
+    /// Returns the busiest clients, the busiest first, and the duration that their counts cover.
     pub(crate) fn busiest(&self) -> (Vec<(ClientName, Load)>, Duration) {
         let table = self.0.lock();
-        let mut rows: Vec<_> =
+        let mut connections: Vec<_> =
             table.open.values().map(|(name, load)| (name.clone(), load.lock().sum())).collect();
-        let mut hosts: BTreeMap<_, _> =
-            table.closed.iter().map(|(name, load)| (name.clone(), (0, load.sum()))).collect();
+        let mut hosts = BTreeMap::new();
+        for (name, load) in &table.closed {
+            hosts.insert(name.clone(), HostRow { own_rows: 0, load: load.sum() });
+        }
         let covered = table.starts[0].elapsed();
         drop(table);
-        rows.sort_by_key(|(_, load)| Reverse(load.weight()));
-        rows.retain(|(name, load)| {
+
+        // Only the busiest connections of a host get their own rows, or one host could fill the
+        // list.
+        connections.sort_by_key(|(_, load)| Reverse(load.weight()));
+        let mut rows = Vec::new();
+        for (name, load) in connections {
             let host = name.without_port();
             // The clients of a Unix socket have no port to tell them apart.
-            let rows_max = if host == *name { 0 } else { HOST_ROWS_MAX };
-            let (connections, rest) = hosts.entry(host).or_default();
-            *connections += 1;
-            if *connections > rows_max {
-                *rest += *load;
+            let has_port = host != name;
+            let host_row = hosts.entry(host).or_default();
+            if has_port && host_row.own_rows < HOST_ROWS_MAX {
+                host_row.own_rows += 1;
+                rows.push((name, load));
+            } else {
+                host_row.load += load;
             }
-            *connections <= rows_max
-        });
-        rows.extend(hosts.into_iter().map(|(name, (_, rest))| (name, rest)));
+        }
+        rows.extend(hosts.into_iter().map(|(name, row)| (name, row.load)));
         rows.retain(|(_, load)| load.weight() > 0);
         rows.sort_by_key(|(_, load)| Reverse(load.weight()));
         rows.truncate(CLIENT_ROWS_MAX);
@@ -176,6 +197,7 @@ impl Account {
         self.table.open(user, self.name.address.clone())
     }
 
+    /// Whether this is the account of `user`. It compares IDs, because `name` may be truncated.
     pub(crate) fn is_of(&self, user: &str) -> bool {
         self.id == ClientId::new(user, self.number)
     }

@@ -47,7 +47,7 @@ pub struct ConnectionCall {
 /// dropped.
 pub struct PendingCall {
     /// `None` once the call has completed.
-    place: Option<ConnectionCall>,
+    address: Option<ConnectionCall>,
     deadline: Option<Instant>,
 }
 
@@ -62,8 +62,8 @@ pub struct CompletedCall {
 impl PendingCall {
     /// Starts to wait for an outcome.
     #[must_use]
-    pub fn new(place: ConnectionCall, deadline: Option<Instant>) -> PendingCall {
-        PendingCall { place: Some(place), deadline }
+    pub fn new(address: ConnectionCall, deadline: Option<Instant>) -> PendingCall {
+        PendingCall { address: Some(address), deadline }
     }
 
     /// Delivers the outcome to the connection.
@@ -72,14 +72,15 @@ impl PendingCall {
     }
 
     fn hand_over(&mut self, outcome: Outcome) {
-        if let Some(ConnectionCall { completions, call }) = self.place.take() {
+        if let Some(ConnectionCall { completions, call }) = self.address.take() {
             completions.complete(CompletedCall { call, outcome });
         }
     }
 
     /// Whether the connection has closed, or the deadline has passed.
     pub fn is_gone(&self) -> bool {
-        self.place.as_ref().is_none_or(|place| place.completions.closed.load(Relaxed))
+        let Some(address) = &self.address else { return true };
+        address.completions.closed.load(Relaxed)
             || self.deadline.is_some_and(|deadline| deadline <= Instant::now())
     }
 }
@@ -92,9 +93,9 @@ impl Drop for PendingCall {
 }
 
 impl Completions {
-    /// Queues a watch stream that has events; whether that woke the connection.
-    pub fn push_ready(&self, carried: ReadyStream) -> bool {
-        self.put(&self.ready, carried)
+    /// Queues a watch stream that has events. Returns whether that woke the connection.
+    pub fn push_ready(&self, stream: ReadyStream) -> bool {
+        self.put(&self.ready, stream)
     }
 
     fn complete(&self, completed: CompletedCall) {
@@ -104,9 +105,9 @@ impl Completions {
     }
 
     /// Adds an item to a queue; only the first item since the last take wakes the connection.
-    fn put<T>(&self, queue: &Mutex<VecDeque<T>>, one: T) -> bool {
+    fn put<T>(&self, queue: &Mutex<VecDeque<T>>, item: T) -> bool {
         let mut queue = queue.lock();
-        queue.push_back(one);
+        queue.push_back(item);
         let first = queue.len() == 1;
         drop(queue);
         if first {
@@ -118,6 +119,7 @@ impl Completions {
     /// Moves the completed calls to the end of `out`, and registers `connection` to be woken for
     /// the next one.
     pub fn take_completed(&self, out: &mut VecDeque<CompletedCall>, connection: &Waker) {
+        // The waker is registered first, so that a completion right after the take is not missed.
         self.connection.register(connection);
         let mut completed = self.completed.lock();
         if out.is_empty() {
@@ -132,7 +134,7 @@ impl Completions {
         self.completed.lock().shrink_to_fit();
     }
 
-    /// The connection has closed.
+    /// Notes that the connection has closed, so that nobody waits for its calls any more.
     pub fn close(&self) {
         self.closed.store(true, Relaxed);
         // These would keep their replies alive as long as any reference to this queue exists.
@@ -141,7 +143,7 @@ impl Completions {
 
     /// Moves the ready watch streams into `out`, and registers `connection` to be woken for the
     /// next one.
-    pub fn take(&self, out: &mut impl Extend<ReadyStream>, connection: &Waker) {
+    pub fn take_ready(&self, out: &mut impl Extend<ReadyStream>, connection: &Waker) {
         self.connection.register(connection);
         out.extend(self.ready.lock().drain(..));
     }
@@ -167,11 +169,11 @@ mod tests {
         let (completions, count) = (Completions::default(), Arc::new(Count(AtomicUsize::new(0))));
         let waker = Waker::from(count.clone());
         let mut out = Vec::new();
-        completions.take(&mut out, &waker);
+        completions.take_ready(&mut out, &waker);
         let woken = (0..100).filter(|call| completions.push_ready((StreamId::default(), *call)));
         assert_eq!(woken.count(), 1);
         assert_eq!(count.0.load(Ordering::Relaxed), 1);
-        completions.take(&mut out, &waker);
+        completions.take_ready(&mut out, &waker);
         assert_eq!(out.len(), 100);
         completions.push_ready((StreamId::default(), 7));
         assert_eq!(count.0.load(Ordering::Relaxed), 2);

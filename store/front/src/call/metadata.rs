@@ -21,11 +21,11 @@ pub struct Metadata {
     pub(crate) origin: Origin,
     /// `hasleader: true`: fail the call, or end the stream, while there is no leader.
     pub leader_required: bool,
-    /// `synod-...`.
+    /// The headers whose names begin with `synod-`.
     pub extensions: Extensions,
-    /// `grpc-timeout`.
+    /// `grpc-timeout`: the duration after which the client gives up.
     pub timeout: Option<Duration>,
-    /// Who calls.
+    /// The client's proof of its user.
     pub credentials: Credentials,
     /// `traceparent`: the client's span. Boxed, because few calls have one.
     pub(crate) parent: Option<Box<Parent>>,
@@ -48,7 +48,7 @@ pub struct Extensions {
     pub wants_token: bool,
 }
 
-/// What tells who calls.
+/// The token and the certificate by which a client can prove its user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Credentials {
     /// `token`, or else `authorization`. Marked as sensitive, so that it is not printed.
@@ -78,12 +78,12 @@ impl Metadata {
             let name = name.as_str();
             // The JSON gateway passes gRPC metadata under this prefix.
             let name = name.strip_prefix("grpc-metadata-").unwrap_or(name);
-            let ours = name.starts_with("synod-");
+            let is_extension = name.starts_with("synod-");
             match name {
                 "hasleader" => metadata.leader_required = value == "true",
-                "token" | "authorization"
-                    if name == "token" || metadata.credentials.token.is_none() =>
-                {
+                // As in etcd, `token` takes precedence, in whichever order they come.
+                "authorization" if metadata.credentials.token.is_some() => {}
+                "token" | "authorization" => {
                     let mut token = value.clone();
                     token.set_sensitive(true);
                     metadata.credentials.token = Some(token);
@@ -112,12 +112,13 @@ impl Metadata {
                 }
                 _ => continue,
             }
-            metadata.extensions.wants_token |= ours;
+            metadata.extensions.wants_token |= is_extension;
         }
         Ok(metadata)
     }
 
-    /// The same for a gRPC call on this connection.
+    /// Adds what a gRPC call inherits from its connection: the origin, and the name in the
+    /// certificate.
     pub(crate) fn over_grpc(mut self, remote: Option<&Arc<Remote>>) -> Metadata {
         self.credentials.certificate_name =
             remote.and_then(|remote| remote.certificate_name.clone());
@@ -168,7 +169,7 @@ fn parse_staleness(value: &[u8]) -> Result<Duration, Status> {
     })
 }
 
-/// `grpc-timeout`: at most eight digits and a unit.
+/// Parses `grpc-timeout`, which gRPC defines as at most eight digits and a unit.
 pub(crate) fn parse_timeout(value: &[u8]) -> Result<Duration, Status> {
     let wrong = || Status::new(Code::InvalidArgument, "malformed grpc-timeout");
     let (unit, digits) = value.split_last().ok_or_else(wrong)?;

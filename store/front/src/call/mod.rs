@@ -1,5 +1,13 @@
-//! The parts of a call over any transport: metadata, messages, streams, its client, and
-//! completions.
+//! The parts of a call that are the same for gRPC and for the JSON gateway.
+//!
+//! | file | what |
+//! |---|---|
+//! | `metadata`, `session` | the headers of a request, and session tokens |
+//! | `payload` | an encoded response |
+//! | `stream` | the requests and responses of a streaming call |
+//! | `completions`, `wakers` | how the node notifies connections and handlers |
+//! | `budget` | the memory that slow clients may hold |
+//! | `origin`, `clients`, `record` | the client of a call, its load, and the request log |
 
 pub mod budget;
 pub(crate) mod clients;

@@ -15,8 +15,9 @@ const CONNECTION_USERS_MAX: usize = 8;
 pub(crate) struct Remote {
     /// The common name in its certificate.
     pub(crate) certificate_name: Option<String>,
-    /// For calls without a valid token.
+    /// The account for calls without a valid token.
     default: Arc<Account>,
+    /// The accounts of the connection's users, the oldest first.
     users: Mutex<Vec<Arc<Account>>>,
 }
 
@@ -31,11 +32,13 @@ impl Remote {
         Arc::new(Remote { certificate_name, default, users: Mutex::default() })
     }
 
-    /// The account for work that belongs to no single call: that of the connection's newest user.
+    /// Returns the account for work that belongs to no single call. The connection's newest user
+    /// pays for it.
     pub(crate) fn account(&self) -> Arc<Account> {
         self.users.lock().last().unwrap_or(&self.default).clone()
     }
 
+    /// Returns the account of a user on this connection, and opens it if necessary.
     fn account_of(&self, user: &str) -> Arc<Account> {
         let mut users = self.users.lock();
         if let Some(known) = users.iter().chain([&self.default]).find(|account| account.is_of(user))
@@ -68,7 +71,8 @@ impl Origin {
         )
     }
 
-    /// Notes whose credentials the calls have.
+    /// Records the user, once its credentials are verified. Until then the calls count for the
+    /// connection, so that no client can use up the share of another user.
     pub(crate) fn identify(&self, user: &str) {
         if let Some(source) = &self.0 {
             source.user.get_or_init(|| source.remote.account_of(user));
@@ -79,6 +83,7 @@ impl Origin {
         self.0.as_deref().map(|source| &**source.user.get().unwrap_or(&source.remote.default))
     }
 
+    /// Returns the identity under which fair admission counts the calls.
     pub(crate) fn client(&self) -> ClientId {
         self.account().map(|account| account.id).unwrap_or_default()
     }

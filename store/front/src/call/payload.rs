@@ -108,7 +108,7 @@ impl Payload {
         Payload::Whole(Framed::encode(message))
     }
 
-    /// The prefix, then the pieces of the message.
+    /// Returns the bytes to send over gRPC: the prefix, then the pieces of the message.
     pub fn framed(self) -> impl Iterator<Item = Bytes> {
         let (first, rest) = match self {
             Payload::Whole(framed) => (framed.framed(), None),
@@ -138,7 +138,8 @@ impl Payload {
         self.len() == 0
     }
 
-    /// The message in one buffer, without prefix.
+    /// Returns the message in one buffer, without its prefix. For [`Payload::Pieces`] this may wait
+    /// for the disk.
     #[must_use]
     pub fn message(self) -> Bytes {
         match self {

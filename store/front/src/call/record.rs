@@ -17,8 +17,8 @@ const LOGGED_KEY_BYTES_MAX: usize = 256;
 pub(crate) struct Record {
     pub(crate) method: Method,
     pub(crate) origin: Origin,
-    /// A copy, because a slice would keep the connection's whole read buffer. A short key needs no
-    /// allocation.
+    /// The request's first key. It is a copy, because a slice would keep the connection's whole
+    /// read buffer in memory. A short key needs no allocation.
     key: SmallVec<[u8; 64]>,
     request_bytes: u32,
     pub(crate) response_bytes: u32,
@@ -73,6 +73,7 @@ impl Record {
         });
     }
 
+    /// Warns of a slow call, except for streams and calls such as Lock, which are meant to last.
     #[cold]
     pub(crate) fn log_slow(&self, code: Code, took_ms: u32) {
         static SLOW: Throttle = Throttle::new();
@@ -100,8 +101,8 @@ impl Record {
     }
 }
 
-/// A key as text, which differs for different keys: backslashes, control characters and invalid
-/// UTF-8 are escaped.
+/// Returns a key as text for logs and labels. Backslashes, control characters and invalid UTF-8 are
+/// escaped, so different keys have different texts.
 pub(crate) fn printable(key: &[u8]) -> String {
     let mut text = String::new();
     for chunk in key.utf8_chunks() {
@@ -144,7 +145,7 @@ pub(crate) fn begins_with_write(txn: &[u8]) -> bool {
     field(op, REQUEST_PUT).is_some() || field(op, REQUEST_DELETE_RANGE).is_some()
 }
 
-/// The first field of bytes with this number.
+/// Finds the first length-delimited field with this number in an encoded protobuf message.
 fn field(mut message: &[u8], wanted: u32) -> Option<&[u8]> {
     while !message.is_empty() {
         let (number, wire) = decode_key(&mut message).ok()?;

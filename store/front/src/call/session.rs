@@ -24,6 +24,7 @@ pub const NAME_HEADER: &str = "synod-session-name";
 const TOKEN_MAX: usize = 16 << 10;
 /// Session tokens of one call.
 pub const TOKENS_MAX: usize = 32;
+/// The first byte of an encoded token, which names its format.
 const VERSION: u8 = 1;
 
 /// A session token.
@@ -88,8 +89,8 @@ impl Wire for Token {
 }
 
 impl Token {
-    /// The header value: hexadecimal with a checksum, which distinguishes a damaged token from a
-    /// position not reached yet.
+    /// Encodes the token as a header value, in hexadecimal with a checksum. Without the checksum, a
+    /// replica could wait for the position in a damaged token.
     #[must_use]
     pub fn header(&self) -> HeaderValue {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -125,8 +126,10 @@ impl Token {
                 text.len()
             )));
         }
-        let digit =
-            |digit: u8| char::from(digit).to_digit(16).filter(|_| !digit.is_ascii_uppercase());
+        let digit = |digit: u8| match digit {
+            b'0'..=b'9' | b'a'..=b'f' => char::from(digit).to_digit(16),
+            _ => None,
+        };
         let byte = |pair: &[u8]| match pair {
             [high, low] => Some((digit(*high)? * 16 + digit(*low)?) as u8),
             _ => None,

@@ -9,6 +9,7 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,10 +17,19 @@ use parking_lot::Mutex;
 use super::completions::ConnectionCall;
 use super::payload::Payload;
 use crate::call::record::Record;
-use crate::status::{Code, Status};
+use crate::status::{self, Code, Status};
 
 /// A running streaming call; its result is the status of the stream.
 pub type Handler = Pin<Box<dyn Future<Output = Result<(), Status>> + Send>>;
+
+/// Makes a handler fail with DEADLINE_EXCEEDED after the client's timeout, if it has set one.
+pub(crate) fn with_timeout(handler: Handler, timeout: Option<Duration>) -> Handler {
+    let Some(timeout) = timeout else { return handler };
+    Box::pin(async move {
+        let result = tokio::time::timeout(timeout, handler).await;
+        result.unwrap_or_else(|_| Err(status::deadline_exceeded()))
+    })
+}
 
 /// Responses in a stream's outbox; the handler waits for space.
 const WAITING_MAX: usize = 4;
@@ -28,15 +38,15 @@ const WAITING_MAX: usize = 4;
 #[derive(Clone, Default)]
 pub struct Outbox {
     waiting: Arc<Mutex<VecDeque<Payload>>>,
-    /// The address for watch events that the connection reads itself.
-    pub lane: Option<ConnectionCall>,
+    /// The call's HTTP/2 connection and stream, if that connection can fetch watch events itself.
+    pub connection: Option<ConnectionCall>,
 }
 
 impl Outbox {
     /// An outbox for a call whose connection may read watch events itself.
     #[must_use]
-    pub fn with_connection(lane: Option<ConnectionCall>) -> Outbox {
-        Outbox { waiting: Arc::default(), lane }
+    pub fn with_connection(connection: Option<ConnectionCall>) -> Outbox {
+        Outbox { waiting: Arc::default(), connection }
     }
 
     /// Queues a response, and waits for space first.
@@ -84,7 +94,7 @@ impl Inbox {
         Inbox { source: Box::new(source), record: None }
     }
 
-    /// Counts and logs each request.
+    /// Returns an inbox that counts and logs each request in `record`.
     pub(crate) fn recorded(self, record: Record) -> Inbox {
         Inbox { record: Some(Box::new(record)), ..self }
     }

@@ -29,14 +29,16 @@ enum Listener {
 }
 
 impl Listener {
-    /// Whether it woke a task, and did not just give more work to one that is awake.
+    /// Reports that the stream has events. Returns false if its connection had been woken already.
     fn wake(&self, stream: StreamId) -> bool {
         match self {
             Listener::Handler(woken) => {
                 woken.notify_one();
                 true
             }
-            Listener::Connection(place, _) => place.completions.push_ready((stream, place.call)),
+            Listener::Connection(address, _) => {
+                address.completions.push_ready((stream, address.call))
+            }
         }
     }
 }
@@ -62,10 +64,10 @@ impl WatchWakers {
     pub fn register_connection(
         self: &Arc<Self>,
         stream: StreamId,
-        place: ConnectionCall,
+        address: ConnectionCall,
     ) -> WatchWaker {
         let woken = Arc::new(Notify::new());
-        self.streams.write().insert(stream, Listener::Connection(place, woken.clone()));
+        self.streams.write().insert(stream, Listener::Connection(address, woken.clone()));
         WatchWaker { wakers: self.clone(), stream, woken }
     }
 
@@ -77,8 +79,7 @@ impl WatchWakers {
         }
     }
 
-    /// Wakes these streams and ignores those that have ended. Returns the number of connections
-    /// woken.
+    /// Wakes these streams, and ignores those that have ended. Returns the number of tasks woken.
     pub fn wake(&self, ready: impl IntoIterator<Item = StreamId>) -> usize {
         let streams = self.streams.read();
         let mut connections = 0;

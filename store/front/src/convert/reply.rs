@@ -3,8 +3,12 @@
 //! The store keeps key-value pairs in their encoded form, so a response is a header, ready bytes
 //! and a few numbers. The lengths of nested messages are computed first, and everything is written
 //! once.
+//!
+//! Each `write_x` has an `x_len` that must return exactly the number of bytes written. Field
+//! numbers are those of etcd's `rpc.proto`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use prost::encoding::WireType;
 use synod_kv::op::{DeleteReply, PutReply, RangeReply, TxnOpReply, TxnReply};
 use synod_kv::pairs::Pairs;
 use synod_kv::range::RangeSummary;
@@ -19,14 +23,15 @@ pub struct Header {
     pub cluster: u64,
     /// The responding member's id.
     pub member: u64,
-    /// The revision; see each method.
+    /// The revision of a write, or the store's current revision for a read.
     pub revision: i64,
     /// The member's term.
     pub term: u64,
 }
 
 impl Header {
-    /// The header of a nested transaction's response, which has a revision only.
+    /// Returns the header for an operation within a transaction. As in etcd, it has only a
+    /// revision.
     fn inner(revision: i64) -> Header {
         Header { revision, ..Header::default() }
     }
@@ -55,13 +60,17 @@ impl Header {
     }
 
     fn write(&self, out: &mut BytesMut) {
-        out.put_u8(0x0a);
-        put_varint(out, self.body_len() as u64);
-        put_number(out, 0x08, self.cluster);
-        put_number(out, 0x10, self.member);
-        put_number(out, 0x18, self.revision as u64);
-        put_number(out, 0x20, self.term);
+        put_nested_start(out, 1, self.body_len());
+        put_number(out, 1, self.cluster);
+        put_number(out, 2, self.member);
+        put_number(out, 3, self.revision as u64);
+        put_number(out, 4, self.term);
     }
+}
+
+/// Returns the byte that begins a field whose number is below 16.
+fn tag(field: u8, wire_type: WireType) -> u8 {
+    field << 3 | wire_type as u8
 }
 
 /// The encoded length of a number in a field below 16; 0 is omitted.
@@ -69,9 +78,9 @@ fn number_len(number: u64) -> usize {
     if number == 0 { 0 } else { 1 + varint_len(number) }
 }
 
-fn put_number(out: &mut BytesMut, tag: u8, number: u64) {
+fn put_number(out: &mut BytesMut, field: u8, number: u64) {
     if number != 0 {
-        out.put_u8(tag);
+        out.put_u8(tag(field, WireType::Varint));
         put_varint(out, number);
     }
 }
@@ -81,9 +90,14 @@ fn nested_len(length: usize) -> usize {
     1 + varint_len(length as u64) + length
 }
 
-fn put_nested(out: &mut BytesMut, tag: u8, bytes: &[u8]) {
-    out.put_u8(tag);
-    put_varint(out, bytes.len() as u64);
+/// Begins a field with a message or byte string. The caller appends its `length` bytes.
+fn put_nested_start(out: &mut BytesMut, field: u8, length: usize) {
+    out.put_u8(tag(field, WireType::LengthDelimited));
+    put_varint(out, length as u64);
+}
+
+fn put_nested(out: &mut BytesMut, field: u8, bytes: &[u8]) {
+    put_nested_start(out, field, bytes.len());
     out.put_slice(bytes);
 }
 
@@ -117,6 +131,7 @@ impl RangeWriter {
         match parts.first_mut() {
             None => Payload::Whole(Framed::finish(last)),
             Some(first) => {
+                // A payload in parts has no room for the gRPC prefix.
                 first.advance(PREFIX);
                 parts.push(last.freeze());
                 Payload::Parts(parts)
@@ -135,14 +150,14 @@ pub fn range_ends(header: &Header, summary: &RangeSummary) -> (Bytes, Bytes) {
     (head.freeze(), tail.freeze())
 }
 
-/// RangeStreamResponse: some pairs, and in the last message also `more` and `count`.
+/// Encodes a RangeStreamResponse. As in etcd, only the last message has the header, `more` and
+/// `count`.
 #[must_use]
 pub fn range_chunk(header: &Header, pairs: BytesMut, last: Option<&RangeSummary>) -> Payload {
     let (head, tail) = last.map(|summary| range_ends(header, summary)).unwrap_or_default();
     let length = head.len() + pairs.len() + tail.len();
     let mut out = start(nested_len(length));
-    out.put_u8(0x0a);
-    put_varint(&mut out, length as u64);
+    put_nested_start(&mut out, 1, length);
     for part in [&head[..], &pairs[..], &tail[..]] {
         out.put_slice(part);
     }
@@ -163,8 +178,8 @@ fn write_range(header: &Header, reply: &RangeReply, out: &mut BytesMut) {
 }
 
 fn write_range_tail(more: bool, count: i64, out: &mut BytesMut) {
-    put_number(out, 0x18, u64::from(more));
-    put_number(out, 0x20, count as u64);
+    put_number(out, 3, u64::from(more));
+    put_number(out, 4, count as u64);
 }
 
 /// A response in one piece of `length` bytes.
@@ -174,7 +189,7 @@ fn whole(length: usize, write: impl FnOnce(&mut BytesMut)) -> Payload {
     Payload::Whole(Framed::finish(out))
 }
 
-/// PutResponse.
+/// Encodes a PutResponse.
 #[must_use]
 pub fn put(header: &Header, reply: &PutReply) -> Payload {
     whole(put_len(header, reply), |out| write_put(header, reply, out))
@@ -187,11 +202,11 @@ fn put_len(header: &Header, reply: &PutReply) -> usize {
 fn write_put(header: &Header, reply: &PutReply, out: &mut BytesMut) {
     header.write(out);
     if let Some(pair) = &reply.prev_kv {
-        put_nested(out, 0x12, pair);
+        put_nested(out, 2, pair);
     }
 }
 
-/// DeleteRangeResponse.
+/// Encodes a DeleteRangeResponse.
 #[must_use]
 pub fn delete_range(header: &Header, reply: &DeleteReply) -> Payload {
     whole(delete_len(header, reply), |out| write_delete(header, reply, out))
@@ -203,11 +218,11 @@ fn delete_len(header: &Header, reply: &DeleteReply) -> usize {
 
 fn write_delete(header: &Header, reply: &DeleteReply, out: &mut BytesMut) {
     header.write(out);
-    put_number(out, 0x10, reply.deleted as u64);
+    put_number(out, 2, reply.deleted as u64);
     out.put_slice(reply.prev_kvs.fields());
 }
 
-/// TxnResponse.
+/// Encodes a TxnResponse.
 #[must_use]
 pub fn txn(header: &Header, reply: &TxnReply) -> Payload {
     whole(txn_len(header, reply), |out| write_txn(header, reply, out))
@@ -224,7 +239,7 @@ fn response_len(response: &TxnOpReply) -> usize {
         TxnOpReply::Range(range) => range_len(&Header::inner(range.revision), range),
         TxnOpReply::Put(put) => put_len(&Header::inner(put.revision), put),
         TxnOpReply::DeleteRange(delete) => delete_len(&Header::inner(delete.revision), delete),
-        // A nested transaction's response has an empty header.
+        // As in etcd, a nested transaction's response has an empty header.
         TxnOpReply::Txn(txn) => txn_len(&Header::default(), txn),
         TxnOpReply::Unread(_) => unreachable!("what was put off is read first"),
     }
@@ -232,19 +247,18 @@ fn response_len(response: &TxnOpReply) -> usize {
 
 fn write_txn(header: &Header, reply: &TxnReply, out: &mut BytesMut) {
     header.write(out);
-    put_number(out, 0x10, u64::from(reply.succeeded));
+    put_number(out, 2, u64::from(reply.succeeded));
     for response in &reply.responses {
+        // Each response is wrapped in a ResponseOp, whose one field says which kind it is.
         let length = response_len(response);
-        out.put_u8(0x1a);
-        put_varint(out, nested_len(length) as u64);
-        let tag = match response {
-            TxnOpReply::Range(_) => 0x0a,
-            TxnOpReply::Put(_) => 0x12,
-            TxnOpReply::DeleteRange(_) => 0x1a,
-            TxnOpReply::Txn(_) | TxnOpReply::Unread(_) => 0x22,
+        put_nested_start(out, 3, nested_len(length));
+        let field = match response {
+            TxnOpReply::Range(_) => 1,
+            TxnOpReply::Put(_) => 2,
+            TxnOpReply::DeleteRange(_) => 3,
+            TxnOpReply::Txn(_) | TxnOpReply::Unread(_) => 4,
         };
-        out.put_u8(tag);
-        put_varint(out, length as u64);
+        put_nested_start(out, field, length);
         match response {
             TxnOpReply::Range(range) => write_range(&Header::inner(range.revision), range, out),
             TxnOpReply::Put(put) => write_put(&Header::inner(put.revision), put, out),
@@ -277,16 +291,14 @@ pub struct Watched {
 /// Encoded events larger than this are sent in place instead of being copied into the response.
 const EVENTS_COPIED_MAX: usize = 8 * 1024;
 
-/// WatchResponse; `events` are already encoded as field 11.
+/// Encodes a WatchResponse. `events` are already encoded as field 11.
 #[must_use]
 pub fn watch(header: &Header, watched: &Watched, events: Vec<Bytes>) -> Payload {
     let reason = &watched.reason;
     let mut head_len = header.len() + number_len(watched.watch_id as u64);
-    head_len += [watched.created, watched.canceled, watched.fragment]
-        .into_iter()
-        .filter(|flag| *flag)
-        .count()
-        * 2;
+    for flag in [watched.created, watched.canceled, watched.fragment] {
+        head_len += number_len(u64::from(flag));
+    }
     head_len += number_len(watched.compact_revision as u64);
     head_len += if reason.is_empty() { 0 } else { nested_len(reason.len()) };
     let events_len: usize = events.iter().map(Bytes::len).sum();
@@ -294,14 +306,14 @@ pub fn watch(header: &Header, watched: &Watched, events: Vec<Bytes>) -> Payload 
     let mut out =
         if copied { start(head_len + events_len) } else { BytesMut::with_capacity(head_len) };
     header.write(&mut out);
-    put_number(&mut out, 0x10, watched.watch_id as u64);
-    put_number(&mut out, 0x18, u64::from(watched.created));
-    put_number(&mut out, 0x20, u64::from(watched.canceled));
-    put_number(&mut out, 0x28, watched.compact_revision as u64);
+    put_number(&mut out, 2, watched.watch_id as u64);
+    put_number(&mut out, 3, u64::from(watched.created));
+    put_number(&mut out, 4, u64::from(watched.canceled));
+    put_number(&mut out, 5, watched.compact_revision as u64);
     if !reason.is_empty() {
-        put_nested(&mut out, 0x32, reason.as_bytes());
+        put_nested(&mut out, 6, reason.as_bytes());
     }
-    put_number(&mut out, 0x38, u64::from(watched.fragment));
+    put_number(&mut out, 7, u64::from(watched.fragment));
     if copied {
         events.iter().for_each(|piece| out.put_slice(piece));
         return Payload::Whole(Framed::finish(out));

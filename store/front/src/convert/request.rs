@@ -97,7 +97,7 @@ macro_rules! read_fields {
     };
 }
 
-/// A decoded value, if it is valid.
+/// Returns a decoded value if it passes `check`.
 fn valid<T>(value: T, check: impl FnOnce(&T) -> Result<(), OpError>) -> Result<T, Status> {
     check(&value)?;
     Ok(value)
@@ -113,24 +113,36 @@ pub fn range(body: Bytes) -> Result<RangeRequest, Status> {
     sorted(range, sort)
 }
 
-fn sorted(mut range: RangeRequest, (order, target): (i64, i64)) -> Result<RangeRequest, Status> {
+/// The sort options of a range as they were sent. They are validated after the key, so that a
+/// request with both errors gets the same one as from etcd.
+struct RawSort {
+    order: i64,
+    target: i64,
+}
+
+/// Validates the sort options, and adds them to the range.
+fn sorted(
+    mut range: RangeRequest,
+    RawSort { order, target }: RawSort,
+) -> Result<RangeRequest, Status> {
     let number = |number| i32::try_from(number).unwrap_or(-1);
     range.sort_order = validate::sort_order(number(order))?;
     range.sort_target = validate::sort_target(number(target))?;
     Ok(range)
 }
 
-fn range_fields(mut from: Bytes) -> Result<(RangeRequest, (i64, i64)), Status> {
+fn range_fields(mut from: Bytes) -> Result<(RangeRequest, RawSort), Status> {
     let mut range = RangeRequest::default();
-    let (mut order, mut target) = (0, 0);
-    let (mut keys_only, mut count_only) = (false, false);
+    let mut sort = RawSort { order: 0, target: 0 };
+    let mut keys_only = false;
+    let mut count_only = false;
     read_fields! { from, "RangeRequest";
         1 bytes => range.key,
         2 bytes => range.range_end,
         3 number => range.limit,
         4 number => range.revision,
-        5 number => order,
-        6 number => target,
+        5 number => sort.order,
+        6 number => sort.target,
         7 flag => range.serializable,
         8 flag => keys_only,
         9 flag => count_only,
@@ -144,7 +156,7 @@ fn range_fields(mut from: Bytes) -> Result<(RangeRequest, (i64, i64)), Status> {
         (false, true) => Content::KeysOnly,
         (false, false) => Content::Full,
     };
-    Ok((range, (order, target)))
+    Ok((range, sort))
 }
 
 /// Decodes and checks a put.
@@ -196,6 +208,8 @@ pub fn txn(body: Bytes, ops_max: usize) -> Result<Txn, Status> {
     Ok(txn)
 }
 
+/// Decodes a transaction at a level of nesting, counted from 1. The limit keeps a request from
+/// overflowing the stack.
 fn txn_fields(mut from: Bytes, depth: usize) -> Result<Txn, Status> {
     const NAME: &str = "TxnRequest";
     // One level more than allowed is decoded, so that the store's validation reports the error in
@@ -236,11 +250,13 @@ fn request_op(mut from: Bytes, depth: usize) -> Result<TxnOp, Status> {
 
 fn compare(mut from: Bytes) -> Result<Compare, Status> {
     const NAME: &str = "Compare";
-    let (mut result, mut target) = (0, 0);
-    let (mut key, mut range_end) = (Bytes::new(), Bytes::new());
-    // The compared value and its field number; a value that does not fit the target counts as
-    // absent.
-    let (mut number, mut number_field) = (0, 0);
+    let mut result = 0;
+    let mut target = 0;
+    let mut key = Bytes::new();
+    let mut range_end = Bytes::new();
+    // Fields 4 to 8 are a `oneof` with the operand, so the last of them counts.
+    let mut operand_field = 0;
+    let mut number = 0;
     let mut value = Bytes::new();
     while let Some(field) = next(&mut from, NAME)? {
         match field.number {
@@ -248,18 +264,20 @@ fn compare(mut from: Bytes) -> Result<Compare, Status> {
             2 => target = field.number(NAME)?,
             3 => key = field.bytes(NAME)?,
             at @ (4 | 5 | 6 | 8) => {
-                (number, number_field) = (field.number(NAME)?, at);
+                number = field.number(NAME)?;
+                operand_field = at;
                 value = Bytes::new();
             }
             7 => {
                 value = field.bytes(NAME)?;
-                number_field = 7;
+                operand_field = 7;
             }
             64 => range_end = field.bytes(NAME)?,
             _ => {}
         }
     }
-    let given = |field| if number_field == field { number } else { 0 };
+    // As in etcd, an operand that is missing or does not fit the target counts as 0 or empty.
+    let given = |field| if operand_field == field { number } else { 0 };
     let target = match target {
         0 => CompareTarget::Version(given(4)),
         1 => CompareTarget::Create(given(5)),
@@ -278,6 +296,7 @@ fn compare(mut from: Bytes) -> Result<Compare, Status> {
         1 => CompareResult::Greater,
         2 => CompareResult::Less,
         3 => CompareResult::NotEqual,
+        // etcd accepts an unknown operator, so it is no error here either.
         _ => CompareResult::Unknown,
     };
     Ok(Compare { key, range_end, result, target })

@@ -28,7 +28,10 @@ pub struct ClientId {
     connection: u64,
 }
 
-/// A hash for each level, which includes the levels above it.
+/// The path of a request in the tree of shares: its user, its connection, and its key prefixes.
+///
+/// Each level is a hash that includes the levels above it. The same prefix on two connections
+/// therefore has two IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flow(pub(super) [u64; 2 + PREFIX_LEVELS]);
 
@@ -37,18 +40,18 @@ impl ClientId {
         ClientId { user: hash(user), connection: hash((user, connection)) }
     }
 
-    /// The flow of a request for this key. The key's last part names no prefix, so sibling keys
-    /// share a flow.
+    /// Returns the flow of a request for this key. A prefix ends at `/` or `:`. For example,
+    /// `/a/b/x` and `/a/b/y` share a flow, with the prefixes `/a` and `/a/b`.
     pub(crate) fn flow(self, key: &[u8]) -> Flow {
         let mut ends =
             (1..key.len().min(PREFIX_BYTES_MAX)).filter(|at| matches!(key[*at], b'/' | b':'));
         let mut levels = [self.user; 2 + PREFIX_LEVELS];
         levels[CONNECTION_LEVEL] = self.connection;
         for level in CONNECTION_LEVEL + 1..levels.len() {
+            let prefix = ends.next().map(|end| &key[..end]);
             // Requests without a key, such as lease grants, do not share the flow of keys without a
             // prefix.
-            levels[level] =
-                hash((levels[level - 1], key.is_empty(), ends.next().map(|end| &key[..end])));
+            levels[level] = hash((levels[level - 1], key.is_empty(), prefix));
         }
         Flow(levels)
     }

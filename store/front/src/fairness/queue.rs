@@ -15,9 +15,10 @@ use super::flow::Flow;
 /// Virtual time for one unit of work, so that it can be divided among many children.
 const TICKS: u64 = 1 << 16;
 
-/// Items by flow.
+/// A queue that serves its flows in equal shares, and each flow in order of arrival. Each subtree
+/// is such a queue, too.
 pub(crate) struct FairQueue<T> {
-    /// The sum over all entries; 0 only if there is none.
+    /// The sum of the space of all entries. It is 0 only if there is none.
     space: usize,
     content: Content<T>,
 }
@@ -103,11 +104,13 @@ impl<T> FairQueue<T> {
         matches!(&node.content, Content::Leaf(own, _) if own == flow)
     }
 
+    /// Adds an entry to a subtree whose flows agree in all levels before `level`.
     fn insert(&mut self, level: usize, flow: Flow, entry: Entry<T>) {
         let space = self.space + entry.space as usize;
         match &mut self.content {
             Content::Empty => self.content = Content::Leaf(flow, VecDeque::from([entry])),
             Content::Leaf(own, entries) if *own == flow => entries.push_back(entry),
+            // A second flow has arrived, so the leaf becomes the first child of a branch.
             Content::Leaf(own, _) => {
                 let id = own.0[level];
                 let mut branch = Branch {
@@ -138,20 +141,22 @@ impl<T> FairQueue<T> {
 
     fn take_next(&mut self) -> Option<Entry<T>> {
         let entry = match &mut self.content {
-            Content::Empty => None,
-            Content::Leaf(_, entries) => entries.pop_front(),
-            Content::Branch(branch) => branch.take_next(),
+            Content::Empty => return None,
+            Content::Leaf(_, entries) => entries.pop_front()?,
+            Content::Branch(branch) => branch.take_next()?,
         };
-        entry.inspect(|entry| self.subtract(entry))
+        self.subtract(&entry);
+        Some(entry)
     }
 
     fn take_excess(&mut self) -> Option<Entry<T>> {
         let entry = match &mut self.content {
-            Content::Empty => None,
-            Content::Leaf(_, entries) => entries.pop_back(),
-            Content::Branch(branch) => branch.take_excess(self.space),
+            Content::Empty => return None,
+            Content::Leaf(_, entries) => entries.pop_back()?,
+            Content::Branch(branch) => branch.take_excess(self.space)?,
         };
-        entry.inspect(|entry| self.subtract(entry))
+        self.subtract(&entry);
+        Some(entry)
     }
 
     fn subtract(&mut self, entry: &Entry<T>) {
@@ -163,12 +168,15 @@ impl<T> FairQueue<T> {
 }
 
 impl<T> Branch<T> {
+    /// Adds a child. It starts at the current virtual time, so it gets no credit for having been
+    /// idle.
     fn adopt(&mut self, id: u64, queue: FairQueue<T>) {
         let finish = self.now + queue.next_ticks();
         self.order.insert((finish, id));
         self.children.insert(id, Child { queue, start: self.now, finish });
     }
 
+    /// Adds an entry to its child. `space` is the space of this branch including the entry.
     fn insert(&mut self, level: usize, flow: Flow, entry: Entry<T>, space: usize) {
         let id = flow.0[level];
         let siblings = self.children.len();
@@ -190,8 +198,11 @@ impl<T> Branch<T> {
         let child = self.children.get_mut(&id).expect("the order names only children");
         let entry = child.queue.take_next().expect("no child is empty");
         let ticks = u64::from(entry.work) * TICKS;
-        self.now =
-            (self.now + ticks / waiting).clamp(child.start, child.start + ticks).max(self.now);
+        // Served at once, all waiting children would have shared this work. Virtual time advances
+        // by one such share, stays within the served item, and never goes back.
+        let advanced = self.now + ticks / waiting;
+        let within_item = advanced.clamp(child.start, child.start + ticks);
+        self.now = self.now.max(within_item);
         if child.queue.is_empty() {
             self.children.remove(&id);
         } else {
@@ -202,6 +213,7 @@ impl<T> Branch<T> {
         Some(entry)
     }
 
+    /// Takes an entry from a child that holds at least an equal share of this branch's `space`.
     fn take_excess(&mut self, space: usize) -> Option<Entry<T>> {
         let share = space.div_ceil(self.children.len());
         if self.children.get(&self.longest).is_none_or(|child| child.queue.space < share) {

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::flow::{CONNECTION_LEVEL, Flow};
 use crate::outcome::Failure;
 
-/// So many reads in flight are admitted without a look at their flow, and as many again are shared
-/// among flows.
+/// The number of reads in flight that are admitted without computing their flow. A second pool of
+/// the same size is shared among flows.
 const POOL: usize = 16_384;
 
 /// Reads in flight, even within their fair shares; further ones are refused.
@@ -24,19 +24,26 @@ const ROOT: u64 = 0;
 /// The reads in flight.
 #[derive(Default)]
 pub(crate) struct ReadAdmission {
+    /// The number of reads in the first pool.
     unclassified: AtomicUsize,
-    /// By each level of each flow.
-    shares: Mutex<HashMap<u64, Holding, FixedState>>,
+    /// The other reads, counted under the ID of each level of their flow. No entry has 0 reads.
+    shares: Mutex<HashMap<u64, ReadCount, FixedState>>,
 }
 
+/// The reads in flight of one user, connection or key prefix.
 #[derive(Clone, Copy, Default)]
-struct Holding {
+struct ReadCount {
     reads: usize,
+    /// The number of entries on the next lower level among which these reads are divided.
     children: usize,
 }
 
-/// An admitted read; it counts until it is dropped.
-pub(crate) struct AdmittedRead<'a>(&'a ReadAdmission, Option<Box<Flow>>);
+/// An admitted read. It counts until it is dropped.
+pub(crate) struct AdmittedRead<'a> {
+    admission: &'a ReadAdmission,
+    /// `None` for a read in the first pool.
+    flow: Option<Box<Flow>>,
+}
 
 /// The IDs of a flow's levels, from its last prefix up to the root.
 fn upwards(flow: &Flow) -> impl Iterator<Item = u64> {
@@ -49,34 +56,45 @@ impl ReadAdmission {
     pub(crate) fn admit(&self, flow: impl FnOnce() -> Flow) -> Result<AdmittedRead<'_>, Failure> {
         if self.unclassified.load(Relaxed) < POOL {
             self.unclassified.fetch_add(1, Relaxed);
-            return Ok(AdmittedRead(self, None));
+            return Ok(AdmittedRead { admission: self, flow: None });
         }
         let flow = flow();
         let mut shares = self.shares.lock();
         if !is_within_share(&flow, |id| shares.get(&id).copied().unwrap_or_default()) {
             return Err(Failure::Busy);
         }
-        let mut is_new = false;
+        let mut is_child_new = false;
         for id in upwards(&flow) {
-            let holding = shares.entry(id).or_default();
-            holding.children += usize::from(is_new);
-            is_new = holding.reads == 0;
-            holding.reads += 1;
+            let count = shares.entry(id).or_default();
+            count.children += usize::from(is_child_new);
+            is_child_new = count.reads == 0;
+            count.reads += 1;
         }
-        Ok(AdmittedRead(self, Some(Box::new(flow))))
+        Ok(AdmittedRead { admission: self, flow: Some(Box::new(flow)) })
     }
 }
 
-fn is_within_share(flow: &Flow, holding: impl Fn(u64) -> Holding) -> bool {
-    let mut parent = holding(ROOT);
-    if !(POOL..READS_MAX - POOL).contains(&parent.reads) {
-        return parent.reads < POOL;
+/// Whether a flow may have one more read. The pool is divided equally among users, a user's share
+/// among its connections, and so on. It is enough to be below the share at any one level.
+fn is_within_share(flow: &Flow, count: impl Fn(u64) -> ReadCount) -> bool {
+    let mut parent = count(ROOT);
+    if parent.reads < POOL {
+        return true;
+    }
+    // The first pool counts towards the hard limit, too.
+    if parent.reads >= READS_MAX - POOL {
+        return false;
     }
     let mut share = POOL;
     for (level, id) in flow.0.into_iter().enumerate() {
-        let own = holding(id);
-        share /= (parent.children + usize::from(own.reads == 0)).max(1);
-        if own.reads < share || (own.reads == 0 && level <= CONNECTION_LEVEL) {
+        let own = count(id);
+        let is_idle = own.reads == 0;
+        let contenders = parent.children + usize::from(is_idle);
+        share /= contenders.max(1);
+        // A connection gets one read even if its share rounds down to 0. A prefix does not, because
+        // a client can invent any number of them.
+        let is_first_of_connection = is_idle && level <= CONNECTION_LEVEL;
+        if own.reads < share || is_first_of_connection {
             return true;
         }
         parent = own;
@@ -86,17 +104,17 @@ fn is_within_share(flow: &Flow, holding: impl Fn(u64) -> Holding) -> bool {
 
 impl Drop for AdmittedRead<'_> {
     fn drop(&mut self) {
-        let Some(flow) = &self.1 else {
-            self.0.unclassified.fetch_sub(1, Relaxed);
+        let Some(flow) = &self.flow else {
+            self.admission.unclassified.fetch_sub(1, Relaxed);
             return;
         };
-        let mut shares = self.0.shares.lock();
+        let mut shares = self.admission.shares.lock();
         let mut is_gone = false;
         for id in upwards(flow) {
-            let holding = shares.get_mut(&id).expect("an admitted read is counted");
-            holding.children -= usize::from(is_gone);
-            holding.reads -= 1;
-            is_gone = holding.reads == 0;
+            let count = shares.get_mut(&id).expect("an admitted read is counted");
+            count.children -= usize::from(is_gone);
+            count.reads -= 1;
+            is_gone = count.reads == 0;
             if is_gone {
                 shares.remove(&id);
             }

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::flow::Flow;
 use super::queue::FairQueue;
 
-/// A number of permits.
+/// A fixed number of permits. A permit is free only while nobody waits for one.
 pub(crate) struct Turns(Arc<Mutex<State>>);
 
 struct State {
@@ -49,8 +49,11 @@ impl Drop for Turn {
                 return;
             };
             drop(state);
-            // A waiter that has given up returns the permit.
-            self.0 = next.send(Turn(Some(shared))).err().and_then(|mut turn| turn.0.take());
+            if let Err(mut refused) = next.send(Turn(Some(shared))) {
+                // That waiter has given up. The loop tries the next one, because dropping `refused`
+                // with its permit would recurse once for each such waiter.
+                self.0 = refused.0.take();
+            }
         }
     }
 }

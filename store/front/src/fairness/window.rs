@@ -61,7 +61,9 @@ pub(super) struct Sample {
     pub(super) sync_time: Duration,
 }
 
+/// The controller that sizes the window from samples of latency.
 pub(super) struct Window {
+    /// The size in units of work, from [`WINDOW_MIN`] to [`WINDOW_MAX`].
     size: usize,
     /// The last latencies under light load. Their minimum counts, so that a single stall changes
     /// nothing.
@@ -95,6 +97,7 @@ impl Window {
         if self.is_closed { WINDOW_MIN } else { self.size }
     }
 
+    /// Returns the base latency: the time of a write that does not wait behind others.
     fn base(&self) -> Duration {
         self.light.into_iter().min().unwrap_or_default().max(self.sync_time)
     }
@@ -122,6 +125,7 @@ impl Window {
             self.sync_time = sample.sync_time;
             self.heavy_rounds = 0;
         } else {
+            // Load only adds latency, so a faster write shows that the base latency has fallen.
             self.light = self.light.map(|light| light.min(sample.latency));
             self.heavy_rounds = self.heavy_rounds.saturating_add(1);
         }
@@ -131,9 +135,12 @@ impl Window {
         self.resize(sample);
     }
 
+    /// Scales the work that was in flight by the ratio of the target to the measured latency, at
+    /// most by a factor of two.
     fn resize(&mut self, sample: &Sample) {
         let headroom = self.target().div_duration_f64(sample.latency);
-        let was_late = std::mem::replace(&mut self.is_late, headroom < 1.0);
+        let was_late = self.is_late;
+        self.is_late = headroom < 1.0;
         let disk_seconds = self.disk_delay().as_secs_f64();
         let mut size = (sample.ahead + sample.work) as f64 * headroom.clamp(0.5, 2.0);
 

@@ -13,6 +13,7 @@ use super::window::{Sample, Window, WorkKind};
 /// Writes that wait for admission, or one for each connection if that is more; 8 KiB or 8
 /// operations count as one.
 const WAITING_WRITES_MAX: usize = 32_768;
+/// The units of work that take one place in the queue.
 const WORK_PER_SPACE: u32 = 8;
 
 /// The time that a write waits for admission on a fast disk; it is refused if its turn comes later.
@@ -21,6 +22,7 @@ const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Once a write has waited this long, the queue is kept shorter until it has been empty. Otherwise
 /// a slow member would spend its time on writes whose clients are about to give up.
 const STANDING_WAIT: Duration = Duration::from_secs(1);
+/// The places in the queue while it is kept shorter.
 const STANDING_SPACE: usize = 10_000;
 
 /// A slow disk lengthens both waits by the time of this many syncs. Opening the window and creating
@@ -36,7 +38,8 @@ const LARGE_VALUE_WORK: usize = 8;
 /// Bytes that are as much work as one more put.
 const WORK_BYTES: usize = 1 << 10;
 
-/// Clients that each wait for their one response are no overload, and would retry at once.
+/// Returns the places in the queue. There is at least one for each connection: clients that each
+/// wait for one response are no overload, and would retry at once.
 fn space_max() -> usize {
     WAITING_WRITES_MAX.max(PortKind::Client.open())
 }
@@ -44,7 +47,9 @@ fn space_max() -> usize {
 /// What a write takes of the window, and of the queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
+    /// Its part of the window: one unit for each operation and each KiB.
     work: u32,
+    /// Its places in the queue.
     space: u32,
     kind: WorkKind,
 }
@@ -55,7 +60,10 @@ impl Cost {
     pub fn of(op: &Op, bytes: usize) -> Cost {
         fn operations(txn: &Txn) -> usize {
             let of = |op: &TxnOp| if let TxnOp::Txn(inner) = op { operations(inner) } else { 1 };
-            txn.success.iter().map(of).sum::<usize>().max(txn.failure.iter().map(of).sum()).max(1)
+            let success: usize = txn.success.iter().map(of).sum();
+            let failure: usize = txn.failure.iter().map(of).sum();
+            // Only one branch runs.
+            success.max(failure).max(1)
         }
         let count = match op {
             Op::Signed(signed) => return Cost::of(&signed.op, bytes),
@@ -81,14 +89,22 @@ pub enum Decision<T> {
 /// The writes of a member's clients, in flight or waiting.
 pub struct Admission<T> {
     window: Window,
-    /// The number of writes in flight, and their work.
+    /// The number of writes in flight.
     count: usize,
+    /// The work of the writes in flight. The last admitted write may take it beyond the window.
     work: usize,
     probe: Option<Probe>,
-    queue: FairQueue<(T, Cost, Instant)>,
+    queue: FairQueue<QueuedWrite<T>>,
+    /// The number of writes in `queue`.
     waiting: usize,
     /// Whether a write has waited for [`STANDING_WAIT`] since the queue was last empty.
     is_standing: bool,
+}
+
+struct QueuedWrite<T> {
+    write: T,
+    cost: Cost,
+    since: Instant,
 }
 
 /// The write whose latency is being measured: one in each round trip, so that few writes read the
@@ -98,7 +114,8 @@ struct Probe {
     /// The work that was in flight before it.
     ahead: usize,
     cost: Cost,
-    /// Completions until its own, which is included.
+    /// The number of writes that must complete until this one has. The node serves in order of
+    /// arrival, so counting identifies it.
     left: usize,
 }
 
@@ -166,22 +183,27 @@ impl<T> Admission<T> {
 
     /// Queues a write. Call [`Admission::decide`] next.
     pub fn wait(&mut self, flow: Flow, cost: Cost, write: T) {
-        self.queue.push_weighted(flow, (write, cost, Instant::now()), cost.work, cost.space);
+        let queued = QueuedWrite { write, cost, since: Instant::now() };
+        self.queue.push_weighted(flow, queued, cost.work, cost.space);
         self.waiting += 1;
     }
 
-    /// The next write that waits no longer. Drops those whose client `is_gone`.
+    /// Takes the next write that is admitted or refused. Call it until it returns `None`. Writes
+    /// whose client `is_gone` are dropped without being proposed.
     pub fn decide(&mut self, is_gone: impl Fn(&T) -> bool) -> Option<Decision<T>> {
         if self.queue.is_empty() {
             return None;
         }
         while self.work < self.window.size() {
-            let (write, cost, since) = self.queue.pop()?;
+            let QueuedWrite { write, cost, since } = self.queue.pop()?;
             self.waiting -= 1;
             let grace = DISK_GRACE_MAX.min(GRACE_SYNCS * self.window.disk_delay());
             let waited = since.elapsed().saturating_sub(grace);
-            self.is_standing =
-                (self.is_standing || waited > STANDING_WAIT) && !self.queue.is_empty();
+            if self.queue.is_empty() {
+                self.is_standing = false;
+            } else if waited > STANDING_WAIT {
+                self.is_standing = true;
+            }
             if is_gone(&write) {
                 continue;
             }
@@ -194,8 +216,10 @@ impl<T> Admission<T> {
         if self.queue.space() <= space_max() {
             return None;
         }
+        // The newest write may be a quiet client's, so a flow that has its share loses one instead.
+        let evicted = self.queue.evict().expect("the queue is full");
         self.waiting -= 1;
-        Some(Decision::Refuse(self.queue.evict().expect("the queue is full").0))
+        Some(Decision::Refuse(evicted.write))
     }
 
     /// The number of writes in flight.

@@ -8,15 +8,16 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::call::payload::PREFIX;
 use crate::status::{Code, Status};
 
-/// At most so many bytes are reserved for each byte of a message that has arrived: its announced
-/// length is not trusted.
+/// The bytes that may be allocated for each byte of a message that has arrived. If the announced
+/// length were trusted, five bytes could claim megabytes.
 const RESERVED_PER_BYTE: usize = 8;
 
 /// A gRPC decoder; buffers at most one message and its prefix.
 pub(crate) struct Deframer {
-    /// Older pieces of an incomplete message, copied together; the newest piece stays as it
-    /// arrived.
-    held: BytesMut,
+    /// The older pieces of an incomplete message, copied together.
+    buffer: BytesMut,
+    /// The newest piece, which follows `buffer`. It is not copied, because it often holds a whole
+    /// message.
     piece: Bytes,
     message_max: usize,
 }
@@ -24,41 +25,37 @@ pub(crate) struct Deframer {
 impl Deframer {
     /// A decoder that refuses messages longer than `message_max`.
     pub(crate) fn new(message_max: usize) -> Deframer {
-        Deframer { held: BytesMut::new(), piece: Bytes::new(), message_max }
+        Deframer { buffer: BytesMut::new(), piece: Bytes::new(), message_max }
     }
 
     /// Adds a piece; [`Deframer::next`] must have returned `None` first.
     pub(crate) fn push(&mut self, piece: Bytes) {
-        if self.piece.is_empty() {
-            self.piece = piece;
-        } else {
-            self.held.extend_from_slice(&self.piece);
-            self.piece = piece;
-        }
+        self.buffer.extend_from_slice(&self.piece);
+        self.piece = piece;
     }
 
     /// As [`Deframer::push`], for a piece that must be copied: it is copied once, to its place in
     /// the message.
     pub(crate) fn push_copy(&mut self, piece: &[u8]) {
         self.push(Bytes::new());
-        let needed = self.held.len() + piece.len();
-        if needed > self.held.capacity() {
-            let whole =
-                prefix_of(&self.held, piece).map_or(0, |(_, length)| PREFIX.saturating_add(length));
+        let needed = self.buffer.len() + piece.len();
+        if needed > self.buffer.capacity() {
+            let whole = prefix_of(&self.buffer, piece)
+                .map_or(0, |(_, length)| PREFIX.saturating_add(length));
             let mut larger =
                 BytesMut::with_capacity(whole.clamp(needed, needed * RESERVED_PER_BYTE));
-            larger.extend_from_slice(&self.held);
-            self.held = larger;
+            larger.extend_from_slice(&self.buffer);
+            self.buffer = larger;
         }
-        self.held.extend_from_slice(piece);
+        self.buffer.extend_from_slice(piece);
     }
 
-    /// The next complete message.
+    /// Takes the next complete message.
     ///
     /// # Errors
     /// For a compressed or too long message. The rest of the stream cannot be decoded after it.
     pub(crate) fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let Some((flag, length)) = prefix_of(&self.held, &self.piece) else { return Ok(None) };
+        let Some((flag, length)) = prefix_of(&self.buffer, &self.piece) else { return Ok(None) };
         match flag {
             0 => {}
             1 => {
@@ -82,7 +79,7 @@ impl Deframer {
             ));
         }
         let whole = PREFIX + length;
-        if self.held.is_empty() {
+        if self.buffer.is_empty() {
             // The usual case: the message lies within one piece and becomes a slice of it.
             if self.piece.len() < whole {
                 return Ok(None);
@@ -91,31 +88,32 @@ impl Deframer {
             message.advance(PREFIX);
             return Ok(Some(message));
         }
-        if self.held.len() + self.piece.len() < whole {
+        if self.buffer.len() + self.piece.len() < whole {
             return Ok(None);
         }
-        let missing = whole - self.held.len().min(whole);
-        self.held.reserve(missing);
-        self.held.extend_from_slice(&self.piece.split_to(missing));
-        let after = BytesMut::from(&self.held[whole..]);
-        self.held.truncate(whole);
-        let mut message = std::mem::replace(&mut self.held, after).freeze();
+        let missing = whole.saturating_sub(self.buffer.len());
+        self.buffer.reserve(missing);
+        self.buffer.extend_from_slice(&self.piece.split_to(missing));
+        // The remainder is copied, so that it does not keep the message's allocation alive.
+        let after = BytesMut::from(&self.buffer[whole..]);
+        self.buffer.truncate(whole);
+        let mut message = std::mem::replace(&mut self.buffer, after).freeze();
         message.advance(PREFIX);
         Ok(Some(message))
     }
 
     /// The buffered bytes of an incomplete message.
     pub(crate) fn unfinished(&self) -> usize {
-        self.held.len() + self.piece.len()
+        self.buffer.len() + self.piece.len()
     }
 
     /// The memory for an incomplete message.
     pub(crate) fn allocated(&self) -> usize {
-        self.held.capacity() + self.piece.len()
+        self.buffer.capacity() + self.piece.len()
     }
 }
 
-/// The flag and the length of the message that begins with these bytes.
+/// Reads the compression flag and the length from a prefix that may be split over two slices.
 fn prefix_of(first: &[u8], then: &[u8]) -> Option<(u8, usize)> {
     let mut bytes = first.iter().chain(then).copied();
     let mut next = || bytes.next();

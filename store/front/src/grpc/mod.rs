@@ -2,6 +2,8 @@
 //!
 //! One implementation of the framing serves every method: a unary call is
 //! `(method, bytes) -> bytes`, with a prefix of five bytes on both sides.
+//!
+//! This is the general path. Most unary calls take the fast path of the `http2` module instead.
 
 mod deframe;
 
@@ -25,12 +27,12 @@ use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::call::record::Record;
 use crate::call::session;
-use crate::call::stream::{Handler, Inbox, Outbox, Source, no_request, poll_once};
+use crate::call::stream::{Inbox, Outbox, Source, no_request, poll_once, with_timeout};
 use crate::service::{CONFIRMATIONS, Service};
 use crate::status::{self, Code, Status};
 
-/// Headroom over the largest request, so that a request slightly too large gets etcd's error and
-/// not the transport's.
+/// The bytes by which a message may exceed `--max-request-bytes`. As in etcd, a request within this
+/// headroom gets the server's error "request is too large" instead of the transport's.
 pub const OVERHEAD: usize = 512 * 1024;
 
 /// A unary request must be complete this long after its headers.
@@ -72,14 +74,14 @@ pub async fn serve(service: &Arc<Service>, mut request: Request<impl Upload>) ->
     let mut tally = service.metrics().start_call(method, &metadata);
     let message_max = service.options().request_bytes_max + OVERHEAD;
     let connection = request.extensions_mut().remove::<ConnectionCall>();
-    let frames = Frames {
+    let messages = MessageReader {
         body: request.into_body(),
         deframer: Deframer::new(message_max),
         share: service.requests_budget().share(),
     };
     match method.shape() {
         Shape::Unary => {
-            let calling = unary(service, &mut tally.record, &metadata, frames);
+            let calling = unary(service, &mut tally.record, &metadata, messages);
             let answer = match metadata.timeout {
                 None => calling.await,
                 Some(timeout) => tokio::time::timeout(timeout, calling)
@@ -104,44 +106,42 @@ pub async fn serve(service: &Arc<Service>, mut request: Request<impl Upload>) ->
         Shape::ServerStream | Shape::BidiStream => {
             let outbox = Outbox::with_connection(connection);
             let timeout = metadata.timeout;
-            let form = match metadata.extensions.wants_token {
-                // A stream's session token reflects its end, so it is sent in the trailers.
-                true => GrpcForm::with_token(service.clone()),
-                false => GrpcForm::default(),
+            // A stream's session token must cover its last message, so it is sent in the trailers.
+            let form = if metadata.extensions.wants_token {
+                GrpcForm::with_token(service.clone())
+            } else {
+                GrpcForm::default()
             };
-            let handler = service.stream(method, metadata, Inbox::new(frames), outbox.clone());
-            let handler: Handler = match timeout {
-                None => handler,
-                Some(timeout) => Box::pin(async move {
-                    let ended = tokio::time::timeout(timeout, handler).await;
-                    ended.unwrap_or_else(|_| Err(status::deadline_exceeded()))
-                }),
-            };
+            let handler = service.stream(method, metadata, Inbox::new(messages), outbox.clone());
+            let handler = with_timeout(handler, timeout);
             respond(Body::streaming(method, handler, outbox, Box::new(form), tally))
         }
     }
 }
 
+/// Reads the one message of a unary call, and runs its handler.
 async fn unary(
     service: &Arc<Service>,
     record: &mut Record,
     metadata: &Metadata,
-    mut frames: Frames<impl Upload>,
+    mut messages: MessageReader<impl Upload>,
 ) -> Result<Payload, Status> {
-    let message = frames.only().await?;
+    let message = messages.read_single().await?;
     record.received(&message);
     service.metrics().received_bytes.fetch_add(message.len() as u64, Relaxed);
     service.unary(record.method, metadata, message).await
 }
 
+/// Returns the status for a path that names no method, in the words of Go's gRPC server.
 fn unknown(path: &str) -> Status {
     let mut parts = path.trim_start_matches('/').rsplitn(2, '/');
     let method = parts.next().unwrap_or_default();
     let service = parts.next().unwrap_or_default();
-    let known = Method::ALL.iter().any(|known| known.service() == service);
-    let why = match known {
-        true => format!("unknown method {method} for service {service}"),
-        false => format!("unknown service {service}"),
+    let is_known_service = Method::ALL.iter().any(|known| known.service() == service);
+    let why = if is_known_service {
+        format!("unknown method {method} for service {service}")
+    } else {
+        format!("unknown service {service}")
     };
     Status::new(Code::Unimplemented, why)
 }
@@ -179,13 +179,14 @@ fn plain(code: StatusCode) -> Response<Body> {
 }
 
 /// The messages of a request's body.
-struct Frames<T> {
+struct MessageReader<T> {
     body: T,
     deframer: Deframer,
     share: Share,
 }
 
-impl<T: Upload> Frames<T> {
+impl<T: Upload> MessageReader<T> {
+    /// Reads the next message. An incomplete one counts against the memory budget while it waits.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(message) = self.deframer.next()? {
@@ -207,9 +208,9 @@ impl<T: Upload> Frames<T> {
         }
     }
 
-    /// The single message of a unary call. Reads to the end of the body, so that the stream closes
-    /// cleanly.
-    async fn only(&mut self) -> Result<Bytes, Status> {
+    /// Reads the single message of a unary call, and then to the end of the body, so that the
+    /// stream closes cleanly.
+    async fn read_single(&mut self) -> Result<Bytes, Status> {
         let reading = async {
             let first = self.next().await?;
             let message = first.ok_or_else(no_request)?;
@@ -232,8 +233,8 @@ impl<T: Upload> Frames<T> {
     }
 }
 
-impl<T: Upload> Source for Frames<T> {
+impl<T: Upload> Source for MessageReader<T> {
     fn next(&mut self) -> Pin<Box<dyn Future<Output = Result<Option<Bytes>, Status>> + Send + '_>> {
-        Box::pin(Frames::next(self))
+        Box::pin(MessageReader::next(self))
     }
 }

@@ -17,13 +17,15 @@ pub struct Access {
 }
 
 impl Access {
-    /// Host names to answer to, and allowed CORS origins; `*` allows all.
+    /// Takes the host names to answer to, and the allowed CORS origins. `*` or an empty list allows
+    /// all.
     #[must_use]
     pub fn new(hosts: Vec<String>, origins: Vec<String>) -> Access {
         Access { hosts, origins }
     }
 
-    /// The response to a request that ends here: a wrong host, or a CORS preflight.
+    /// Answers a request that needs no handler. As in etcd, a host that is not listed gets 421, and
+    /// a CORS preflight gets 200.
     pub(super) fn answer<T>(&self, request: &Request<T>) -> Option<Response<Body>> {
         if !is_listed(&self.hosts, host(request)) {
             let mut response = Response::new(Body::full(
@@ -38,7 +40,8 @@ impl Access {
         None
     }
 
-    /// The refusal of a WebSocket. Browsers do not apply CORS to it, so the server has to.
+    /// Refuses a WebSocket from an origin or for a host that is not listed. Browsers do not apply
+    /// CORS to WebSockets, so the server has to.
     pub(crate) fn refuse_websocket<T>(&self, request: &Request<T>) -> Option<Response<Body>> {
         if foreign_origin(request).is_none_or(|origin| is_listed(&self.origins, origin)) {
             return self.answer(request);
@@ -50,7 +53,7 @@ impl Access {
     }
 
     /// Adds the CORS headers, if the origin is allowed.
-    pub(super) fn dress(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
+    pub(super) fn add_cors_headers(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
         let allowed = match &origin {
             Some(origin) if is_listed(&self.origins, origin.to_str().unwrap_or_default()) => {
                 origin.clone()
@@ -70,18 +73,24 @@ impl Access {
 }
 
 impl Front {
-    /// The same for a connection with TLS, which may name any host.
+    /// Returns a copy for a connection with TLS, which may name any host.
     pub(crate) fn over_tls(&self) -> Front {
         let access = Access::new(Vec::new(), self.access.origins.clone());
         Front { service: self.service.clone(), access, ..*self }
     }
 }
 
-/// The origin of an HTTP/1 request that a page of another server has sent.
+/// Returns the origin of an HTTP/1 request if a page of another server has sent it. An origin that
+/// cannot be compared counts as foreign.
 pub(crate) fn foreign_origin<T>(request: &Request<T>) -> Option<&str> {
     let origin = request.headers().get(header::ORIGIN)?.to_str().unwrap_or_default();
-    let both = origin.split_once("://").zip(request.headers().get(header::HOST));
-    both.is_none_or(|((_, authority), host)| host != authority).then_some(origin)
+    if let Some((_scheme, authority)) = origin.split_once("://")
+        && let Some(host) = request.headers().get(header::HOST)
+        && host == authority
+    {
+        return None;
+    }
+    Some(origin)
 }
 
 fn is_listed(list: &[String], name: &str) -> bool {
@@ -94,6 +103,7 @@ fn host<T>(request: &Request<T>) -> &str {
     let text = named
         .or_else(|| request.headers().get(header::HOST).and_then(|host| host.to_str().ok()))
         .unwrap_or_default();
+    // An IPv6 address is in brackets, because it contains colons itself.
     match text.strip_prefix('[') {
         Some(bracketed) => bracketed.split(']').next().unwrap_or_default(),
         None => text.split(':').next().unwrap_or_default(),
@@ -127,7 +137,7 @@ mod tests {
         let access = Access::new(vec!["*".into()], vec!["https://good.example".into()]);
         let told = |origin: Option<&'static str>| {
             let mut headers = HeaderMap::new();
-            access.dress(origin.map(HeaderValue::from_static), &mut headers);
+            access.add_cors_headers(origin.map(HeaderValue::from_static), &mut headers);
             headers.get(header::ACCESS_CONTROL_ALLOW_ORIGIN).cloned()
         };
         assert_eq!(told(Some("https://good.example")).unwrap(), "https://good.example");

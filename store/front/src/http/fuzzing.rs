@@ -2,7 +2,7 @@
 
 use prost_reflect::MessageDescriptor;
 
-use super::json::{Objects, to_protobuf};
+use super::json::{ObjectSplitter, to_protobuf};
 use super::render::from_protobuf;
 
 /// Bytes of a JSON object; longer ones are refused.
@@ -16,7 +16,7 @@ pub(crate) fn json(text: &[u8], descriptor: MessageDescriptor) {
         let again = to_protobuf(&written, descriptor).expect("our own JSON");
         assert_eq!(again, message, "what was written means the same");
     }
-    let mut objects = Objects::new(OBJECT_BYTES);
+    let mut objects = ObjectSplitter::new(OBJECT_BYTES);
     for piece in text.chunks(7) {
         objects.push(piece);
         loop {

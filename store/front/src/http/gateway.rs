@@ -1,5 +1,8 @@
 //! The JSON gateway: `POST /v3/...` with a JSON object; the response is one object, or one per line
 //! for a stream.
+//!
+//! Paths, JSON and errors are those of etcd's gateway. A request is converted to protobuf (`json`),
+//! passed to the same handler as over gRPC, and its response is converted back (`render`).
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,7 +18,7 @@ use prost_reflect::MessageDescriptor;
 use synod_api::{Method, Shape};
 use tokio::sync::oneshot;
 
-use super::json::{self, Objects};
+use super::json::{self, ObjectSplitter};
 use super::render::{self, Joiner};
 use crate::background::{AT_ONCE_BYTES, run_if_large, run_short};
 use crate::body::{Body, Form, FrameQueue, Upload};
@@ -25,7 +28,8 @@ use crate::call::origin::Origin;
 use crate::call::payload::{Payload, Pieces};
 use crate::call::record::Record;
 use crate::call::session;
-use crate::call::stream::{Handler, Inbox, Outbox, Source};
+use crate::call::stream::{Handler, Inbox, Outbox, Source, with_timeout};
+use crate::grpc;
 use crate::service::{CONFIRMATIONS, Service};
 use crate::status::{self, Code, Status};
 
@@ -51,7 +55,7 @@ pub(super) async fn serve(
     metadata.origin = Origin::new(request.extensions().get());
     let turn = service.gateway_turn().await;
     // Base64 grows data by a third, and field names and numbers need space too.
-    let body_max = (service.options().request_bytes_max + 512 * 1024) * 2;
+    let body_max = (service.options().request_bytes_max + grpc::OVERHEAD) * 2;
     let mut tally = service.metrics().start_call(method, &metadata);
     match method.shape() {
         Shape::Unary => {
@@ -73,7 +77,7 @@ pub(super) async fn serve(
         Shape::ServerStream | Shape::BidiStream => {
             let source = JsonSource {
                 body: request.into_body(),
-                objects: Objects::new(body_max),
+                objects: ObjectSplitter::new(body_max),
                 reading: None,
                 share: service.requests_budget().share(),
                 descriptor: method.input(),
@@ -81,18 +85,14 @@ pub(super) async fn serve(
             let outbox = Outbox::default();
             let timeout = metadata.timeout;
             let handler = service.stream(method, metadata, Inbox::new(source), outbox.clone());
-            let mut handler: Handler = match timeout {
-                None => handler,
-                Some(timeout) => Box::pin(async move {
-                    let ended = tokio::time::timeout(timeout, handler).await;
-                    ended.unwrap_or_else(|_| Err(status::deadline_exceeded()))
-                }),
-            };
             // A stream that fails before its first message gets the HTTP status of the error.
-            if let Some(Err(status)) = first_word(&mut handler, &outbox).await {
-                tally.end(status.code);
-                return refuse(&status);
-            }
+            let handler = match start_stream(with_timeout(handler, timeout), &outbox).await {
+                Ok(handler) => handler,
+                Err(status) => {
+                    tally.end(status.code);
+                    return refuse(&status);
+                }
+            };
             let form = Box::new(JsonForm { descriptor: method.output() });
             respond(
                 StatusCode::OK,
@@ -102,7 +102,8 @@ pub(super) async fn serve(
     }
 }
 
-/// The body of the response, and the length of its message.
+/// Handles a unary call. Returns the JSON body of the response, and the length of its protobuf
+/// message.
 async fn unary(
     service: &Arc<Service>,
     record: &mut Record,
@@ -198,6 +199,8 @@ async fn read(
             if needed > body_max {
                 return Err(json::too_large(needed, body_max));
             }
+            // The vector is grown by hand, so that the budget is asked before the memory is
+            // allocated.
             if needed > text.capacity() {
                 let capacity = (text.capacity() * 2).min(whole).max(needed);
                 share.set(capacity)?;
@@ -209,21 +212,21 @@ async fn read(
     Ok(text)
 }
 
-/// Polls the handler until its first response or its end.
-async fn first_word(handler: &mut Handler, outbox: &Outbox) -> Option<Result<(), Status>> {
-    let word = std::future::poll_fn(|context| match handler.as_mut().poll(context) {
+/// Runs a handler until its first response or its end, and returns a handler for the remainder.
+/// Fails only if the handler has failed without any response.
+async fn start_stream(mut handler: Handler, outbox: &Outbox) -> Result<Handler, Status> {
+    let result = std::future::poll_fn(|context| match handler.as_mut().poll(context) {
         Poll::Ready(result) => Poll::Ready(Some(result)),
         Poll::Pending if outbox.is_empty() => Poll::Pending,
         Poll::Pending => Poll::Ready(None),
     })
     .await;
-    match word {
-        // Responses before the failure are sent first, then the failure.
-        Some(result) if !outbox.is_empty() || result.is_ok() => {
-            *handler = Box::pin(std::future::ready(result));
-            None
-        }
-        other => other,
+    match result {
+        None => Ok(handler),
+        Some(Err(status)) if outbox.is_empty() => Err(status),
+        // A finished future must not be polled again, so another one delivers its result after the
+        // responses.
+        Some(result) => Ok(Box::pin(std::future::ready(result))),
     }
 }
 
@@ -253,7 +256,8 @@ impl Form for JsonForm {
         payload: Payload,
         frames: &mut FrameQueue,
     ) -> Option<oneshot::Receiver<Bytes>> {
-        let (descriptor, length) = (self.descriptor.clone(), payload.len());
+        let descriptor = self.descriptor.clone();
+        let length = payload.len();
         let writing = move || {
             let mut line = b"{\"result\":".to_vec();
             render::from_protobuf(payload.message(), descriptor, &mut line);
@@ -277,8 +281,9 @@ impl Form for JsonForm {
 /// The JSON objects of a request body.
 struct JsonSource<T> {
     body: T,
-    objects: Objects,
-    /// The object that is being parsed in the background.
+    objects: ObjectSplitter,
+    /// The object that is being parsed in the background. It is kept here, so that a cancelled
+    /// `next` loses no request.
     reading: Option<oneshot::Receiver<Result<Bytes, Status>>>,
     share: Share,
     descriptor: MessageDescriptor,

@@ -21,7 +21,8 @@ pub(super) fn to_protobuf(text: &[u8], descriptor: MessageDescriptor) -> Result<
         return Ok(Bytes::new());
     }
     let strict = read(text, descriptor.clone());
-    // Line breaks within a JSON string are always escaped.
+    // Wrapped base64 is rare, so it is tried second. It contains a backslash, because JSON escapes
+    // line breaks.
     let message = match strict {
         Err(error) if text.contains(&b'\\') => read_wrapped(text, descriptor).ok_or(error),
         strict => strict,
@@ -92,24 +93,28 @@ pub(super) fn stream_failure(status: &Status) -> Vec<u8> {
 }
 
 /// Splits a body into its JSON objects as it arrives, in one pass.
-pub(super) struct Objects {
-    held: BytesMut,
+///
+/// It only counts the brackets outside of strings. Validation is left to the parser.
+pub(super) struct ObjectSplitter {
+    buffer: BytesMut,
     /// The number of bytes of `held` already scanned.
-    seen: usize,
+    scanned: usize,
     /// Whether `held` is the end of a larger allocation.
     is_remainder: bool,
+    /// The number of open braces and brackets.
     depth: usize,
     in_string: bool,
+    /// Whether the last byte was a backslash that escapes the next one.
     escaped: bool,
     object_max: usize,
 }
 
-impl Objects {
+impl ObjectSplitter {
     /// A splitter that refuses objects longer than `object_max`.
-    pub(super) fn new(object_max: usize) -> Objects {
-        Objects {
-            held: BytesMut::new(),
-            seen: 0,
+    pub(super) fn new(object_max: usize) -> ObjectSplitter {
+        ObjectSplitter {
+            buffer: BytesMut::new(),
+            scanned: 0,
             is_remainder: false,
             depth: 0,
             in_string: false,
@@ -120,16 +125,16 @@ impl Objects {
 
     /// Adds received data.
     pub(super) fn push(&mut self, piece: &[u8]) {
-        self.held.extend_from_slice(piece);
+        self.buffer.extend_from_slice(piece);
     }
 
-    /// The next complete object.
+    /// Takes the next complete object.
     ///
     /// # Errors
     /// For anything but an object, and for an object that is too long.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        while let Some(&byte) = self.held.get(self.seen) {
-            self.seen += 1;
+        while let Some(&byte) = self.buffer.get(self.scanned) {
+            self.scanned += 1;
             if self.in_string {
                 match byte {
                     _ if self.escaped => self.escaped = false,
@@ -140,10 +145,12 @@ impl Objects {
                 continue;
             }
             match byte {
-                b'{' | b'[' if self.depth > 0 || byte == b'{' => self.depth += 1,
+                b'{' => self.depth += 1,
+                b'[' if self.depth > 0 => self.depth += 1,
                 _ if self.depth == 0 && byte.is_ascii_whitespace() => {
-                    self.held.advance(self.seen);
-                    (self.seen, self.is_remainder) = (0, true);
+                    self.buffer.advance(self.scanned);
+                    self.scanned = 0;
+                    self.is_remainder = true;
                 }
                 _ if self.depth == 0 => {
                     return Err(Status::new(Code::InvalidArgument, "expected a JSON object"));
@@ -151,33 +158,37 @@ impl Objects {
                 b'}' | b']' => {
                     self.depth -= 1;
                     if self.depth == 0 {
-                        let object = self.held.split_to(self.seen).freeze();
-                        (self.seen, self.is_remainder) = (0, true);
-                        return self.bounded(object.len()).map(|()| Some(object));
+                        let object = self.buffer.split_to(self.scanned).freeze();
+                        self.scanned = 0;
+                        self.is_remainder = true;
+                        self.check_length(object.len())?;
+                        return Ok(Some(object));
                     }
                 }
                 b'"' => self.in_string = true,
                 _ => {}
             }
         }
-        if std::mem::take(&mut self.is_remainder) {
-            // Frees the memory of the objects before it.
-            self.held = BytesMut::from(&self.held[..]);
+        if self.is_remainder {
+            // The copy frees the memory of earlier objects, which `allocated` would not count.
+            self.buffer = BytesMut::from(&self.buffer[..]);
+            self.is_remainder = false;
         }
-        self.bounded(self.held.len()).map(|()| None)
+        self.check_length(self.buffer.len())?;
+        Ok(None)
     }
 
     /// The buffered bytes of an incomplete object.
     pub(super) fn unfinished(&self) -> usize {
-        self.held.len()
+        self.buffer.len()
     }
 
     /// The memory for an incomplete object.
     pub(super) fn allocated(&self) -> usize {
-        self.held.capacity()
+        self.buffer.capacity()
     }
 
-    fn bounded(&self, length: usize) -> Result<(), Status> {
+    fn check_length(&self, length: usize) -> Result<(), Status> {
         if length > self.object_max { Err(too_large(length, self.object_max)) } else { Ok(()) }
     }
 }
@@ -272,7 +283,7 @@ mod tests {
     fn bodies_are_cut_into_objects() {
         let body = br#" {"a":"}\"{"} {"b":[{"c":1},[]]}{}"#;
         for size in 1..=body.len() {
-            let mut objects = Objects::new(100);
+            let mut objects = ObjectSplitter::new(100);
             let mut out = Vec::new();
             for piece in body.chunks(size) {
                 objects.push(piece);
@@ -292,10 +303,10 @@ mod tests {
     /// A body that is not a sequence of objects, or whose object exceeds the limit, is refused.
     #[test]
     fn bodies_without_end_are_refused() {
-        let mut objects = Objects::new(10);
+        let mut objects = ObjectSplitter::new(10);
         objects.push(b"  ]");
         assert_eq!(objects.next().unwrap_err().code, Code::InvalidArgument);
-        let mut objects = Objects::new(10);
+        let mut objects = ObjectSplitter::new(10);
         objects.push(b"{\"aaaaaaaaaaaaaaaa");
         assert_eq!(objects.next().unwrap_err().code, Code::ResourceExhausted);
     }

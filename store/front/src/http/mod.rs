@@ -72,7 +72,7 @@ pub struct Front {
     pub scope: Scope,
 }
 
-/// Handles one request.
+/// Routes one request of the general path, over HTTP/1 or HTTP/2.
 pub(crate) async fn route(front: &Front, request: Request<impl Upload>) -> Response<Body> {
     if front.scope.has_calls() && grpc::is_grpc(&request) {
         if request.version() != Version::HTTP_2 {
@@ -84,21 +84,20 @@ pub(crate) async fn route(front: &Front, request: Request<impl Upload>) -> Respo
     let is_head = request.method() == http::Method::HEAD && request.version() == Version::HTTP_2;
     let mut response = match front.access.answer(&request) {
         Some(answer) => answer,
-        None => plain(front, request).await,
+        None => route_http(front, request).await,
     };
     if is_head {
         // For HTTP/1, hyper omits the body.
         *response.body_mut() = Body::empty();
     }
-    front.access.dress(origin, response.headers_mut());
+    front.access.add_cors_headers(origin, response.headers_mut());
     if let Some(date) = date(SystemTime::now()) {
         response.headers_mut().insert(header::DATE, date);
     }
     response
 }
 
-/// The Date header. `None` for a clock outside the years 1970 to 9999, where hyper's own `Date`
-/// panics; that one is therefore off.
+/// Returns the value of the `Date` header, or `None` for a time outside the years 1970 to 9999.
 pub(crate) fn date(now: SystemTime) -> Option<HeaderValue> {
     /// The last second of the year 9999, the latest date in HTTP.
     const SECONDS_MAX: u64 = 253_402_300_799;
@@ -109,14 +108,16 @@ pub(crate) fn date(now: SystemTime) -> Option<HeaderValue> {
     HeaderValue::from_str(&httpdate::fmt_http_date(now)).ok()
 }
 
-/// A path of the JSON gateway under its current version.
+/// Returns the path if it belongs to the JSON gateway. As in etcd, `/v3beta/` is an alias of
+/// `/v3/`.
 pub(crate) fn gateway_path(path: &str) -> Option<String> {
     path.strip_prefix("/v3/")
         .or_else(|| path.strip_prefix("/v3beta/"))
         .map(|rest| format!("/v3/{rest}"))
 }
 
-async fn plain(front: &Front, mut request: Request<impl Upload>) -> Response<Body> {
+/// Routes a request that is not gRPC to the JSON gateway or to a page.
+async fn route_http(front: &Front, mut request: Request<impl Upload>) -> Response<Body> {
     if front.scope.has_gateway()
         && let Some(path) = gateway_path(request.uri().path())
     {

@@ -18,11 +18,11 @@ pub(super) async fn serve(
     scope: Scope,
     request: &Request<()>,
 ) -> Option<Response<Body>> {
-    let path = request.uri().path();
-    let (page, rest) = match path.strip_prefix('/')?.split_once('/') {
-        Some((page @ ("livez" | "readyz"), rest)) => (page, Some(rest)),
-        Some(_) if path != "/debug/vars" => return None,
-        _ => (&path[1..], None),
+    let path = request.uri().path().strip_prefix('/')?;
+    // As in etcd, a path such as `/readyz/linearizable_read` selects one check.
+    let (page, only) = match path.split_once('/') {
+        Some((page @ ("livez" | "readyz"), check)) => (page, Some(check)),
+        _ => (path, None),
     };
     match page {
         "health" | "livez" | "readyz" | "metrics" | "version" | "dashboard" => {}
@@ -41,30 +41,10 @@ pub(super) async fn serve(
     let query = request.uri().query().unwrap_or_default();
     Some(match page {
         "health" => health(service, query).await,
-        "livez" => checks(service, "livez", &Check::LIVE, rest, query).await,
-        "readyz" => checks(service, "readyz", &Check::READY, rest, query).await,
-        "version" => {
-            let version = service.options().version;
-            let minor = version.rsplit_once('.').map_or(version, |(minor, _)| minor);
-            json(
-                StatusCode::OK,
-                serde_json::json!({
-                    "etcdserver": version, "etcdcluster": format!("{minor}.0"), "storage": format!("{minor}.0"),
-                    "synod": env!("CARGO_PKG_VERSION"), "protocol": service.backend().contract().protocol,
-                }),
-            )
-        }
-        "metrics" => {
-            let mut response = match service.metrics_page().await {
-                Ok(page) => text(StatusCode::OK, page),
-                Err(status) => {
-                    return Some(text(StatusCode::INTERNAL_SERVER_ERROR, status.message));
-                }
-            };
-            let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-            response.headers_mut().insert(header::CONTENT_TYPE, kind);
-            response
-        }
+        "livez" => checks(service, "livez", &Check::LIVE, only, query).await,
+        "readyz" => checks(service, "readyz", &Check::READY, only, query).await,
+        "version" => version(service),
+        "metrics" => metrics(service).await,
         "dashboard" => match &service.options().interceptor {
             Some(demo) => redirect(demo.dashboard_url()),
             None => dashboard(),
@@ -72,6 +52,30 @@ pub(super) async fn serve(
         "chain" => chain(service.backend(), query).await,
         _ => json(StatusCode::OK, service.variables()),
     })
+}
+
+/// `/version`: etcd's three versions, and Synod's release and protocol.
+fn version(service: &Service) -> Response<Body> {
+    let minor = service.options().minor_version();
+    let versions = serde_json::json!({
+        "etcdserver": service.options().version,
+        "etcdcluster": format!("{minor}.0"),
+        "storage": format!("{minor}.0"),
+        "synod": env!("CARGO_PKG_VERSION"),
+        "protocol": service.backend().contract().protocol,
+    });
+    json(StatusCode::OK, versions)
+}
+
+/// `/metrics`, in the text format of Prometheus.
+async fn metrics(service: &Service) -> Response<Body> {
+    let mut response = match service.metrics_page().await {
+        Ok(page) => text(StatusCode::OK, page),
+        Err(status) => return text(StatusCode::INTERNAL_SERVER_ERROR, status.message),
+    };
+    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
 }
 
 /// The page that shows the cluster live. It reads the metrics and positions of all members itself.
@@ -145,14 +149,11 @@ fn unescaped(text: &str) -> String {
 
 /// `/health`: checks alarms, the leader, and a read.
 async fn health(service: &Arc<Service>, query: &str) -> Response<Body> {
-    let freshness = match values(query, "serializable").next().is_some_and(|value| value == "true")
-    {
-        true => Freshness::Local,
-        false => Freshness::Linearizable,
-    };
+    let is_serializable = values(query, "serializable").next().is_some_and(|value| value == "true");
+    let freshness = if is_serializable { Freshness::Local } else { Freshness::Linearizable };
     let excluded: Vec<String> = values(query, "exclude").collect();
-    let verdict = service.health(freshness, &excluded).await;
-    let (status, healthy, reason) = match verdict {
+    // As in etcd, `health` is a string and not a boolean.
+    let (status, healthy, reason) = match service.health(freshness, &excluded).await {
         Ok(()) => (StatusCode::OK, "true", String::new()),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, "false", reason),
     };
@@ -163,7 +164,8 @@ async fn health(service: &Arc<Service>, query: &str) -> Response<Body> {
     json(status, serde_json::json!({ "health": healthy, "reason": reason }))
 }
 
-/// `/livez` and `/readyz`: a list of checks, which can be selected or excluded.
+/// `/livez` and `/readyz`: runs `all` checks that the query does not exclude, or `only` one. The
+/// output has etcd's format.
 async fn checks(
     service: &Arc<Service>,
     page: &'static str,

@@ -11,24 +11,46 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use prost::encoding::WireType;
 use prost_reflect::{
-    DynamicMessage, FieldDescriptor, Kind as Described, MessageDescriptor, SerializeOptions,
+    DynamicMessage, FieldDescriptor, Kind as ProtoKind, MessageDescriptor, SerializeOptions,
 };
 
 /// The tables of a message, which is the first, and of all messages that it can contain.
-struct Schema(Vec<Shape>);
+struct Schema(Vec<FieldTable>);
 
 /// The fields of a message, by number.
 #[derive(Default)]
-struct Shape(Vec<Option<Field>>);
+struct FieldTable(Vec<Option<Field>>);
 
 struct Field {
-    /// `"name":`
+    /// The JSON text before the value: `"name":`.
     name: Box<[u8]>,
     kind: Kind,
     is_list: bool,
     /// Whether a zero or empty value is written.
     has_presence: bool,
+}
+
+impl Field {
+    /// Whether protobuf encodes the field as a varint. A list of such values may be packed.
+    fn is_number(&self) -> bool {
+        !matches!(self.kind, Kind::Bytes | Kind::Text | Kind::Message(_))
+    }
+
+    /// Whether JSON omits this value. As in etcd, zero and empty fields are omitted, but not the
+    /// elements of a list.
+    fn omits(&self, value: &Value<'_>) -> bool {
+        if self.has_presence {
+            return false;
+        }
+        match value {
+            Value::Number(0) => self.is_number() && !self.is_list,
+            // For numbers, this is a packed list without elements.
+            Value::Bytes([]) => self.is_number() || !self.is_list,
+            _ => false,
+        }
+    }
 }
 
 enum Kind {
@@ -41,6 +63,7 @@ enum Kind {
     Bytes,
     Text,
     Enum(HashMap<i32, Box<str>>),
+    /// A nested message, with the index of its table in the [`Schema`].
     Message(usize),
 }
 
@@ -58,6 +81,7 @@ pub(super) fn from_protobuf(message: Bytes, descriptor: MessageDescriptor, out: 
     }
 }
 
+/// Renders any message, more slowly, by decoding it into a tree first.
 fn by_tree(message: Bytes, descriptor: MessageDescriptor, out: &mut Vec<u8>) {
     let message = DynamicMessage::decode(descriptor, message)
         .expect("what the service encoded, its own description decodes");
@@ -76,24 +100,27 @@ fn schema(descriptor: &MessageDescriptor) -> Option<Arc<Schema>> {
     if let Some(schema) = known.get(descriptor.full_name()) {
         return schema.clone();
     }
-    let mut places = HashMap::new();
-    let mut shapes = Vec::new();
-    let schema = add_shape(descriptor, &mut places, &mut shapes).map(|_| Arc::new(Schema(shapes)));
+    let mut indices = HashMap::new();
+    let mut tables = Vec::new();
+    let schema = add_table(descriptor, &mut indices, &mut tables).map(|_| Arc::new(Schema(tables)));
     known.insert(descriptor.full_name().to_owned(), schema.clone());
     schema
 }
 
-fn add_shape(
+/// Adds the tables of a message and of the messages in it. Returns its index, or `None` for an
+/// unsupported type.
+fn add_table(
     descriptor: &MessageDescriptor,
-    places: &mut HashMap<String, usize>,
-    shapes: &mut Vec<Shape>,
+    indices: &mut HashMap<String, usize>,
+    tables: &mut Vec<FieldTable>,
 ) -> Option<usize> {
-    if let Some(place) = places.get(descriptor.full_name()) {
-        return Some(*place);
+    if let Some(index) = indices.get(descriptor.full_name()) {
+        return Some(*index);
     }
-    let place = shapes.len();
-    places.insert(descriptor.full_name().to_owned(), place);
-    shapes.push(Shape::default());
+    // The index is reserved first, because a message can contain itself, as a transaction does.
+    let index = tables.len();
+    indices.insert(descriptor.full_name().to_owned(), index);
+    tables.push(FieldTable::default());
     // The well-known types have their own JSON forms.
     if descriptor.full_name().starts_with("google.protobuf.") {
         return None;
@@ -105,29 +132,29 @@ fn add_shape(
             return None;
         }
         fields.resize_with(fields.len().max(number + 1), || None);
-        fields[number] = Some(describe(&field, places, shapes)?);
+        fields[number] = Some(describe(&field, indices, tables)?);
     }
-    shapes[place] = Shape(fields);
-    Some(place)
+    tables[index] = FieldTable(fields);
+    Some(index)
 }
 
 fn describe(
     field: &FieldDescriptor,
-    places: &mut HashMap<String, usize>,
-    shapes: &mut Vec<Shape>,
+    indices: &mut HashMap<String, usize>,
+    tables: &mut Vec<FieldTable>,
 ) -> Option<Field> {
     let kind = match field.kind() {
-        Described::Bool => Kind::Bool,
-        Described::Int32 => Kind::Int32,
-        Described::Int64 => Kind::Int64,
-        Described::Uint32 => Kind::Uint32,
-        Described::Uint64 => Kind::Uint64,
-        Described::Bytes => Kind::Bytes,
-        Described::String => Kind::Text,
-        Described::Enum(names) => {
+        ProtoKind::Bool => Kind::Bool,
+        ProtoKind::Int32 => Kind::Int32,
+        ProtoKind::Int64 => Kind::Int64,
+        ProtoKind::Uint32 => Kind::Uint32,
+        ProtoKind::Uint64 => Kind::Uint64,
+        ProtoKind::Bytes => Kind::Bytes,
+        ProtoKind::String => Kind::Text,
+        ProtoKind::Enum(names) => {
             Kind::Enum(names.values().map(|value| (value.number(), value.name().into())).collect())
         }
-        Described::Message(message) => Kind::Message(add_shape(&message, places, shapes)?),
+        ProtoKind::Message(message) => Kind::Message(add_table(&message, indices, tables)?),
         _ => return None,
     };
     let name = format!("\"{}\":", field.name()).into_bytes().into();
@@ -143,7 +170,7 @@ enum Value<'a> {
 /// Writes a message with its braces; `None` for invalid protobuf.
 fn write_message(
     schema: &Schema,
-    shape: &Shape,
+    table: &FieldTable,
     mut bytes: &[u8],
     out: &mut Vec<u8>,
 ) -> Option<()> {
@@ -155,20 +182,14 @@ fn write_message(
         let key = take_varint(&mut bytes)?;
         let value = take_value(key & 7, &mut bytes)?;
         let number = usize::try_from(key >> 3).ok()?;
-        let Some(Some(field)) = shape.0.get(number) else { continue };
-        let is_nothing = match &field.kind {
-            Kind::Bytes | Kind::Text | Kind::Message(_) => {
-                !field.is_list && matches!(value, Value::Bytes([]))
-            }
-            _ => {
-                matches!(value, Value::Bytes([]))
-                    || !field.is_list && matches!(value, Value::Number(0))
-            }
-        };
-        if is_nothing && !field.has_presence {
+        let Some(Some(field)) = table.0.get(number) else { continue };
+        if field.omits(&value) {
             continue;
         }
-        if list != number || !field.is_list {
+        let continues_list = field.is_list && list == number;
+        if continues_list {
+            out.push(b',');
+        } else {
             if list != 0 {
                 out.push(b']');
                 list = 0;
@@ -181,28 +202,12 @@ fn write_message(
                 out.push(b'[');
                 list = number;
             }
-        } else {
-            out.push(b',');
         }
-        match (&field.kind, value) {
-            // Repeated numbers may be packed.
-            (Kind::Bytes | Kind::Text | Kind::Message(_), value) => {
-                write_value(schema, &field.kind, value, out)?
+        match value {
+            Value::Bytes(packed) if field.is_number() => {
+                write_packed(schema, &field.kind, packed, out)?
             }
-            (_, Value::Bytes(mut packed)) => {
-                while !packed.is_empty() {
-                    write_value(
-                        schema,
-                        &field.kind,
-                        Value::Number(take_varint(&mut packed)?),
-                        out,
-                    )?;
-                    if !packed.is_empty() {
-                        out.push(b',');
-                    }
-                }
-            }
-            (_, value) => write_value(schema, &field.kind, value, out)?,
+            value => write_value(schema, &field.kind, value, out)?,
         }
     }
     if list != 0 {
@@ -212,6 +217,20 @@ fn write_message(
     Some(())
 }
 
+/// Writes the numbers of a packed list, separated by commas.
+fn write_packed(schema: &Schema, kind: &Kind, mut packed: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    while !packed.is_empty() {
+        let number = take_varint(&mut packed)?;
+        write_value(schema, kind, Value::Number(number), out)?;
+        if !packed.is_empty() {
+            out.push(b',');
+        }
+    }
+    Some(())
+}
+
+/// Writes one value by protobuf's JSON mapping. Returns `None` if its encoding does not fit its
+/// kind.
 fn write_value(schema: &Schema, kind: &Kind, value: Value<'_>, out: &mut Vec<u8>) -> Option<()> {
     match (kind, value) {
         (Kind::Bool, Value::Number(value)) => {
@@ -241,8 +260,8 @@ fn write_value(schema: &Schema, kind: &Kind, value: Value<'_>, out: &mut Vec<u8>
         (Kind::Text, Value::Bytes(value)) => {
             serde_json::to_writer(out, std::str::from_utf8(value).ok()?).ok()?;
         }
-        (Kind::Message(place), Value::Bytes(value)) => {
-            write_message(schema, &schema.0[*place], value, out)?
+        (Kind::Message(index), Value::Bytes(value)) => {
+            write_message(schema, &schema.0[*index], value, out)?
         }
         _ => return None,
     }
@@ -262,12 +281,12 @@ fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-fn take_value<'a>(kind: u64, bytes: &mut &'a [u8]) -> Option<Value<'a>> {
-    let length = match kind {
-        0 => return take_varint(bytes).map(Value::Number),
-        1 => 8,
-        2 => usize::try_from(take_varint(bytes)?).ok()?,
-        5 => 4,
+fn take_value<'a>(wire_type: u64, bytes: &mut &'a [u8]) -> Option<Value<'a>> {
+    let length = match WireType::try_from(wire_type).ok()? {
+        WireType::Varint => return take_varint(bytes).map(Value::Number),
+        WireType::SixtyFourBit => 8,
+        WireType::LengthDelimited => usize::try_from(take_varint(bytes)?).ok()?,
+        WireType::ThirtyTwoBit => 4,
         _ => return None,
     };
     let (value, rest) = bytes.split_at_checked(length)?;
@@ -298,23 +317,23 @@ fn write_number(mut value: u64, out: &mut Vec<u8>) {
 
 /// Writes standard base64 with padding, in quotes.
 fn write_base64(bytes: &[u8], out: &mut Vec<u8>) {
-    const SIGNS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let sign = |bits: u32, place: u32| SIGNS[(bits >> (6 * place) & 63) as usize];
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let digit = |bits: u32, index: u32| ALPHABET[(bits >> (6 * index) & 63) as usize];
     out.reserve(bytes.len().div_ceil(3) * 4 + 2);
     out.push(b'"');
     let (whole, rest) = bytes.as_chunks::<3>();
     for [a, b, c] in whole {
         let bits = u32::from_be_bytes([0, *a, *b, *c]);
-        out.extend_from_slice(&[sign(bits, 3), sign(bits, 2), sign(bits, 1), sign(bits, 0)]);
+        out.extend_from_slice(&[digit(bits, 3), digit(bits, 2), digit(bits, 1), digit(bits, 0)]);
     }
     match *rest {
         [a] => {
             let bits = u32::from_be_bytes([0, a, 0, 0]);
-            out.extend_from_slice(&[sign(bits, 3), sign(bits, 2), b'=', b'=']);
+            out.extend_from_slice(&[digit(bits, 3), digit(bits, 2), b'=', b'=']);
         }
         [a, b] => {
             let bits = u32::from_be_bytes([0, a, b, 0]);
-            out.extend_from_slice(&[sign(bits, 3), sign(bits, 2), sign(bits, 1), b'=']);
+            out.extend_from_slice(&[digit(bits, 3), digit(bits, 2), digit(bits, 1), b'=']);
         }
         _ => {}
     }
@@ -325,6 +344,7 @@ fn write_base64(bytes: &[u8], out: &mut Vec<u8>) {
 /// into one list.
 #[derive(Default)]
 pub(super) struct Joiner {
+    /// Whether the opening brace is written.
     begun: bool,
     /// The list that the last piece ended with, as `"name":[`, not closed yet.
     list: Vec<u8>,
@@ -340,6 +360,8 @@ impl Joiner {
         if members.is_empty() {
             return;
         }
+        // A part of a list begins with `"name":[`. With more than two quotes before the bracket,
+        // the list is not the first field.
         let list = members.windows(2).position(|pair| pair == b":[").map(|at| &members[..at + 2]);
         let list = list.filter(|name| name.iter().filter(|byte| **byte == b'"').count() == 2);
         match list {
@@ -368,9 +390,11 @@ impl Joiner {
         out.push(b'}');
     }
 
+    /// Writes what must precede a new field.
     fn begin(&mut self, out: &mut Vec<u8>) {
         self.close_list(out);
-        out.push(if std::mem::replace(&mut self.begun, true) { b',' } else { b'{' });
+        out.push(if self.begun { b',' } else { b'{' });
+        self.begun = true;
     }
 
     fn close_list(&mut self, out: &mut Vec<u8>) {

@@ -12,7 +12,7 @@ use synod_http2::frame::reason;
 
 use super::connection::Connection;
 use super::output::WriteOutcome;
-use super::stream::{Piece, Request};
+use super::stream::{Piece, RequestState};
 use crate::body::Body;
 use crate::call::completions::ReadyStream;
 use crate::call::payload::Payload;
@@ -29,7 +29,7 @@ impl Connection {
     /// Fails a call before its request is complete.
     pub(super) fn refuse(&mut self, id: u32, status: Status) {
         if let Some(stream) = self.streams.get_mut(&id) {
-            stream.request = Request::Done { closed: false };
+            stream.request = RequestState::Done { closed: false };
         }
         self.answer(id, Err(status));
     }
@@ -37,26 +37,30 @@ impl Connection {
     /// Whether so much is queued for this client, while the budget is tight, that a further
     /// response would have to be dropped.
     pub(super) fn is_hoarding(&self) -> bool {
-        self.backlog.is_tight() && self.output.held() > HOARD_BYTES
+        self.answers_share.is_tight() && self.output.held() > HOARD_BYTES
     }
 
-    /// The result of a call on the fast path.
+    /// Sends or queues the response of a call on the fast path. Does nothing if the stream was
+    /// reset.
     pub(super) fn answer(&mut self, id: u32, answer: Result<Payload, Status>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match answer {
             Ok(pieces @ Payload::Pieces(_)) => {
                 self.output.push(stream, Piece::GrpcHead);
-                stream.rest.body = Some(Box::new(Body::unary(pieces)));
+                stream.source.body = Some(Box::new(Body::unary(pieces)));
             }
             Ok(complete) => {
-                if let Payload::Whole(framed) = &complete
-                    && self.output.put_unary(id, stream, framed.as_ref())
-                {
-                    self.streams.remove(&id);
-                    return;
+                if let Payload::Whole(framed) = &complete {
+                    let is_sent = self.output.put_unary(id, stream, framed.as_ref());
+                    if is_sent {
+                        self.streams.remove(&id);
+                        return;
+                    }
                 }
-                if self.backlog.set(self.output.held() + complete.len()).is_err() {
-                    return self.answer(id, Err(status::not_taken()));
+                let reserved = self.answers_share.set(self.output.held() + complete.len());
+                if reserved.is_err() {
+                    self.answer(id, Err(status::not_taken()));
+                    return;
                 }
                 self.output.push(stream, Piece::GrpcHead);
                 for bytes in complete.framed() {
@@ -65,64 +69,71 @@ impl Connection {
                 self.output.push(stream, Piece::GrpcOk);
             }
             Err(status) => {
-                if stream.is_closed_by_peer() && self.output.put_failure(id, stream, &status) {
-                    self.streams.remove(&id);
-                    return;
+                // A client that is still sending also needs a reset, which `pump` adds.
+                if stream.is_closed_by_peer() {
+                    let is_sent = self.output.put_failure(id, stream, &status);
+                    if is_sent {
+                        self.streams.remove(&id);
+                        return;
+                    }
                 }
                 self.output.push(stream, Piece::Failure(Box::new(status)));
             }
         }
-        stream.progress.moved = self.ticks;
+        stream.activity.last_read = self.ticks;
         self.output.queue(id, stream);
     }
 
-    /// The response head of a request on the general path.
+    /// Queues the response headers of a request on the general path, and keeps the body to be
+    /// polled.
     pub(super) fn respond(&mut self, id: u32, response: Response<Body>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let (head, body) = response.into_parts();
         let is_last = body.is_end_stream();
         let status = Some(head.status.as_u16());
         self.output.push(stream, Piece::Fields { status, fields: Box::new(head.headers), is_last });
-        stream.progress.moved = self.ticks;
-        stream.progress.is_endless = body.is_endless();
-        stream.rest.body = (!is_last).then(|| Box::new(body));
+        stream.activity.last_read = self.ticks;
+        stream.activity.is_endless = body.is_endless();
+        stream.source.body = if is_last { None } else { Some(Box::new(body)) };
         self.output.queue(id, stream);
     }
 
-    /// The next frame of a response body; `None` at its end.
-    pub(super) fn on_frame(&mut self, id: u32, body: Body, frame: Option<Frame<Bytes>>) {
+    /// Queues the next frame of a response body. `frame` is `None` at the end of the body.
+    pub(super) fn on_body_frame(&mut self, id: u32, body: Body, frame: Option<Frame<Bytes>>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let is_last = frame.is_none() || body.is_end_stream();
+        // The time in which the client had nothing to read does not count as a stall.
         if stream.sending.pieces.is_empty() {
-            stream.progress.moved = self.ticks;
+            stream.activity.last_read = self.ticks;
         }
         match frame.map(Frame::into_data) {
             None => self.output.push(stream, Piece::Data { bytes: Bytes::new(), is_last }),
             Some(Ok(bytes)) => {
-                let held = self.backlog.set(self.output.held() + bytes.len());
+                let reserved = self.answers_share.set(self.output.held() + bytes.len());
                 // An endless stream is read in small pieces, so that the number of streams bounds
                 // its memory.
                 let is_too_much =
                     bytes.len() > BODY_WAITING_MAX || self.output.held() > HOARD_BYTES;
-                if held.is_err() && !stream.progress.is_endless && is_too_much {
-                    return self.reset(id, reason::ENHANCE_YOUR_CALM);
+                if reserved.is_err() && !stream.activity.is_endless && is_too_much {
+                    self.reset(id, reason::ENHANCE_YOUR_CALM);
+                    return;
                 }
                 self.output.push(stream, Piece::Data { bytes, is_last });
             }
             Some(Err(frame)) => {
                 let fields = frame.into_trailers().unwrap_or_default();
-                let plain = fields.len() == 1
+                // The usual trailers have a shorter encoding.
+                let is_plain_success = fields.len() == 1
                     && fields.get("grpc-status").is_some_and(|status| status == "0");
-                let piece = match plain {
-                    true => Piece::GrpcOk,
-                    false => {
-                        Piece::Fields { status: None, fields: Box::new(fields), is_last: true }
-                    }
+                let piece = if is_plain_success {
+                    Piece::GrpcOk
+                } else {
+                    Piece::Fields { status: None, fields: Box::new(fields), is_last: true }
                 };
                 self.output.push(stream, piece);
             }
         }
-        stream.rest.body = (!is_last).then(|| Box::new(body));
+        stream.source.body = if is_last { None } else { Some(Box::new(body)) };
         self.output.queue(id, stream);
     }
 
@@ -131,7 +142,7 @@ impl Connection {
         self.output.has_turns()
     }
 
-    /// The next watch stream that has events and nothing queued.
+    /// Takes the next watch stream that has events and no queued data.
     pub(super) fn next_ready(&mut self) -> Option<ReadyStream> {
         while !self.output.is_full() {
             let (watched, id) = self.ready.pop_front()?;
@@ -139,19 +150,22 @@ impl Connection {
             if stream.sending.pieces.is_empty() {
                 return Some((watched, id));
             }
-            stream.rest.watch = Some(watched);
+            // The events stay in the hub, which limits their memory, until `pump` has emptied the
+            // queue.
+            stream.source.watch = Some(watched);
         }
         None
     }
 
-    /// Sends or queues one message of a stream; whether part of it is queued.
+    /// Sends or queues one message of a streaming response. Returns whether it was queued.
     pub(super) fn put_message(&mut self, id: u32, payload: Payload) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return false };
-        if let Payload::Whole(framed) = &payload
-            && self.output.put_message(id, stream, framed.as_ref())
-        {
-            stream.progress.moved = self.ticks;
-            return false;
+        if let Payload::Whole(framed) = &payload {
+            let is_sent = self.output.put_message(id, stream, framed.as_ref());
+            if is_sent {
+                stream.activity.last_read = self.ticks;
+                return false;
+            }
         }
         for bytes in payload.framed() {
             self.output.push(stream, Piece::Data { bytes, is_last: false });
@@ -160,6 +174,7 @@ impl Connection {
         true
     }
 
+    /// Queues one piece of a response, and schedules its stream.
     pub(super) fn push(&mut self, id: u32, piece: Piece) {
         if let Some(stream) = self.streams.get_mut(&id) {
             self.output.push(stream, piece);
@@ -167,14 +182,16 @@ impl Connection {
         }
     }
 
-    /// Writes queued data, stream by stream; returns the bodies to read more from.
+    /// Moves queued data into the buffer, one frame of each stream in turn, so that a large
+    /// response does not delay small ones. Returns the bodies whose streams have room for more,
+    /// with their stream IDs.
     pub(super) fn pump(&mut self) -> Vec<(u32, Body, AbortRegistration)> {
         let mut wanted = Vec::new();
         // Data over the budget is bounded in other ways: by the number of streams and the queue of
         // each.
-        let _ = self.backlog.set(self.output.held());
-        let tight = self.backlog.is_tight();
-        self.output.be_tight(tight);
+        let _ = self.answers_share.set(self.output.held());
+        let tight = self.answers_share.is_tight();
+        self.output.set_tight(tight);
         let enough = if tight { 1 } else { BODY_WAITING_MAX };
         while !self.output.is_full()
             && let Some(id) = self.output.next_turn()
@@ -183,7 +200,7 @@ impl Connection {
             let before = stream.sending.bytes;
             let turn = self.output.take_turn(id, stream);
             if stream.sending.bytes < before {
-                stream.progress.moved = self.ticks;
+                stream.activity.last_read = self.ticks;
             }
             match turn {
                 WriteOutcome::More => self.output.turn_again(id),
@@ -191,6 +208,7 @@ impl Connection {
                     self.output.turn_first(id);
                     break;
                 }
+                // New data or a WINDOW_UPDATE schedules the stream again.
                 WriteOutcome::Written | WriteOutcome::Blocked => stream.sending.is_queued = false,
                 WriteOutcome::Ended if stream.is_closed_by_peer() => {
                     self.output.forget(stream);
@@ -204,15 +222,15 @@ impl Connection {
                 }
             }
             if stream.sending.pieces.is_empty()
-                && let Some(watched) = stream.rest.watch.take()
+                && let Some(watched) = stream.source.watch.take()
             {
                 self.ready.push_back((watched, id));
             }
             if stream.sending.bytes < enough
-                && let Some(body) = stream.rest.body.take()
+                && let Some(body) = stream.source.body.take()
             {
                 let (abort, registration) = AbortHandle::new_pair();
-                stream.rest.abort = Some(abort);
+                stream.source.abort = Some(abort);
                 wanted.push((id, *body, registration));
             }
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::request::Call;
+use super::request::UnaryCall;
 use crate::call::record::first_key;
 use crate::fairness::FairQueue;
 
@@ -27,16 +27,16 @@ const CALL_BYTES: usize = 512;
 /// A complete request for the fast path.
 pub(super) struct Arrival {
     pub(super) stream: u32,
-    pub(super) call: Call,
+    pub(super) call: UnaryCall,
     pub(super) message: Bytes,
-    /// The start of its timeout.
+    /// The time at which the call was read. Its timeout counts from then.
     pub(super) at: Instant,
 }
 
 /// The calls of one connection that wait for their start.
 pub(super) struct Arrivals<'a> {
     queue: FairQueue<Arrival>,
-    /// The space of all connections' queues.
+    /// The bytes in the queues of all connections, including this one.
     total: &'a AtomicUsize,
 }
 
@@ -61,6 +61,8 @@ impl<'a> Arrivals<'a> {
             < READ_AHEAD_BYTES_MAX + READ_AHEAD_RESERVE_MAX
     }
 
+    /// Queues a call in the flow of its client and key prefix. A larger call uses up more of that
+    /// flow's turn.
     pub(super) fn push(&mut self, arrival: Arrival) {
         let Arrival { call, message, .. } = &arrival;
         let flow =
@@ -71,7 +73,7 @@ impl<'a> Arrivals<'a> {
         self.queue.push_weighted(flow, arrival, space / CALL_BYTES as u32, space);
     }
 
-    /// The call whose turn it is.
+    /// Takes the call whose turn it is.
     pub(super) fn pop(&mut self) -> Option<Arrival> {
         let before = self.queue.space();
         let arrival = self.queue.pop()?;
@@ -99,7 +101,7 @@ mod tests {
     fn put(stream: u32, key: &'static str, bytes: usize) -> Arrival {
         let request =
             PutRequest { key: key.into(), value: vec![0; bytes].into(), ..PutRequest::default() };
-        let call = Call {
+        let call = UnaryCall {
             method: Method::Put,
             metadata: Arc::default(),
             timeout: None,

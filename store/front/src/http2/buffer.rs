@@ -21,8 +21,10 @@ const PARTS_MAX: usize = 257;
 /// Complete frames, in the order in which they are sent.
 #[derive(Default)]
 pub(super) struct Buffer {
-    /// What is written before `bytes`: long data, each after the frames before it.
+    /// The output that precedes `bytes`. Runs of copied frames alternate with long payloads, which
+    /// are not copied.
     parts: VecDeque<Bytes>,
+    /// The total length of `parts`.
     parts_bytes: usize,
     /// The last frames, to which more are appended.
     pub(super) bytes: BytesMut,
@@ -30,7 +32,7 @@ pub(super) struct Buffer {
 }
 
 impl Buffer {
-    /// The bytes that wait.
+    /// Returns the number of bytes that wait for the socket.
     pub(super) fn len(&self) -> usize {
         self.parts_bytes + self.bytes.len()
     }
@@ -65,11 +67,12 @@ impl Buffer {
         });
         // Other tasks get their turn even if the write is over at once.
         tokio::task::yield_now().await;
-        (*self, socket) = writing.await.map_err(io::Error::other)??;
+        let (unwritten, socket) = writing.await.map_err(io::Error::other)??;
+        *self = unwritten;
         Ok(socket)
     }
 
-    /// Ready once everything is written.
+    /// Writes as much as the socket takes, and is ready once the buffer is empty.
     pub(super) fn poll_flush(
         &mut self,
         socket: &mut (impl AsyncWrite + Unpin),
@@ -88,8 +91,11 @@ impl Buffer {
         while !self.parts.is_empty() {
             let mut parts = [IoSlice::new(&[]); PARTS_MAX];
             let all = self.parts.iter().map(|part| &part[..]).chain([&self.bytes[..]]);
-            let count =
-                parts.iter_mut().zip(all).map(|(place, part)| *place = IoSlice::new(part)).count();
+            let mut count = 0;
+            for part in all.take(PARTS_MAX) {
+                parts[count] = IoSlice::new(part);
+                count += 1;
+            }
             let written =
                 ready!(Pin::new(&mut *socket).poll_write_vectored(context, &parts[..count]))?;
             self.remove_written(written)?;
@@ -98,11 +104,11 @@ impl Buffer {
             let written = ready!(Pin::new(&mut *socket).poll_write(context, &self.bytes))?;
             self.remove_written(written)?;
         }
-        // TLS may hold something still; for a socket this is nothing.
+        // TLS has a buffer of its own. A plain socket has nothing to flush.
         Pin::new(socket).poll_flush(context)
     }
 
-    /// Removes bytes from the front of what waits.
+    /// Removes the bytes that the socket has taken.
     fn remove_written(&mut self, mut written: usize) -> io::Result<()> {
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
@@ -110,13 +116,13 @@ impl Buffer {
         while written > 0
             && let Some(part) = self.parts.front_mut()
         {
-            let now = written.min(part.len());
-            part.advance(now);
+            let length = written.min(part.len());
+            part.advance(length);
             if part.is_empty() {
                 self.parts.pop_front();
             }
-            self.parts_bytes -= now;
-            written -= now;
+            self.parts_bytes -= length;
+            written -= length;
         }
         self.bytes.advance(written);
         Ok(())

@@ -1,8 +1,14 @@
 //! The unary calls in flight on one connection, including those whose stream was reset.
 //!
-//! Writes and reads wait here by their stream ([`short`](crate::service::short)). One that expires
-//! is removed, and its outcome or read barrier finds nothing later: a connection never reuses a
-//! stream's id.
+//! Writes and reads wait here as plain data ([`short`](crate::service::short)):
+//!
+//! - A write stays in `writes` until its outcome arrives in `completed`.
+//! - A read stays in `reads`, while its stream ID moves from `awaiting_barrier` through `barriers`
+//!   to `readable` or `backlog`.
+//! - Any other call is a future in `running`.
+//!
+//! An expired call is removed from its map only. The ID that it leaves in a queue finds nothing
+//! later, because a connection never reuses a stream ID.
 
 use std::collections::VecDeque;
 use std::future::{Ready, ready};
@@ -17,7 +23,7 @@ use hashbrown::HashMap;
 use tokio::time::Instant;
 
 use super::deadlines::Deadlines;
-use super::request::Call;
+use super::request::UnaryCall;
 use crate::call::completions::{CompletedCall, Completions};
 use crate::fairness::FairQueue;
 use crate::outcome::Failure;
@@ -45,8 +51,8 @@ pub(super) struct Calls<'a> {
     barriers: FuturesUnordered<Barrier<'a>>,
     /// The reads that wait only for their turn, with the result of their read barrier.
     readable: VecDeque<(u32, Result<(), Status>)>,
-    /// Those of them that could keep others waiting: ranges, and any read beyond
-    /// [`READS_IN_ORDER_MAX`].
+    /// The reads that are ready but could keep others waiting: ranges, and any read beyond
+    /// [`READS_IN_ORDER_MAX`]. Their key prefixes take turns.
     backlog: FairQueue<u32>,
     /// Whether futures are polled before the backlog; they alternate.
     prefers_running: bool,
@@ -81,11 +87,11 @@ impl<'a> Calls<'a> {
     pub(super) fn begin(
         &mut self,
         stream: u32,
-        call: Call,
+        call: UnaryCall,
         body: Bytes,
         now: Instant,
     ) -> Option<Answer> {
-        let Call { method, metadata, timeout, .. } = call;
+        let UnaryCall { method, metadata, timeout, .. } = call;
         let deadline = timeout.and_then(|timeout| now.checked_add(timeout));
         let call = OpenCall {
             stream,
@@ -125,61 +131,82 @@ impl<'a> Calls<'a> {
     /// requests one read barrier for the reads that have arrived.
     pub(super) fn refresh(&mut self, context: &mut Context<'_>) {
         self.completions.take_completed(&mut self.completed, context.waker());
+        // A read must not join a barrier that was requested before it arrived: it could miss a
+        // write that was acknowledged in between.
         if !self.awaiting_barrier.is_empty() {
             let streams = std::mem::take(&mut self.awaiting_barrier);
             self.barriers.push(join(self.service.backend().read_barrier(), ready(streams)));
         }
         while let Poll::Ready(Some((outcome, streams))) = self.barriers.poll_next_unpin(context) {
             let outcome = outcome.map_err(|failure| self.service.barrier_failed(failure));
-            for stream in streams {
-                let Some(read) = self.reads.get(&stream) else { continue };
-                let is_quick = read.is_of_one_key()
-                    && self.backlog.is_empty()
-                    && self.readable.len() < READS_IN_ORDER_MAX;
-                if is_quick || outcome.is_err() {
-                    self.readable.push_back((stream, outcome.clone()));
-                } else {
-                    self.backlog.push(read.flow(), stream);
-                }
-            }
+            self.release_reads(streams, &outcome);
         }
-        let (writes, reads) = (&self.writes, &self.reads);
-        let is_open = |stream| writes.contains_key(&stream) || reads.contains_key(&stream);
-        self.deadlines.prune(writes.len() + reads.len(), is_open);
+        let is_open =
+            |stream| self.writes.contains_key(&stream) || self.reads.contains_key(&stream);
+        self.deadlines.prune(self.writes.len() + self.reads.len(), is_open);
     }
 
-    /// The next answer. After `None`, the task is woken when there may be another.
+    /// Queues the reads whose barrier has ended with this outcome.
+    fn release_reads(&mut self, streams: Vec<u32>, outcome: &Result<(), Status>) {
+        for stream in streams {
+            let Some(read) = self.reads.get(&stream) else { continue };
+            // `readable` is served first, so it takes no reads while others wait in the backlog.
+            let is_quick = read.is_of_one_key()
+                && self.backlog.is_empty()
+                && self.readable.len() < READS_IN_ORDER_MAX;
+            if is_quick || outcome.is_err() {
+                self.readable.push_back((stream, outcome.clone()));
+            } else {
+                self.backlog.push(read.flow(), stream);
+            }
+        }
+    }
+
+    /// Returns the next answer. After `None`, the task is woken when there may be another.
+    ///
+    /// Cheap answers come first: writes, reads of single keys, and expired calls. Then the backlog
+    /// and the futures alternate, so that neither starves the other.
     pub(super) fn next_answer(&mut self, context: &mut Context<'_>) -> Option<Answer> {
         loop {
             let progress = if let Some(CompletedCall { call, outcome }) = self.completed.pop_front()
             {
-                self.writes.remove(&call).map(|write| self.service.end_write(write, outcome))
+                let Some(write) = self.writes.remove(&call) else { continue };
+                self.service.end_write(write, outcome)
             } else if let Some((stream, outcome)) = self.readable.pop_front() {
-                self.reads.remove(&stream).map(|read| match outcome {
+                let Some(read) = self.reads.remove(&stream) else { continue };
+                match outcome {
                     Ok(()) => self.service.end_read(read),
                     Err(status) => read.call.end(Err(status)),
-                })
+                }
             } else if let Some(stream) = self.deadlines.next_expired(context) {
-                let call = self.writes.remove(&stream).map(|write| write.call);
-                let call = call.or_else(|| self.reads.remove(&stream).map(|read| read.call));
-                call.map(|call| call.end(Err(status::deadline_exceeded())))
+                let Some(call) = self.remove(stream) else { continue };
+                call.end(Err(status::deadline_exceeded()))
             } else if !self.prefers_running
                 && let Some(stream) = self.backlog.pop()
             {
                 self.prefers_running = !self.running.is_empty();
-                self.reads.remove(&stream).map(|read| self.service.end_read(read))
+                let Some(read) = self.reads.remove(&stream) else { continue };
+                self.service.end_read(read)
             } else {
                 self.prefers_running = false;
                 match self.running.poll_next_unpin(context) {
                     Poll::Ready(Some(answer)) => return Some(answer),
                     _ if self.backlog.is_empty() => return None,
-                    _ => None,
+                    _ => continue,
                 }
             };
-            if let Some(answer) = progress.and_then(|progress| self.keep(progress)) {
+            if let Some(answer) = self.keep(progress) {
                 return Some(answer);
             }
         }
+    }
+
+    /// Removes the write or the read that waits on a stream.
+    fn remove(&mut self, stream: u32) -> Option<OpenCall> {
+        if let Some(write) = self.writes.remove(&stream) {
+            return Some(write.call);
+        }
+        self.reads.remove(&stream).map(|read| read.call)
     }
 
     /// Frees memory that an idle connection does not need.
@@ -193,7 +220,7 @@ impl<'a> Calls<'a> {
     }
 }
 
-/// Later outcomes are dropped.
+/// Lets the node see that nobody waits for this connection's writes any more.
 impl Drop for Calls<'_> {
     fn drop(&mut self) {
         self.completions.close();

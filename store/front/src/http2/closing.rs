@@ -25,11 +25,11 @@ const DISCARDED_BYTES: usize = 16 * 1024;
 
 /// Estimates whether the client still has much to read.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Closing {
+pub(super) struct LingeringClose {
     last_long_write: Option<Instant>,
 }
 
-impl Closing {
+impl LingeringClose {
     /// Notes that `bytes` are about to be written.
     pub(super) fn note_write(&mut self, bytes: usize) {
         if bytes >= LONG_BYTES {
@@ -48,7 +48,8 @@ impl Closing {
         let silence = if is_reading { LINGER_MAX } else { IDLE_MAX };
         let deadline = deadline.max(Instant::now() + IDLE_MAX);
         let next_timeout = || deadline.min(Instant::now() + silence);
-        if !matches!(timeout_at(next_timeout(), socket.shutdown()).await, Ok(Ok(()))) {
+        let shutdown = timeout_at(next_timeout(), socket.shutdown()).await;
+        if !matches!(shutdown, Ok(Ok(()))) {
             return;
         }
         let mut discarded = vec![0; DISCARDED_BYTES];
@@ -75,7 +76,7 @@ mod tests {
             assert_eq!(far.read(&mut [0]).await.unwrap(), 0);
             far.write_all(&[0; 64]).await.unwrap();
         };
-        let mut closing = Closing::default();
+        let mut closing = LingeringClose::default();
         closing.note_write(LONG_BYTES);
         tokio::join!(closing.close(near, Instant::now() + FAR), client);
     }
@@ -84,8 +85,8 @@ mod tests {
     #[tokio::test]
     async fn the_wait_is_bounded() {
         let (near, _silent) = tokio::io::duplex(16);
-        Closing::default().close(near, Instant::now() + FAR).await;
+        LingeringClose::default().close(near, Instant::now() + FAR).await;
         let endless = tokio::io::join(tokio::io::repeat(0), tokio::io::sink());
-        Closing::default().close(endless, Instant::now()).await;
+        LingeringClose::default().close(endless, Instant::now()).await;
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! A stream error resets the stream; a connection error closes the connection with GOAWAY and the
 //! reason as text (RFC 9113, 5.4). Everything buffered for a peer has a limit.
+//!
+//! [`Connection::receive`] is the entry point. HEADERS opens a stream, DATA fills its request, and
+//! the request becomes a [`Job`] for the driver. Timeouts are counted in *ticks* of the driver's
+//! timer, ten seconds each.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -18,12 +22,12 @@ use synod_http2::frame::{self, FrameHeader, HEAD, flag, kind, reason, setting};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::buffer::Buffer;
-use super::output::{Output, put_greeting};
+use super::output::{Output, put_server_preface};
 use super::probe::Probe;
 use super::receiving::ReceiveWindow;
-use super::request::{Call, FIELDS_MAX, Heads, Reader, RequestKind};
+use super::request::{FIELDS_MAX, HeaderReader, RequestKind, ResponseHeaders, UnaryCall};
 use super::resets::Resets;
-use super::stream::{Message, PartialMessage, Piece, Request, STREAM_WINDOW, Stream};
+use super::stream::{Message, PartialMessage, Piece, RequestState, STREAM_WINDOW, Stream};
 use super::upload::{BytesRead, Upload, UploadBody};
 use crate::call::budget::{MemoryBudget, Share};
 use crate::call::completions::{Completions, ConnectionCall, ReadyStream};
@@ -67,88 +71,124 @@ pub(crate) enum Fault {
     /// The socket failed.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The peer violated the protocol: error code and reason.
-    #[error("{1} (HTTP/2 error {0})")]
-    Protocol(u32, &'static str),
+    /// The peer violated the protocol.
+    #[error("{} (HTTP/2 error {})", .0.text, .0.code)]
+    Protocol(ConnectionError),
 }
 
-/// The work that a request starts.
+/// A violation that closes the whole connection (RFC 9113, 5.4.1).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ConnectionError {
+    /// The error code for GOAWAY, one of [`reason`].
+    code: u32,
+    /// The debug data for GOAWAY.
+    text: &'static str,
+}
+
+/// Returns a [`ConnectionError`] with this error code and text.
+pub(super) fn violation(code: u32, text: &'static str) -> ConnectionError {
+    ConnectionError { code, text }
+}
+
+/// The work that a request starts. The first field is the ID of the request's stream.
 pub(super) enum Job {
     /// A unary call with its message, on the fast path.
-    Call(u32, Call, Message),
+    Call(u32, UnaryCall, Message),
     /// A request whose body is read piece by piece, on the general path.
     Route(u32, Box<http::Request<UploadBody>>, AbortRegistration),
 }
 
 /// The state of a connection, without the socket and futures, which belong to the driver.
+///
+/// Invariants:
+///
+/// - Each ID in `streams` is odd and at most `last_stream`. No ID is used twice.
+/// - Each byte of DATA is returned to `receiving` once, also if it is discarded. Otherwise the
+///   client's window would shrink until it can send nothing.
+/// - Once `error` is set, no further frame is processed.
 pub(super) struct Connection {
     streams_max: usize,
-    /// Bytes of a unary call's message.
+    /// The largest message of a unary call, in bytes.
     message_max: usize,
-    intake: Arc<MemoryBudget>,
-    reader: Reader,
-    /// An incomplete frame.
-    rest: Vec<u8>,
+    /// This connection's part of the memory budget for incomplete requests.
+    requests_budget: Arc<MemoryBudget>,
+    reader: HeaderReader,
+    /// The first bytes of a frame whose end has not arrived.
+    partial_frame: Vec<u8>,
     pub(super) output: Output,
     pub(super) streams: HashMap<u32, Stream, FixedState>,
-    pub(super) taken: BytesRead,
+    /// The bytes that handlers have read from request bodies, and that the client may send again.
+    pub(super) bytes_read: BytesRead,
+    /// The requests that the driver has yet to take.
     pub(super) jobs: Vec<Job>,
-    /// The messages of calls that arrived in one frame each.
+    /// The messages of the jobs that arrived in one frame each. They share one allocation.
     messages: Vec<u8>,
-    /// The queue of completions for this connection.
+    /// The queue through which the node reports watch events and the outcomes of writes.
     pub(super) completions: Arc<Completions>,
-    /// Watch streams that have events.
+    /// The watch streams that have events.
     pub(super) ready: VecDeque<ReadyStream>,
+    /// The highest stream ID that the client has used.
     pub(super) last_stream: u32,
     pub(super) resets: Resets,
     pub(super) probe: Probe,
-    /// A header block that CONTINUATION frames complete.
-    block: Option<Block>,
+    block: Option<PartialBlock>,
     pub(super) receiving: ReceiveWindow,
-    pub(super) greeted: bool,
-    retiring: bool,
-    gone: bool,
-    /// The share of the memory budget for queued responses.
-    pub(super) backlog: Share,
-    /// SETTINGS frames since the last tick.
-    pub(super) settings: u32,
-    broken: Option<(u32, &'static str)>,
+    /// Whether the client's first SETTINGS frame has arrived.
+    pub(super) has_settings: bool,
+    /// Whether the server is stopping, and has sent GOAWAY.
+    is_retiring: bool,
+    /// Whether the client has closed its side of the socket.
+    is_closed_by_peer: bool,
+    /// This connection's share of the memory budget for queued responses.
+    pub(super) answers_share: Share,
+    /// The number of SETTINGS frames since the last tick.
+    pub(super) recent_settings: u32,
+    /// The client's first connection error.
+    error: Option<ConnectionError>,
+    /// The age of the connection, in ticks.
     pub(super) ticks: u32,
-    /// The tick of the last frame received.
-    heard: u32,
+    /// The tick at which bytes last arrived.
+    last_received: u32,
     bytes_received: u64,
 }
 
-struct Block {
+/// A header block that waits for further CONTINUATION frames.
+struct PartialBlock {
     stream: u32,
+    /// Whether the HEADERS frame had END_STREAM.
     is_last: bool,
+    /// The number of frames so far.
     parts: u32,
     bytes: Vec<u8>,
+    /// The tick at which the HEADERS frame arrived.
     since: u32,
 }
 
-/// Success, or a connection error: code and reason.
-pub(super) type FrameResult = Result<(), (u32, &'static str)>;
+/// The result of processing a frame. A stream error is `Ok`, because the connection continues.
+pub(super) type FrameResult = Result<(), ConnectionError>;
 
 /// Checks the priority fields of a stream, which are otherwise unused (RFC 7540, 5.3.1).
 pub(super) fn check_dependency(stream: u32, [parent @ .., _weight]: [u8; 5]) -> FrameResult {
-    match u32::from_be_bytes(parent) & 0x7fff_ffff == stream {
-        true => Err((reason::PROTOCOL_ERROR, "a stream depends on itself")),
-        false => Ok(()),
+    // The highest bit is the flag "exclusive".
+    let parent = u32::from_be_bytes(parent) & 0x7fff_ffff;
+    if parent == stream {
+        return Err(violation(reason::PROTOCOL_ERROR, "a stream depends on itself"));
     }
+    Ok(())
 }
 
 impl Connection {
-    /// A connection after the preface; `begun` holds the bytes already read behind it.
+    /// Creates a connection and queues the server's SETTINGS. `already_read` holds the bytes that
+    /// arrived behind the client's preface.
     pub(super) fn new(
         streams_max: u32,
         message_max: usize,
         scope: Scope,
-        heads: Heads,
+        response_headers: ResponseHeaders,
         remote: Option<Arc<Remote>>,
-        intake: Arc<MemoryBudget>,
-        backlog: &Arc<MemoryBudget>,
-        begun: &[u8],
+        requests_budget: Arc<MemoryBudget>,
+        answers_budget: &Arc<MemoryBudget>,
+        already_read: &[u8],
     ) -> Connection {
         let mut output = Output::new();
         let mut settings = vec![
@@ -158,16 +198,16 @@ impl Connection {
         if streams_max < u32::MAX {
             settings.push((setting::MAX_CONCURRENT_STREAMS, streams_max));
         }
-        put_greeting(output.control(), &settings, CONNECTION_WINDOW);
+        put_server_preface(output.control(), &settings, CONNECTION_WINDOW);
         let mut connection = Connection {
             streams_max: streams_max as usize,
             message_max,
-            intake,
-            reader: Reader::new(scope, heads, remote),
-            rest: Vec::new(),
+            requests_budget,
+            reader: HeaderReader::new(scope, response_headers, remote),
+            partial_frame: Vec::new(),
             output,
             streams: HashMap::default(),
-            taken: BytesRead::default(),
+            bytes_read: BytesRead::default(),
             jobs: Vec::new(),
             messages: Vec::new(),
             completions: Arc::default(),
@@ -177,38 +217,41 @@ impl Connection {
             probe: Probe::default(),
             block: None,
             receiving: ReceiveWindow::new(CONNECTION_WINDOW),
-            greeted: false,
-            retiring: false,
-            gone: false,
-            backlog: backlog.share(),
-            settings: 0,
-            broken: None,
+            has_settings: false,
+            is_retiring: false,
+            is_closed_by_peer: false,
+            answers_share: answers_budget.share(),
+            recent_settings: 0,
+            error: None,
             ticks: 0,
-            heard: 0,
+            last_received: 0,
             bytes_received: 0,
         };
-        connection.take(begun);
+        connection.receive(already_read);
         connection
     }
 
-    /// Reads once and processes the data; whether there was any.
+    /// Reads from the socket once, and processes the frames. Returns whether data or the end of the
+    /// input arrived.
     pub(super) fn poll_read(
         &mut self,
         socket: &mut (impl AsyncRead + Unpin),
         context: &mut Context<'_>,
     ) -> io::Result<bool> {
-        if self.gone || self.broken.is_some() || self.output.is_full() {
+        // Even a PING causes output. A client that does not read is therefore not read from either,
+        // or it could grow the output without limit.
+        if self.is_closed_by_peer || self.error.is_some() || self.output.is_full() {
             return Ok(false);
         }
         SCRATCH.with_borrow_mut(|scratch| {
             let mut buffer = ReadBuf::new(scratch);
             match Pin::new(socket).poll_read(context, &mut buffer)? {
                 Poll::Pending => return Ok(false),
-                Poll::Ready(()) if buffer.filled().is_empty() => self.gone = true,
+                Poll::Ready(()) if buffer.filled().is_empty() => self.is_closed_by_peer = true,
                 Poll::Ready(()) => {
-                    self.heard = self.ticks;
+                    self.last_received = self.ticks;
                     self.bytes_received += buffer.filled().len() as u64;
-                    self.take(buffer.filled());
+                    self.receive(buffer.filled());
                 }
             }
             Ok(true)
@@ -227,41 +270,47 @@ impl Connection {
 
     /// The bytes buffered for the peer.
     pub(super) fn held(&self) -> usize {
-        self.rest.len() + self.output.held()
+        self.partial_frame.len() + self.output.held()
     }
 
-    /// Discards the output, as if the peer had read it.
+    /// Discards the output if the peer `reads`. Tests and the fuzzer call this in place of a
+    /// socket.
     pub(super) fn drain_output(&mut self, reads: bool) {
         if reads {
             self.output.control().clear();
         }
     }
 
-    /// Accepts no further streams.
+    /// Begins a graceful shutdown: open streams continue, and new ones are refused. GOAWAY tells
+    /// the client which requests it can safely repeat elsewhere (RFC 9113, 6.8).
     pub(super) fn retire(&mut self) {
-        if !std::mem::replace(&mut self.retiring, true) {
-            frame::put_goaway(
-                self.output.control(),
-                self.last_stream,
-                reason::NO_ERROR,
-                "the server is stopping",
-            );
+        if self.is_retiring {
+            return;
         }
+        self.is_retiring = true;
+        frame::put_goaway(
+            self.output.control(),
+            self.last_stream,
+            reason::NO_ERROR,
+            "the server is stopping",
+        );
     }
 
     /// Whether only the flush of the output remains.
     pub(super) fn is_finished(&self) -> bool {
-        self.gone || self.broken.is_some() || (self.retiring && self.streams.is_empty())
+        let is_drained = self.is_retiring && self.streams.is_empty();
+        self.is_closed_by_peer || self.error.is_some() || is_drained
     }
 
+    /// Returns the client's connection error, if there was one.
     pub(super) fn outcome(&self) -> Result<(), Fault> {
-        self.broken.map_or(Ok(()), |(reason, why)| Err(Fault::Protocol(reason, why)))
+        self.error.map_or(Ok(()), |error| Err(Fault::Protocol(error)))
     }
 
-    /// Checks timeouts, once per tick of the driver.
+    /// Checks timeouts and frees spare memory. The driver calls this once per tick.
     pub(super) fn tick(&mut self) -> Result<(), Fault> {
         self.ticks += 1;
-        let silent = self.ticks - self.heard;
+        let silent = self.ticks - self.last_received;
         if silent >= SILENT_TICKS_MAX {
             return Err(Fault::Io(io::ErrorKind::TimedOut.into()));
         }
@@ -270,343 +319,440 @@ impl Connection {
         }
         self.output.shrink();
         self.probe.acknowledge(&mut self.output);
-        self.rest.shrink_to_fit();
-        self.settings = 0;
+        self.partial_frame.shrink_to_fit();
+        self.recent_settings = 0;
         if self.block.as_ref().is_some_and(|block| self.ticks - block.since >= BLOCK_TICKS_MAX) {
-            self.fail((reason::ENHANCE_YOUR_CALM, "a header block took too long"));
+            self.fail(violation(reason::ENHANCE_YOUR_CALM, "a header block took too long"));
         }
-        let late = |stream: &Stream| self.ticks - stream.progress.opened >= COLLECT_TICKS_MAX;
-        let late = self.streams.iter().filter(|(_, stream)| {
-            matches!(stream.request, Request::Collecting(..)) && late(stream)
+        self.refuse_late_requests();
+        self.reset_stalled_streams();
+        Ok(())
+    }
+
+    /// Fails the unary calls whose message has been incomplete for too long, because they hold a
+    /// part of the budget that all clients share.
+    fn refuse_late_requests(&mut self) {
+        let late = self.streams_where(|stream| {
+            matches!(stream.request, RequestState::Collecting(..))
+                && self.ticks - stream.activity.opened >= COLLECT_TICKS_MAX
         });
-        for id in late.map(|(id, _)| *id).collect::<Vec<_>>() {
+        for id in late {
             self.refuse(
                 id,
                 Status::new(Code::DeadlineExceeded, "grpc: the request did not arrive in time"),
             );
         }
-        // An unread response holds its memory, and that of its source.
-        let stalled = |stream: &Stream| {
-            !stream.progress.is_endless
+    }
+
+    /// Resets the streams whose client has stopped reading. An unread response holds its own memory
+    /// and the memory of its source, such as a frozen view of the store.
+    fn reset_stalled_streams(&mut self) {
+        let stalled = self.streams_where(|stream| {
+            !stream.activity.is_endless
                 && !stream.sending.pieces.is_empty()
-                && self.ticks - stream.progress.moved >= STALL_TICKS_MAX
-        };
-        let stalled = self.streams.iter().filter(|(_, stream)| stalled(stream)).map(|(id, _)| *id);
-        for id in stalled.collect::<Vec<_>>() {
+                && self.ticks - stream.activity.last_read >= STALL_TICKS_MAX
+        });
+        for id in stalled {
             self.reset(id, reason::ENHANCE_YOUR_CALM);
         }
-        Ok(())
     }
 
-    /// Closes the connection if too many calls run whose streams were reset.
+    fn streams_where(&self, is_wanted: impl Fn(&Stream) -> bool) -> Vec<u32> {
+        self.streams.iter().filter(|(_, stream)| is_wanted(stream)).map(|(id, _)| *id).collect()
+    }
+
+    /// Closes the connection if too many of its `running` calls have lost their stream.
+    ///
+    /// A reset frees the stream at once, while a call on the fast path continues. By opening and
+    /// resetting streams, a client could otherwise evade the limit of concurrent streams.
     pub(super) fn bound_orphans(&mut self, running: usize) {
         if running > self.streams.len() + ORPHANS_MAX {
-            self.fail((reason::ENHANCE_YOUR_CALM, "too many calls were reset while they ran"));
+            self.fail(violation(
+                reason::ENHANCE_YOUR_CALM,
+                "too many calls were reset while they ran",
+            ));
         }
     }
 
-    /// Processes received bytes; keeps an incomplete frame.
-    pub(super) fn take(&mut self, mut arrived: &[u8]) {
-        // Only the frame that was cut is copied together: first its head, which has its length.
-        while !self.rest.is_empty() && !arrived.is_empty() && self.broken.is_none() {
-            let mut held = std::mem::take(&mut self.rest);
-            let whole = HEAD + FrameHeader::read(&held).map_or(0, |head| head.length);
-            let (missing, after) = arrived.split_at(arrived.len().min(whole - held.len()));
-            held.extend_from_slice(missing);
+    /// Processes received bytes, which may begin and end in the middle of a frame.
+    pub(super) fn receive(&mut self, mut arrived: &[u8]) {
+        // Only the frame that the last read has split is copied. That can take two steps, because
+        // the frame's length is unknown until its header is complete.
+        while !self.partial_frame.is_empty() && !arrived.is_empty() && self.error.is_none() {
+            let mut partial = std::mem::take(&mut self.partial_frame);
+            let length = HEAD + FrameHeader::read(&partial).map_or(0, |header| header.length);
+            let (missing, after) = arrived.split_at(arrived.len().min(length - partial.len()));
+            partial.extend_from_slice(missing);
             arrived = after;
-            if self.take_frames(&held) == 0 {
-                self.rest = held;
+            let used = self.process_frames(&partial);
+            if used == 0 {
+                self.partial_frame = partial;
             }
         }
-        let used = self.take_frames(arrived);
-        self.rest.extend_from_slice(&arrived[used..]);
+        let used = self.process_frames(arrived);
+        self.partial_frame.extend_from_slice(&arrived[used..]);
     }
 
-    /// The messages that the current jobs refer to; taken before the next read.
+    /// Takes the buffer that the messages of the current jobs refer to. Take it together with the
+    /// jobs, before the next read.
     pub(super) fn take_messages(&mut self) -> Bytes {
         std::mem::take(&mut self.messages).into()
     }
 
-    /// Processes complete frames; returns their length.
-    fn take_frames(&mut self, bytes: &[u8]) -> usize {
+    /// Processes the complete frames at the start of `bytes`, and returns their total length.
+    fn process_frames(&mut self, bytes: &[u8]) -> usize {
         let mut used = 0;
-        while self.broken.is_none()
-            && let Some(head) = FrameHeader::read(&bytes[used..])
+        while self.error.is_none()
+            && let Some(header) = FrameHeader::read(&bytes[used..])
         {
-            if head.length > frame::PAYLOAD_MAX {
-                self.fail((reason::FRAME_SIZE_ERROR, "a frame is longer than 16,384 bytes"));
+            if header.length > frame::PAYLOAD_MAX {
+                self.fail(violation(
+                    reason::FRAME_SIZE_ERROR,
+                    "a frame is longer than 16,384 bytes",
+                ));
                 break;
             }
-            let Some(payload) = bytes.get(used + HEAD..used + HEAD + head.length) else { break };
-            let is_full = self.messages.capacity() - self.messages.len() < head.length;
-            if head.kind == kind::DATA && head.has(flag::END_STREAM) && is_full {
+            let Some(payload) = bytes.get(used + HEAD..used + HEAD + header.length) else { break };
+            let is_full = self.messages.capacity() - self.messages.len() < header.length;
+            if header.kind == kind::DATA && header.has(flag::END_STREAM) && is_full {
                 // Reserved once for all that arrived: a buffer that grows in steps is copied at
                 // each step.
                 self.messages.reserve(bytes.len() - used);
             }
-            used += HEAD + head.length;
-            if let Err(wrong) = self.on_frame_in(head, payload) {
-                self.fail(wrong);
+            used += HEAD + header.length;
+            if let Err(error) = self.on_frame(header, payload) {
+                self.fail(error);
             }
         }
         used
     }
 
-    fn fail(&mut self, wrong: (u32, &'static str)) {
-        if self.broken.is_none() {
-            frame::put_goaway(self.output.control(), self.last_stream, wrong.0, wrong.1);
-            self.broken = Some(wrong);
+    /// Queues GOAWAY for the first connection error, and stops processing frames.
+    fn fail(&mut self, error: ConnectionError) {
+        if self.error.is_none() {
+            frame::put_goaway(self.output.control(), self.last_stream, error.code, error.text);
+            self.error = Some(error);
         }
     }
 
-    fn on_frame_in(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
-        if let Some(block) = &self.block
-            && (head.kind != kind::CONTINUATION || head.stream != block.stream)
-        {
-            return Err((reason::PROTOCOL_ERROR, "a header block was interrupted"));
+    fn on_frame(&mut self, header: FrameHeader, payload: &[u8]) -> FrameResult {
+        // The frames of a header block are contiguous (RFC 9113, 4.3).
+        if let Some(block) = &self.block {
+            let continues_block =
+                header.kind == kind::CONTINUATION && header.stream == block.stream;
+            if !continues_block {
+                return Err(violation(reason::PROTOCOL_ERROR, "a header block was interrupted"));
+            }
         }
-        if !self.greeted && head.kind != kind::SETTINGS {
-            return Err((reason::PROTOCOL_ERROR, "the first frame must be SETTINGS"));
+        // SETTINGS is a part of the client's preface (RFC 9113, 3.4).
+        if !self.has_settings && header.kind != kind::SETTINGS {
+            return Err(violation(reason::PROTOCOL_ERROR, "the first frame must be SETTINGS"));
         }
-        match head.kind {
-            kind::DATA => self.on_data(head, payload),
-            kind::HEADERS => self.on_headers(head, payload),
-            kind::CONTINUATION => self.on_continuation(head, payload),
-            kind::RST_STREAM => self.on_reset(head),
-            kind::SETTINGS => self.on_settings(head, payload),
-            kind::PING => self.on_ping(head, payload),
-            kind::WINDOW_UPDATE => self.on_window_update(head, payload),
-            kind::GOAWAY => Self::on_goaway(head),
-            kind::PRIORITY => Self::on_priority(head, payload),
-            kind::PUSH_PROMISE => Err((reason::PROTOCOL_ERROR, "clients must not push")),
+        match header.kind {
+            kind::DATA => self.on_data(header, payload),
+            kind::HEADERS => self.on_headers(header, payload),
+            kind::CONTINUATION => self.on_continuation(header, payload),
+            kind::RST_STREAM => self.on_reset(header),
+            kind::SETTINGS => self.on_settings(header, payload),
+            kind::PING => self.on_ping(header, payload),
+            kind::WINDOW_UPDATE => self.on_window_update(header, payload),
+            kind::GOAWAY => Self::on_goaway(header),
+            kind::PRIORITY => Self::on_priority(header, payload),
+            kind::PUSH_PROMISE => Err(violation(reason::PROTOCOL_ERROR, "clients must not push")),
             // Unknown frame types are ignored (RFC 9113, 5.5).
             _ => Ok(()),
         }
     }
 
-    fn on_headers(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
-        if head.stream.is_multiple_of(2) {
-            return Err((reason::PROTOCOL_ERROR, "a client's stream IDs must be odd"));
+    /// Handles the first frame of a header block (RFC 9113, 6.2).
+    fn on_headers(&mut self, header: FrameHeader, payload: &[u8]) -> FrameResult {
+        if header.stream.is_multiple_of(2) {
+            return Err(violation(reason::PROTOCOL_ERROR, "a client's stream IDs must be odd"));
         }
-        let mut block = frame::unpadded(head, payload)
-            .ok_or((reason::PROTOCOL_ERROR, "the padding is longer than the payload"))?;
-        if head.has(flag::PRIORITY) {
+        let mut block = frame::unpadded(header, payload)
+            .ok_or(violation(reason::PROTOCOL_ERROR, "the padding is longer than the payload"))?;
+        if header.has(flag::PRIORITY) {
             let (priority, rest) = block
                 .split_first_chunk()
-                .ok_or((reason::FRAME_SIZE_ERROR, "HEADERS is too short"))?;
-            check_dependency(head.stream, *priority)?;
+                .ok_or(violation(reason::FRAME_SIZE_ERROR, "HEADERS is too short"))?;
+            check_dependency(header.stream, *priority)?;
             block = rest;
         }
-        let is_last = head.has(flag::END_STREAM);
-        if head.has(flag::END_HEADERS) {
-            return self.on_block(head.stream, is_last, block);
+        let is_last = header.has(flag::END_STREAM);
+        if header.has(flag::END_HEADERS) {
+            return self.on_block(header.stream, is_last, block);
         }
-        let (stream, since) = (head.stream, self.ticks);
-        self.block = Some(Block { stream, is_last, parts: 1, bytes: block.to_vec(), since });
+        self.block = Some(PartialBlock {
+            stream: header.stream,
+            is_last,
+            parts: 1,
+            bytes: block.to_vec(),
+            since: self.ticks,
+        });
         Ok(())
     }
 
-    fn on_continuation(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
+    /// Handles a further frame of a header block (RFC 9113, 6.10).
+    fn on_continuation(&mut self, header: FrameHeader, payload: &[u8]) -> FrameResult {
         let Some(mut block) = self.block.take() else {
-            return Err((reason::PROTOCOL_ERROR, "CONTINUATION without a header block"));
+            return Err(violation(reason::PROTOCOL_ERROR, "CONTINUATION without a header block"));
         };
         if block.bytes.len() + payload.len() > BLOCK_MAX {
-            return Err((reason::ENHANCE_YOUR_CALM, "a header block is longer than 65,536 bytes"));
+            return Err(violation(
+                reason::ENHANCE_YOUR_CALM,
+                "a header block is longer than 65,536 bytes",
+            ));
         }
+        // Empty frames would never reach the limit of bytes.
         block.parts += 1;
         if block.parts > BLOCK_PARTS_MAX {
-            return Err((
+            return Err(violation(
                 reason::ENHANCE_YOUR_CALM,
                 "a header block is split into too many frames",
             ));
         }
         block.bytes.extend_from_slice(payload);
-        if head.has(flag::END_HEADERS) {
+        if header.has(flag::END_HEADERS) {
             return self.on_block(block.stream, block.is_last, &block.bytes);
         }
         self.block = Some(block);
         Ok(())
     }
 
+    /// Handles a complete header block. `is_last` says that the client ends the stream with it.
+    ///
+    /// Every block is decoded, even if its stream is closed or refused: it may change the HPACK
+    /// table, on which later blocks depend (RFC 9113, 4.3).
     fn on_block(&mut self, id: u32, is_last: bool, block: &[u8]) -> FrameResult {
-        let wrong = |error: synod_http2::hpack::HpackError| {
-            tracing::debug!(%error, "a header block cannot be read");
-            (reason::COMPRESSION_ERROR, "a header block cannot be read")
-        };
-        if id <= self.last_stream {
-            let is_valid = self.reader.trailers(block).map_err(wrong)?;
-            match self.streams.get(&id) {
-                None if self.resets.contains(id) => {}
-                None => {
-                    return Err((
-                        reason::PROTOCOL_ERROR,
-                        "HEADERS on a stream that is closed or was skipped",
-                    ));
-                }
-                Some(stream) if stream.is_closed_by_peer() => self.reset(id, reason::STREAM_CLOSED),
-                Some(_) if is_last && is_valid => return self.on_end(id),
-                Some(_) => self.reset(id, reason::PROTOCOL_ERROR),
-            }
-            return Ok(());
+        if id > self.last_stream {
+            self.on_request(id, is_last, block)
+        } else {
+            self.on_trailers(id, is_last, block)
         }
+    }
+
+    /// Handles a header block on a stream that is not new. Only trailers are valid there, and they
+    /// must end the stream (RFC 9113, 8.1).
+    fn on_trailers(&mut self, id: u32, is_last: bool, block: &[u8]) -> FrameResult {
+        let is_valid = self.reader.trailers(block).map_err(compression_error)?;
+        match self.streams.get(&id) {
+            // The client may have sent them before it learned of the reset.
+            None if self.resets.contains(id) => {}
+            None => {
+                return Err(violation(
+                    reason::PROTOCOL_ERROR,
+                    "HEADERS on a stream that is closed or was skipped",
+                ));
+            }
+            Some(stream) if stream.is_closed_by_peer() => self.reset(id, reason::STREAM_CLOSED),
+            Some(_) if is_last && is_valid => self.on_end(id),
+            Some(_) => self.reset(id, reason::PROTOCOL_ERROR),
+        }
+        Ok(())
+    }
+
+    /// Opens a stream for a new request, or refuses the request.
+    fn on_request(&mut self, id: u32, is_last: bool, block: &[u8]) -> FrameResult {
         self.last_stream = id;
-        let asked = self.reader.request(block).map_err(wrong)?;
-        if self.retiring || self.streams.len() >= self.streams_max {
+        let request = self.reader.request(block).map_err(compression_error)?;
+        // REFUSED_STREAM promises that nothing was executed, so the client can safely retry (RFC
+        // 9113, 8.7).
+        if self.is_retiring || self.streams.len() >= self.streams_max {
             self.reset(id, reason::REFUSED_STREAM);
             return Ok(());
         }
-        match asked {
+        match request {
             RequestKind::Malformed => self.reset(id, reason::PROTOCOL_ERROR),
-            RequestKind::Plain(_, Some(1..)) if is_last => self.reset(id, reason::PROTOCOL_ERROR),
+            // The content-length announces a body, but the stream has ended.
+            RequestKind::General(_, Some(1..)) if is_last => self.reset(id, reason::PROTOCOL_ERROR),
             RequestKind::TooLarge => {
-                self.open(id, Request::Done { closed: is_last });
+                self.open(id, RequestState::Done { closed: is_last });
                 self.push(
                     id,
                     Piece::Fields { status: Some(431), fields: Box::default(), is_last: true },
                 );
             }
             RequestKind::Call(call) => {
-                self.open(id, Request::Collecting(call, None));
+                self.open(id, RequestState::Collecting(call, None));
                 if is_last {
-                    return self.on_end(id);
+                    self.on_end(id);
                 }
             }
-            RequestKind::Plain(..) if self.is_hoarding() => self.reset(id, reason::REFUSED_STREAM),
-            RequestKind::Plain(request, announced) => {
-                let (upload, body) = Upload::new(id, announced, &self.taken, self.intake.share());
-                if is_last {
-                    upload.end();
-                }
-                self.open(id, Request::Uploading(upload));
-                let (abort, registration) = AbortHandle::new_pair();
-                if let Some(stream) = self.streams.get_mut(&id) {
-                    stream.rest.abort = Some(abort);
-                }
-                let mut request = Box::new(request.map(|()| body));
-                request
-                    .extensions_mut()
-                    .insert(ConnectionCall { completions: self.completions.clone(), call: id });
-                self.jobs.push(Job::Route(id, request, registration));
+            RequestKind::General(..) if self.is_hoarding() => {
+                self.reset(id, reason::REFUSED_STREAM)
+            }
+            RequestKind::General(request, length) => {
+                self.open_general(id, *request, length, is_last)
             }
         }
         Ok(())
     }
 
-    fn open(&mut self, id: u32, request: Request) {
+    /// Opens a stream on the general path. Its handler starts without waiting for the body.
+    fn open_general(
+        &mut self,
+        id: u32,
+        request: http::Request<()>,
+        content_length: Option<u64>,
+        is_last: bool,
+    ) {
+        let (upload, body) =
+            Upload::new(id, content_length, &self.bytes_read, self.requests_budget.share());
+        if is_last {
+            upload.end();
+        }
+        self.open(id, RequestState::Uploading(upload));
+        let (abort, registration) = AbortHandle::new_pair();
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.source.abort = Some(abort);
+        }
+        let mut request = Box::new(request.map(|()| body));
+        // With this address, a watch has its events sent by the connection itself.
+        request
+            .extensions_mut()
+            .insert(ConnectionCall { completions: self.completions.clone(), call: id });
+        self.jobs.push(Job::Route(id, request, registration));
+    }
+
+    fn open(&mut self, id: u32, request: RequestState) {
         let stream = Stream::new(request, self.output.stream_window, self.ticks);
         self.streams.insert(id, stream);
     }
 
-    fn on_data(&mut self, head: FrameHeader, payload: &[u8]) -> FrameResult {
-        let id = head.stream;
+    /// Adds a DATA frame to the request of its stream (RFC 9113, 6.1).
+    fn on_data(&mut self, header: FrameHeader, payload: &[u8]) -> FrameResult {
+        let id = header.stream;
         if self.is_idle(id) {
-            return Err((reason::PROTOCOL_ERROR, "DATA on an idle stream"));
+            return Err(violation(reason::PROTOCOL_ERROR, "DATA on an idle stream"));
         }
         // Padding counts for flow control (RFC 9113, 6.9.1).
-        let length = head.length as u32;
-        if !self.receiving.take(length) {
-            return Err((reason::FLOW_CONTROL_ERROR, "more DATA than the connection's window"));
+        let length = header.length as u32;
+        self.receiving.receive(length);
+        if self.receiving.is_exceeded() {
+            return Err(violation(
+                reason::FLOW_CONTROL_ERROR,
+                "more DATA than the connection's window",
+            ));
         }
-        let data = frame::unpadded(head, payload)
-            .ok_or((reason::PROTOCOL_ERROR, "the padding is longer than the payload"))?;
+        let data = frame::unpadded(header, payload)
+            .ok_or(violation(reason::PROTOCOL_ERROR, "the padding is longer than the payload"))?;
         let Some(stream) = self.streams.get_mut(&id) else {
-            self.receiving.owe(length);
+            self.receiving.consume(length);
             if !self.resets.contains(id) {
                 self.reset(id, reason::STREAM_CLOSED);
             }
             return Ok(());
         };
-        if !stream.receiving.take(length) {
-            self.receiving.owe(length);
-            self.reset(id, reason::FLOW_CONTROL_ERROR);
+        stream.receiving.receive(length);
+        if stream.receiving.is_exceeded() {
+            self.reject_data(header, reason::FLOW_CONTROL_ERROR);
             return Ok(());
         }
-        let is_last = head.has(flag::END_STREAM);
-        if let Request::Collecting(call, _) = &mut stream.request
-            && (!call.receive(data.len()) || (is_last && !call.is_complete()))
+        let is_last = header.has(flag::END_STREAM);
+        if let RequestState::Collecting(call, _) = &mut stream.request
+            && let Err(code) = call.receive(data.len(), is_last)
         {
-            self.receiving.owe(length);
-            self.reset(id, reason::PROTOCOL_ERROR);
+            self.reject_data(header, code);
             return Ok(());
         }
         match &mut stream.request {
-            Request::Collecting(call, None) if is_last && is_one_message(data) => {
+            RequestState::Collecting(call, None) if is_last && is_one_message(data) => {
                 // The usual case: the complete request is in one frame.
                 let from = self.messages.len();
                 self.messages.extend_from_slice(&data[PREFIX..]);
                 self.jobs.push(Job::Call(
                     id,
                     call.clone(),
-                    Message::Among(from..self.messages.len()),
+                    Message::Shared(from..self.messages.len()),
                 ));
-                stream.request = Request::Done { closed: true };
-                self.receiving.owe(length);
+                stream.request = RequestState::Done { closed: true };
+                self.receiving.consume(length);
                 return Ok(());
             }
-            Request::Collecting(_, held) => {
-                self.receiving.owe(length);
-                stream.receiving.owe(length);
-                let held = held.get_or_insert_with(|| {
+            RequestState::Collecting(_, partial) => {
+                // A message can be larger than the windows, so they reopen before it is complete.
+                // The memory budget is the limit instead.
+                self.receiving.consume(length);
+                stream.receiving.consume(length);
+                let partial = partial.get_or_insert_with(|| {
                     let deframer = Deframer::new(self.message_max);
-                    Box::new(PartialMessage { deframer, share: self.intake.share(), message: None })
+                    Box::new(PartialMessage {
+                        deframer,
+                        share: self.requests_budget.share(),
+                        message: None,
+                    })
                 });
-                if let Err(status) = held.push(data) {
-                    stream.request = Request::Done { closed: is_last };
+                if let Err(status) = partial.push(data) {
+                    stream.request = RequestState::Done { closed: is_last };
                     self.answer(id, Err(status));
                     return Ok(());
                 }
-                stream.give_back(id, self.output.control());
+                stream.replenish(id, self.output.control());
             }
-            Request::Uploading(upload) => {
-                if let Err(why) = upload.push(data, is_last) {
-                    self.receiving.owe(length);
-                    self.reset(id, why);
+            RequestState::Uploading(upload) => {
+                if let Err(code) = upload.push(data, is_last) {
+                    self.reject_data(header, code);
                     return Ok(());
                 }
+                // The data itself returns to the windows only once the handler has read it.
                 let padding = length - data.len() as u32;
-                self.receiving.owe(padding);
-                stream.receiving.owe(padding);
+                self.receiving.consume(padding);
+                stream.receiving.consume(padding);
             }
-            Request::Done { closed } => {
-                self.receiving.owe(length);
-                if std::mem::replace(closed, *closed || is_last) {
-                    self.reset(id, reason::STREAM_CLOSED);
-                    return Ok(());
-                }
+            RequestState::Done { closed: true } => {
+                self.reject_data(header, reason::STREAM_CLOSED);
+                return Ok(());
             }
+            // The request was answered early, and its remainder is discarded.
+            RequestState::Done { closed: false } => self.receiving.consume(length),
         }
-        if is_last { self.on_end(id) } else { Ok(()) }
-    }
-
-    /// The client has closed its side of a stream.
-    fn on_end(&mut self, id: u32) -> FrameResult {
-        let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
-        if let Request::Uploading(upload) = &stream.request {
-            match upload.is_complete() {
-                true => upload.end(),
-                false => self.reset(id, reason::PROTOCOL_ERROR),
-            }
-            return Ok(());
-        }
-        match std::mem::replace(&mut stream.request, Request::Done { closed: true }) {
-            Request::Collecting(call, _) if !call.is_complete() => {
-                self.reset(id, reason::PROTOCOL_ERROR)
-            }
-            Request::Collecting(call, held) => {
-                let message = match held {
-                    Some(held) => held.finish(),
-                    None => Err(crate::call::stream::no_request()),
-                };
-                match message {
-                    Ok(message) => self.jobs.push(Job::Call(id, call, Message::Apart(message))),
-                    Err(status) => self.answer(id, Err(status)),
-                }
-            }
-            // Trailers after an early response.
-            Request::Done { .. } | Request::Uploading(_) => {}
+        if is_last {
+            self.on_end(id);
         }
         Ok(())
     }
+
+    /// Discards a DATA frame, and resets its stream with this error code.
+    fn reject_data(&mut self, header: FrameHeader, code: u32) {
+        self.receiving.consume(header.length as u32);
+        self.reset(header.stream, code);
+    }
+
+    /// Completes a request whose client has closed its side of the stream. A request that is
+    /// shorter than its content-length is malformed (RFC 9113, 8.1.1).
+    fn on_end(&mut self, id: u32) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        if let RequestState::Uploading(upload) = &stream.request {
+            if upload.is_complete() {
+                upload.end();
+            } else {
+                self.reset(id, reason::PROTOCOL_ERROR);
+            }
+            return;
+        }
+        match std::mem::replace(&mut stream.request, RequestState::Done { closed: true }) {
+            RequestState::Collecting(call, _) if !call.is_complete() => {
+                self.reset(id, reason::PROTOCOL_ERROR)
+            }
+            RequestState::Collecting(call, partial) => {
+                let message = match partial {
+                    Some(partial) => partial.finish(),
+                    None => Err(crate::call::stream::no_request()),
+                };
+                match message {
+                    Ok(message) => self.jobs.push(Job::Call(id, call, Message::Separate(message))),
+                    Err(status) => self.answer(id, Err(status)),
+                }
+            }
+            // The request was answered early.
+            RequestState::Done { .. } | RequestState::Uploading(_) => {}
+        }
+    }
+}
+
+fn compression_error(error: synod_http2::hpack::HpackError) -> ConnectionError {
+    tracing::debug!(%error, "a header block cannot be read");
+    violation(reason::COMPRESSION_ERROR, "a header block cannot be read")
 }
 
 /// Whether a frame contains exactly one uncompressed message.

@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// Entries of ended calls that are not worth a pass over the heap.
 const STALE_MIN: usize = 64;
 
-/// Streams by their deadlines.
+/// The IDs of streams, ordered by their deadlines.
 #[derive(Default)]
 pub(super) struct Deadlines {
     heap: BinaryHeap<Reverse<(Instant, u32)>>,
@@ -31,17 +31,20 @@ impl Deadlines {
         }
     }
 
-    /// A stream whose deadline has passed; its call may have ended. After `None`, the next deadline
-    /// wakes the task.
+    /// Takes a stream whose deadline has passed. Its call may have ended already. After `None`, the
+    /// next deadline wakes the task.
     pub(super) fn next_expired(&mut self, context: &mut Context<'_>) -> Option<u32> {
         loop {
             let Reverse((first, stream)) = *self.heap.peek()?;
-            if Some(first) <= self.fired {
+            let has_passed = |deadline| self.fired.is_some_and(|fired| deadline <= fired);
+            if has_passed(first) {
                 self.heap.pop();
                 return Some(stream);
             }
             let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(first)));
-            if first < timer.deadline() || Some(timer.deadline()) <= self.fired {
+            // A timer that is set too early stays: one needless wake-up costs less than moving it
+            // for each call.
+            if first < timer.deadline() || has_passed(timer.deadline()) {
                 timer.as_mut().reset(first);
             }
             if timer.as_mut().poll(context).is_pending() {

@@ -18,9 +18,9 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::arrivals::{Arrival, Arrivals};
 use super::calls::Calls;
-use super::closing::Closing;
+use super::closing::LingeringClose;
 use super::connection::{Connection, Fault, Job};
-use super::lanes::{Lanes, Polled};
+use super::lanes::{Lanes, PollSummary};
 use super::urgency::Urgency;
 use super::work::{WorkCount, WorkTimer};
 use crate::call::clients::Load;
@@ -53,6 +53,7 @@ const READING_AHEAD_MAX: Duration = Duration::from_millis(2);
 /// The CPU time for answering unary calls in a row before the connection yields, checked after
 /// every few, because a range can take a thousand times as long as a single key.
 const ANSWERING_MAX: Duration = Duration::from_millis(1);
+/// The number of responses between two checks of [`ANSWERING_MAX`].
 const ANSWERS_UNTIMED: usize = 8;
 
 /// The CPU time for polling renewals, watches or other streams in a row before the connection
@@ -97,6 +98,7 @@ enum Pause {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Start {
     Now,
+    /// They are queued in [`Arrivals`], where key prefixes take turns.
     InTurn,
 }
 
@@ -105,14 +107,17 @@ pub(super) struct Driver<'a> {
     front: &'a Arc<Front>,
     remote: Arc<Remote>,
     pub(super) connection: Connection,
+    /// The fast path's calls in flight.
     calls: Calls<'a>,
+    /// The fast path's calls that have not started.
     arrivals: Arrivals<'a>,
+    /// The general path's requests and response bodies.
     lanes: Lanes,
     /// Whether the last poll ran out of time.
     is_behind: bool,
     /// Set while the connection waits for its turn, and serves only what is urgent.
     turn_request: Option<TurnRequest<'a>>,
-    pub(super) closing: Closing,
+    pub(super) closing: LingeringClose,
     tick: Interval,
 }
 
@@ -137,7 +142,7 @@ impl<'a> Driver<'a> {
             lanes: Lanes::default(),
             is_behind: false,
             turn_request: None,
-            closing: Closing::default(),
+            closing: LingeringClose::default(),
             tick,
         }
     }
@@ -179,6 +184,8 @@ impl<'a> Driver<'a> {
         }
     }
 
+    /// Lends the socket to a background thread for one write. A turn that comes meanwhile is given
+    /// up.
     async fn write_in_background<S: Stream>(&mut self, socket: S) -> Result<S, Fault> {
         let mut writing = pin!(self.connection.buffer().write_in_background(socket));
         if let Some(request) = &mut self.turn_request {
@@ -214,14 +221,19 @@ impl<'a> Driver<'a> {
         self.poll_urgent(socket, context)
     }
 
-    /// Serves requests of all kinds, within the work limits.
+    /// Serves requests of all kinds, in rounds of reading, answering and writing, until nothing is
+    /// ready or a work limit is reached.
+    ///
+    /// It may return `Pending` only if every source of further work has registered a waker.
+    /// Otherwise the connection would hang until its next tick.
     fn poll_all(
         &mut self,
         socket: &mut impl Stream,
         context: &mut Context<'_>,
     ) -> Poll<Result<Pause, Fault>> {
         let bytes_before = self.connection.bytes_moved();
-        if std::mem::take(&mut self.is_behind) || !self.arrivals.is_empty() {
+        let was_behind = std::mem::take(&mut self.is_behind);
+        if was_behind || !self.arrivals.is_empty() {
             self.read_ahead(socket, context)?;
         }
         let mut timer = WorkTimer::start();
@@ -254,20 +266,22 @@ impl<'a> Driver<'a> {
             if self.is_finished() {
                 return flushed.map(|()| Ok(Pause::Done));
             }
-            self.is_behind = calls.is_cut_short
-                || streams.is_cut_short
-                || (arrived && timer.exceeds(BEGINNING_MAX));
+            let is_cut_short = calls.is_cut_short || streams.is_cut_short;
+            let is_out_of_time = !is_cut_short && arrived && timer.exceeds(BEGINNING_MAX);
+            self.is_behind = is_cut_short || is_out_of_time;
             if self.is_behind || begun >= BEGUN_MAX {
                 break;
             }
+            // More watches have events, but the node gets to apply commands first (`CARRIED_MAX`).
             if flushed.is_ready() && !self.connection.ready.is_empty() {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
-            // New bodies, and streams and requests with room since the last write, have registered
-            // no waker.
-            let has_more = self.lanes.has_new_bodies(&Urgency::ALL)
-                || (flushed.is_ready() && (was_full || self.connection.has_turns()));
+            // No waker is registered for new bodies, nor for work that waited for room in the
+            // buffer.
+            let waited_for_room = was_full || self.connection.has_turns();
+            let is_unblocked = flushed.is_ready() && waited_for_room;
+            let has_more = is_unblocked || self.lanes.has_new_bodies(&Urgency::ALL);
             if !arrived && calls.ready + streams.ready == 0 && !has_more {
                 return Poll::Pending;
             }
@@ -276,6 +290,8 @@ impl<'a> Driver<'a> {
             steps: begun + answered,
             bytes: self.connection.bytes_moved() - bytes_before,
         };
+        // A clock can count a pause of the whole machine as work. That must not send a quiet client
+        // into the queue of busy connections.
         if work.is_small() {
             self.is_behind = false;
             return Poll::Ready(Ok(Pause::Yield));
@@ -292,7 +308,11 @@ impl<'a> Driver<'a> {
         context: &mut Context<'_>,
     ) -> Poll<Result<Pause, Fault>> {
         let was_full = self.connection.output.is_full();
-        let arrived = self.can_defer_requests() && self.connection.poll_read(socket, context)?;
+        let arrived = if self.can_defer_requests() {
+            self.connection.poll_read(socket, context)?
+        } else {
+            false
+        };
         self.begin_jobs(Start::InTurn);
         let streams =
             self.lanes.poll(&Urgency::URGENT, URGENT_STREAMING_MAX, &mut self.connection, context);
@@ -306,10 +326,11 @@ impl<'a> Driver<'a> {
         }
         let has_output =
             was_full || self.connection.has_turns() || !self.connection.ready.is_empty();
+        let can_write_more = flushed.is_ready() && has_output;
         let has_more = arrived
             || streams.is_cut_short
             || self.lanes.has_new_bodies(&Urgency::URGENT)
-            || (flushed.is_ready() && has_output);
+            || can_write_more;
         if has_more { Poll::Ready(Ok(Pause::Yield)) } else { Poll::Pending }
     }
 
@@ -337,16 +358,16 @@ impl<'a> Driver<'a> {
 
     /// Puts everything that is ready to be sent into the buffer.
     fn fill_buffer(&mut self, context: &mut Context<'_>) {
-        self.connection.give_back_windows();
-        self.carry_events(context);
+        self.connection.replenish_windows();
+        self.send_watch_events(context);
         self.pump();
         self.connection.probe.acknowledge_if_due(&mut self.connection.output);
         self.closing.note_write(self.connection.buffer().len());
     }
 
     /// Reads watch events from the hub while flow control allows.
-    fn carry_events(&mut self, context: &mut Context<'_>) {
-        self.connection.completions.clone().take(&mut self.connection.ready, context.waker());
+    fn send_watch_events(&mut self, context: &mut Context<'_>) {
+        self.connection.completions.clone().take_ready(&mut self.connection.ready, context.waker());
         let mut last_message = LastMessage::default();
         let mut sent_bytes = 0;
         for _ in 0..CARRIED_MAX {
@@ -357,7 +378,8 @@ impl<'a> Driver<'a> {
                 sent_bytes += payload.len() as u64;
                 is_queued |= connection.put_message(stream, payload);
             };
-            if self.front.service.carry(watched, &mut last_message, put) {
+            let has_more = self.front.service.drain_watch(watched, &mut last_message, put);
+            if has_more {
                 self.connection.ready.push_back((watched, stream));
             }
             if is_queued {
@@ -378,11 +400,12 @@ impl<'a> Driver<'a> {
         self.lanes.new_requests(Urgency::Ordinary) >= DEFERRED_REQUESTS_MAX
     }
 
-    /// Writes queued data and polls bodies for more.
+    /// Moves queued data into the buffer, and schedules the bodies whose streams have room for
+    /// more.
     fn pump(&mut self) {
         for (id, body, abort) in self.connection.pump() {
             if let Some(stream) = self.connection.streams.get(&id) {
-                self.lanes.push_body(stream.rest.urgency, id, body, abort);
+                self.lanes.push_body(stream.source.urgency, id, body, abort);
             }
         }
     }
@@ -397,8 +420,11 @@ impl<'a> Driver<'a> {
         while self.arrivals.has_room()
             && !self.has_request_backlog()
             && !timer.exceeds(READING_AHEAD_MAX)
-            && self.connection.poll_read(socket, context)?
         {
+            let arrived = self.connection.poll_read(socket, context)?;
+            if !arrived {
+                break;
+            }
             self.begin_jobs(Start::InTurn);
         }
         Ok(())
@@ -410,7 +436,7 @@ impl<'a> Driver<'a> {
         while !self.connection.output.is_full()
             && let Some(arrival) = self.arrivals.pop()
         {
-            // Otherwise its client has reset the stream.
+            // The client may have reset the stream while the call waited.
             if self.connection.streams.contains_key(&arrival.stream) {
                 self.begin_call(arrival);
             }
@@ -421,7 +447,9 @@ impl<'a> Driver<'a> {
         self.calls.len() - before
     }
 
+    /// Starts a unary call, and sends its response if that is ready at once.
     fn begin_call(&mut self, Arrival { stream, call, message, at }: Arrival) {
+        // Refusing a call is better than executing it and then dropping its response.
         if self.connection.is_hoarding() {
             let status = status::not_begun();
             self.front.service.metrics().start_call(call.method, &call.metadata).end(status.code);
@@ -443,41 +471,35 @@ impl<'a> Driver<'a> {
         for job in jobs.drain(..) {
             match job {
                 Job::Call(stream, call, message) if start == Start::Now => {
-                    self.begin_call(Arrival {
-                        stream,
-                        call,
-                        message: message.within(&messages),
-                        at,
-                    });
+                    let message = message.slice_of(&messages);
+                    self.begin_call(Arrival { stream, call, message, at });
                 }
                 Job::Call(stream, call, message) => {
-                    self.arrivals.push(Arrival {
-                        stream,
-                        call,
-                        message: message.detached(&messages),
-                        at,
-                    });
+                    // A waiting call must not keep the messages of the whole read in memory.
+                    let message = message.copy_from(&messages);
+                    self.arrivals.push(Arrival { stream, call, message, at });
                 }
                 Job::Route(id, mut request, abort) => {
-                    // Otherwise its client has reset the stream already.
+                    // The client may have reset the stream within the same read.
                     let Some(stream) = self.connection.streams.get_mut(&id) else { continue };
-                    stream.rest.urgency = Urgency::of(request.uri().path());
+                    stream.source.urgency = Urgency::of(request.uri().path());
                     request.extensions_mut().insert(self.remote.clone());
                     let front = self.front.clone();
                     let answering = async move { (id, route(&front, *request).await) };
-                    self.lanes.push_request(stream.rest.urgency, Box::pin(answering), abort);
+                    self.lanes.push_request(stream.source.urgency, Box::pin(answering), abort);
                 }
             }
         }
+        // The empty vector keeps its capacity for the next read.
         self.connection.jobs = jobs;
         count
     }
 
     /// Answers the unary calls that are ready, as far as time allows.
-    fn poll_calls(&mut self, context: &mut Context<'_>) -> Polled {
+    fn poll_calls(&mut self, context: &mut Context<'_>) -> PollSummary {
         self.calls.refresh(context);
         let mut timer = WorkTimer::start();
-        let mut polled = Polled::default();
+        let mut polled = PollSummary::default();
         while let Some((stream, answer)) = self.calls.next_answer(context) {
             self.connection.answer(stream, answer);
             polled.ready += 1;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::Response;
 
 use super::connection::{Connection, Job};
-use super::request::Heads;
+use super::request::ResponseHeaders;
 use crate::body::Body;
 use crate::call::budget::MemoryBudget;
 use crate::call::payload::Payload;
@@ -23,30 +23,30 @@ const HELD_BYTES: usize = 4 << 20;
 /// Bytes that a client sends after the preface. The first byte selects how they are split, the
 /// second the results of calls.
 pub fn connection(bytes: &[u8]) {
-    let &[cut, fate, ref bytes @ ..] = bytes else { return };
+    let &[cut, outcome, ref bytes @ ..] = bytes else { return };
     let room = || Arc::new(MemoryBudget::new(1 << 20));
     let backlog = room();
     let mut connection = Connection::new(
         1000,
         MESSAGE_BYTES,
         Scope::Clients,
-        Heads::Alike,
+        ResponseHeaders::Constant,
         None,
         room(),
         &backlog,
         b"",
     );
     // A valid client sends SETTINGS first; without it, nothing behind would be reached.
-    connection.take(&[0, 0, 0, 4, 0, 0, 0, 0, 0]);
+    connection.receive(&[0, 0, 0, 4, 0, 0, 0, 0, 0]);
     for (round, piece) in bytes.chunks(usize::from(cut) + 1).enumerate() {
-        connection.take(piece);
+        connection.receive(piece);
         let messages = connection.take_messages();
         for job in std::mem::take(&mut connection.jobs) {
             match job {
                 Job::Call(stream, _, message) => {
-                    let message = message.within(&messages);
+                    let message = message.slice_of(&messages);
                     assert!(message.len() <= MESSAGE_BYTES);
-                    let answer = match fate % 3 {
+                    let answer = match outcome % 3 {
                         0 => Ok(Payload::encode(&synod_api::etcdserverpb::PutResponse::default())),
                         1 => Ok(Payload::encode(&synod_api::etcdserverpb::PutRequest {
                             value: Bytes::from(vec![7; 100_000]),
@@ -61,12 +61,12 @@ pub fn connection(bytes: &[u8]) {
                 }
             }
         }
-        connection.give_back_windows();
+        connection.replenish_windows();
         for (stream, mut body, _) in connection.pump() {
             let frame = body.next_now();
-            connection.on_frame(stream, body, frame);
+            connection.on_body_frame(stream, body, frame);
         }
-        connection.drain_output(fate & 0x80 != 0);
+        connection.drain_output(outcome & 0x80 != 0);
         assert!(connection.held() <= HELD_BYTES, "{} bytes wait", connection.held());
         if round % 64 == 63 && connection.tick().is_err() {
             return;

@@ -24,12 +24,12 @@ use crate::body::Body;
 /// time limit, or a client could reset them faster than they are freed.
 const RESETS_HELD_MAX: usize = 256;
 
-/// A request until its response head is ready. It returns its stream too.
-pub(super) type Routed = Pin<Box<dyn Future<Output = (u32, Response<Body>)> + Send>>;
+/// A request whose response headers are not ready. It resolves to its stream ID and its response.
+pub(super) type ResponseFuture = Pin<Box<dyn Future<Output = (u32, Response<Body>)> + Send>>;
 
 /// The result of polling some futures.
 #[derive(Default)]
-pub(super) struct Polled {
+pub(super) struct PollSummary {
     /// The number of futures that were ready.
     pub(super) ready: usize,
     /// Whether a time limit ended the polling, so that more may be ready.
@@ -43,7 +43,7 @@ pub(super) struct Lanes([Option<Box<Lane>>; Urgency::ALL.len()]);
 
 #[derive(Default)]
 struct Lane {
-    requests: FuturesUnordered<Abortable<Routed>>,
+    requests: FuturesUnordered<Abortable<ResponseFuture>>,
     bodies: FuturesUnordered<Abortable<NextFrame>>,
     /// Requests that have not been polled yet. After a poll that ran out of time, this is an upper
     /// bound.
@@ -64,7 +64,7 @@ impl Lanes {
     pub(super) fn push_request(
         &mut self,
         urgency: Urgency,
-        request: Routed,
+        request: ResponseFuture,
         abort: AbortRegistration,
     ) {
         let lane = self.get_or_create(urgency);
@@ -107,8 +107,8 @@ impl Lanes {
         limit: Duration,
         connection: &mut Connection,
         context: &mut Context<'_>,
-    ) -> Polled {
-        let mut polled = Polled::default();
+    ) -> PollSummary {
+        let mut polled = PollSummary::default();
         for urgency in urgencies {
             let futures: usize = self.0.iter().flatten().map(|lane| lane.len()).sum();
             // The future of a reset stream stays until it is polled.
@@ -126,14 +126,15 @@ impl Lane {
         self.requests.len() + self.bodies.len()
     }
 
-    /// The time limit applies only after `excess_resets` futures of reset streams have been freed.
+    /// Polls the requests and then the bodies, for about `limit` of CPU time. The limit applies
+    /// only after `excess_resets` futures of reset streams have been freed.
     fn poll(
         &mut self,
         limit: Duration,
         mut excess_resets: usize,
         connection: &mut Connection,
         context: &mut Context<'_>,
-        polled: &mut Polled,
+        polled: &mut PollSummary,
     ) {
         let mut waiting = std::mem::take(&mut self.new_requests);
         self.has_new_bodies = false;
@@ -157,7 +158,7 @@ impl Lane {
         }
         while let Poll::Ready(Some(frame)) = self.bodies.poll_next_unpin(context) {
             match frame {
-                Ok((stream, body, frame)) => connection.on_frame(stream, body, frame),
+                Ok((stream, body, frame)) => connection.on_body_frame(stream, body, frame),
                 Err(_aborted) => excess_resets = excess_resets.saturating_sub(1),
             }
             polled.ready += 1;

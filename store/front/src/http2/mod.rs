@@ -2,7 +2,7 @@
 //!
 //! A general library has a task per stream, a header map per request and boxed bodies for
 //! responses, which was most of the cost of a put (`docs/reference/decisions.md`). Here the
-//! connection's task polls everything:
+//! connection's task polls everything. Read the files in the order of this table:
 //!
 //! | file | what |
 //! |---|---|
@@ -10,7 +10,7 @@
 //! | `work` | measuring that share |
 //! | `connection` | inbound frames, and the errors of a peer |
 //! | `control`, `probe`, `resets` | control frames, and streams that are idle or closed |
-//! | `windows` | settings and flow control |
+//! | `windows`, `receiving` | settings and flow control |
 //! | `answers` | responses, queued while flow control blocks them |
 //! | `stream` | the state of a stream |
 //! | `request` | header blocks to calls, with a cache |
@@ -70,32 +70,36 @@ use tokio::sync::watch;
 use self::closing::LINGER_MAX;
 use self::connection::{Connection, Fault};
 use self::driver::Driver;
-use self::request::Heads;
+use self::request::ResponseHeaders;
 use crate::call::origin::Remote;
 use crate::grpc;
 use crate::http::Front;
 use crate::tls::Stream;
 
-/// Serves a connection that sent, or begins with, the HTTP/2 preface; `begun` holds the bytes
-/// already read.
+/// Serves a connection that has sent the HTTP/2 preface, until it closes or the server has stopped.
+/// `already_read` holds the bytes that arrived behind the preface.
 pub(crate) async fn serve(
     front: &Arc<Front>,
     socket: impl Stream,
     remote: Arc<Remote>,
-    begun: &[u8],
+    already_read: &[u8],
     mut stopping: watch::Receiver<bool>,
 ) -> Result<(), Fault> {
     let limits = front.limits;
-    let heads = if front.service.says_confirmations() { Heads::Various } else { Heads::Alike };
+    let response_headers = if front.service.says_confirmations() {
+        ResponseHeaders::WithConfirmations
+    } else {
+        ResponseHeaders::Constant
+    };
     let connection = Connection::new(
         limits.streams_max,
         front.service.options().request_bytes_max + grpc::OVERHEAD,
         front.scope,
-        heads,
+        response_headers,
         Some(remote.clone()),
         front.service.requests_budget().part(),
         front.service.answers_budget(),
-        begun,
+        already_read,
     );
     let mut driver = Driver::new(front, remote, connection);
     let stopped = async { drop(stopping.wait_for(|stop| *stop).await) };
@@ -108,7 +112,9 @@ pub(crate) async fn serve(
         // Calls still in flight after this are cut off.
         socket = driver.run_until(socket, pin!(tokio::time::sleep_until(deadline))).await?;
     }
-    let (outcome, closing) = (driver.connection.outcome(), driver.closing);
+    let outcome = driver.connection.outcome();
+    let closing = driver.closing;
+    // Closing waits for the client, so the connection's memory is released first.
     drop(driver);
     closing.close(socket, deadline).await;
     outcome

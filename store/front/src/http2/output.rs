@@ -37,11 +37,16 @@ const GRPC_STATUS: &[u8] = b"grpc-status";
 const GRPC_MESSAGE: &[u8] = b"grpc-message";
 
 /// The sending half of a connection.
+///
+/// Data passes two stages. It is *queued* in its stream until flow control allows it, and then
+/// *buffered* as frames until the socket takes it. `pending` is always the sum of [`queued_cost`]
+/// over the open streams.
 pub(super) struct Output {
     pub(super) buffer: Buffer,
-    /// The connection's send window.
+    /// The connection's send window, in bytes.
     window: i64,
-    /// The part of it that new messages leave to queued streams, which would otherwise starve.
+    /// The bytes of `window` that new messages leave to queued streams, which would otherwise
+    /// starve.
     reserved: i64,
     /// Bytes of all DATA frames so far.
     pub(super) data_sent: u64,
@@ -58,16 +63,17 @@ pub(super) struct Output {
     is_tight: bool,
 }
 
-/// The peer's HPACK table, as far as we filled it.
+/// The entries that the server has added to the peer's dynamic HPACK table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Table {
     /// Empty.
     Empty,
     /// `content-type` is the newest entry.
-    Head,
+    ContentType,
     /// `grpc-status` is the newest entry, `content-type` the second.
     Both,
-    /// Empty, after a size update that the next header block must start with.
+    /// The peer has reduced the table. The next header block must begin with a size update (RFC
+    /// 7541, 4.2).
     ToBeEmptied,
     /// Never used: the peer's table is too small.
     Unused,
@@ -87,7 +93,7 @@ pub(super) enum WriteOutcome {
     Full,
 }
 
-/// What a stream with this much queued data counts against the memory budget for responses.
+/// Returns the bytes that a stream with this much queued data counts against the memory budget.
 fn queued_cost(bytes: usize) -> usize {
     if bytes == 0 { 0 } else { bytes + STREAM_OVERHEAD_BYTES }
 }
@@ -114,7 +120,7 @@ impl Output {
     }
 
     /// Adapts the buffer limit to whether the memory budget is tight.
-    pub(super) fn be_tight(&mut self, tight: bool) {
+    pub(super) fn set_tight(&mut self, tight: bool) {
         self.is_tight = tight;
     }
 
@@ -140,11 +146,14 @@ impl Output {
 
     /// Whether the buffer is full, so that no further work should be accepted.
     pub(super) fn is_full(&self) -> bool {
-        let max = match () {
-            () if self.is_tight => WAITING_TIGHT,
-            () if self.buffer.is_stuck() => WAITING_MAX,
-            () => LONG_WAITING_MAX,
+        let max = if self.is_tight {
+            WAITING_TIGHT
+        } else if self.buffer.is_stuck() {
+            WAITING_MAX
+        } else {
+            LONG_WAITING_MAX
         };
+        // Only long data, which is not copied into `bytes`, may exceed `WAITING_MAX`.
         self.buffer.len() >= max || self.buffer.bytes.len() >= WAITING_MAX
     }
 
@@ -162,6 +171,7 @@ impl Output {
         self.window <= WINDOW_MAX
     }
 
+    /// Handles the peer's SETTINGS_MAX_FRAME_SIZE.
     pub(super) fn set_frame_max(&mut self, bytes: u32) {
         // Larger frames would delay other streams and gain nothing.
         self.frame_max = (bytes as usize).min(4 * PAYLOAD_MAX);
@@ -176,7 +186,8 @@ impl Output {
 
     /// Schedules a stream, unless it is scheduled already.
     pub(super) fn queue(&mut self, id: u32, stream: &mut Stream) {
-        if !std::mem::replace(&mut stream.sending.is_queued, true) {
+        if !stream.sending.is_queued {
+            stream.sending.is_queued = true;
             self.turns.push_back(id);
         }
     }
@@ -186,14 +197,18 @@ impl Output {
         !self.turns.is_empty() && self.window > 0 && !self.is_full()
     }
 
+    /// Takes the next scheduled stream. The caller must schedule it again, or clear its
+    /// `is_queued`.
     pub(super) fn next_turn(&mut self) -> Option<u32> {
         self.turns.pop_front()
     }
 
+    /// Schedules a stream that has had its turn behind all others.
     pub(super) fn turn_again(&mut self, id: u32) {
         self.turns.push_back(id);
     }
 
+    /// Schedules a stream whose turn was cut short before all others.
     pub(super) fn turn_first(&mut self, id: u32) {
         self.turns.push_front(id);
     }
@@ -210,7 +225,7 @@ impl Output {
             && !self.is_full()
     }
 
-    /// Writes a successful unary response if it can be sent at once; whether it was written.
+    /// Writes a successful unary response if it can be sent at once. Returns whether it did.
     pub(super) fn put_unary(&mut self, id: u32, stream: &Stream, message: &[u8]) -> bool {
         if !self.has_room(stream, message) {
             return false;
@@ -221,7 +236,8 @@ impl Output {
         true
     }
 
-    /// Writes one message of a stream if it can be sent at once; whether it was written.
+    /// Writes one message of a streaming response if it can be sent at once. Returns whether it
+    /// did.
     pub(super) fn put_message(&mut self, id: u32, stream: &mut Stream, message: &[u8]) -> bool {
         if !self.has_room(stream, message) {
             return false;
@@ -231,8 +247,7 @@ impl Output {
         true
     }
 
-    /// Writes the response of a failed call if its stream has sent nothing yet; whether it was
-    /// written.
+    /// Writes the response of a failed call if it can be sent at once. Returns whether it did.
     pub(super) fn put_failure(&mut self, id: u32, stream: &Stream, status: &Status) -> bool {
         if !stream.sending.pieces.is_empty() || self.is_full() {
             return false;
@@ -241,7 +256,8 @@ impl Output {
         true
     }
 
-    /// Writes from a stream's queue, at most one data frame.
+    /// Writes from a stream's queue, at most one DATA frame. Header blocks are exempt from flow
+    /// control (RFC 9113, 5.2.1).
     pub(super) fn take_turn(&mut self, id: u32, stream: &mut Stream) -> WriteOutcome {
         let mut had_data = false;
         loop {
@@ -274,32 +290,25 @@ impl Output {
                     }
                     let whole = bytes.len();
                     let room = self.window.min(stream.sending.window).max(0) as usize;
-                    let now = whole.min(self.frame_max).min(room);
-                    if now == 0 && whole > 0 {
-                        return if stream.sending.window <= 0 {
-                            WriteOutcome::Blocked
-                        } else {
-                            WriteOutcome::Full
-                        };
+                    let length = whole.min(self.frame_max).min(room);
+                    // An empty frame needs no window, and may end the stream (RFC 9113, 6.9.1).
+                    if length == 0 && whole > 0 {
+                        return self.outcome_with_data_left(stream);
                     }
-                    let part = bytes.split_to(now);
+                    let part = bytes.split_to(length);
                     let ended = *is_last && bytes.is_empty();
                     if part.len() < LONG_BYTES {
                         self.put_data(id, &part, ended);
                     } else {
                         self.put_long_data(id, part, ended);
                     }
-                    stream.sending.window -= now as i64;
+                    stream.sending.window -= length as i64;
                     self.pending -= queued_cost(stream.sending.bytes);
-                    stream.sending.bytes -= now;
+                    stream.sending.bytes -= length;
                     self.pending += queued_cost(stream.sending.bytes);
                     had_data = true;
-                    if now < whole {
-                        return match () {
-                            () if stream.sending.window <= 0 => WriteOutcome::Blocked,
-                            () if self.window <= 0 => WriteOutcome::Full,
-                            () => WriteOutcome::More,
-                        };
+                    if length < whole {
+                        return self.outcome_with_data_left(stream);
                     }
                     ended
                 }
@@ -311,16 +320,30 @@ impl Output {
         }
     }
 
+    /// Returns what a stream waits for when its turn ends within a piece of data.
+    fn outcome_with_data_left(&self, stream: &Stream) -> WriteOutcome {
+        if stream.sending.window <= 0 {
+            WriteOutcome::Blocked
+        } else if self.window <= 0 {
+            WriteOutcome::Full
+        } else {
+            WriteOutcome::More
+        }
+    }
+
     fn put_data(&mut self, id: u32, payload: &[u8], is_last: bool) {
         self.put_data_head(id, payload.len(), is_last);
         self.buffer.bytes.put_slice(payload);
     }
 
+    /// Writes a DATA frame without copying its payload.
     fn put_long_data(&mut self, id: u32, payload: Bytes, is_last: bool) {
         self.put_data_head(id, payload.len(), is_last);
         self.buffer.push_long(payload);
     }
 
+    /// Writes the header of a DATA frame, and charges the connection's window. The stream's window
+    /// is left to the caller.
     fn put_data_head(&mut self, id: u32, length: usize, is_last: bool) {
         let flags = if is_last { flag::END_STREAM } else { 0 };
         put_head(&mut self.buffer.bytes, length, kind::DATA, flags, id);
@@ -332,10 +355,10 @@ impl Output {
         self.put_block(id, 0, put_grpc_head);
     }
 
-    /// Trailers with `grpc-status: 0`.
+    /// Writes the trailers with `grpc-status: 0`.
     fn put_grpc_ok(&mut self, id: u32) {
         self.put_block(id, flag::END_STREAM, |table, out| match table {
-            Table::Head => {
+            Table::ContentType => {
                 put_remembered(out, GRPC_STATUS, b"0");
                 Table::Both
             }
@@ -350,7 +373,7 @@ impl Output {
         });
     }
 
-    /// A failed gRPC response in a single header block (Trailers-Only).
+    /// Writes a failed gRPC response as a single header block, which gRPC calls Trailers-Only.
     fn put_grpc_failure(&mut self, id: u32, status: &Status) {
         self.put_block(id, flag::END_STREAM, |table, out| {
             let table = put_grpc_head(table, out);
@@ -360,6 +383,8 @@ impl Output {
         });
     }
 
+    /// Writes any headers, or trailers if there is no `status`. They do not change the peer's
+    /// table.
     fn put_fields(&mut self, id: u32, status: Option<u16>, fields: &HeaderMap, is_last: bool) {
         self.put_block(id, if is_last { flag::END_STREAM } else { 0 }, |table, out| {
             match status {
@@ -377,6 +402,8 @@ impl Output {
     /// Writes a header block, split into CONTINUATION frames if necessary. `write` fills it and
     /// returns the new state of the peer's table.
     fn put_block(&mut self, id: u32, flags: u8, write: impl FnOnce(Table, &mut BytesMut) -> Table) {
+        // Nearly every block fits into one frame, so it is written in place, and its length is
+        // filled in afterwards.
         let start = self.buffer.bytes.len();
         put_head(&mut self.buffer.bytes, 0, kind::HEADERS, flags | flag::END_HEADERS, id);
         let block = self.buffer.bytes.len();
@@ -394,25 +421,29 @@ impl Output {
         let whole = self.buffer.bytes.split_off(block);
         self.buffer.bytes.truncate(start);
         let mut parts = whole.chunks(self.frame_max).peekable();
-        let (mut kind, mut flags) = (kind::HEADERS, flags);
+        // END_STREAM belongs on the first frame, and END_HEADERS on the last (RFC 9113, 6.2).
+        let mut kind = kind::HEADERS;
+        let mut flags = flags;
         while let Some(part) = parts.next() {
             let end = if parts.peek().is_none() { flag::END_HEADERS } else { 0 };
             put_head(&mut self.buffer.bytes, part.len(), kind, flags | end, id);
             self.buffer.bytes.put_slice(part);
-            (kind, flags) = (kind::CONTINUATION, 0);
+            kind = kind::CONTINUATION;
+            flags = 0;
         }
     }
 }
 
-/// `:status: 200`, `content-type: application/grpc`; returns the new state of the peer's table.
+/// Appends `:status: 200` and `content-type: application/grpc`. Returns the new state of the peer's
+/// table.
 fn put_grpc_head(table: Table, out: &mut BytesMut) -> Table {
     put_indexed(out, place::OK);
     match table {
         Table::Empty => {
             put_remembered(out, CONTENT_TYPE, GRPC);
-            return Table::Head;
+            return Table::ContentType;
         }
-        Table::Head => put_indexed(out, place::NEWEST),
+        Table::ContentType => put_indexed(out, place::NEWEST),
         Table::Both => put_indexed(out, place::NEWEST + 1),
         Table::Unused | Table::ToBeEmptied => put_literal(out, CONTENT_TYPE, GRPC),
     }
@@ -420,7 +451,7 @@ fn put_grpc_head(table: Table, out: &mut BytesMut) -> Table {
 }
 
 /// Appends the server's SETTINGS and raises the connection's receive window to `window`.
-pub(super) fn put_greeting(out: &mut BytesMut, settings: &[(u16, u32)], window: u32) {
+pub(super) fn put_server_preface(out: &mut BytesMut, settings: &[(u16, u32)], window: u32) {
     frame::put_settings(out, settings);
     frame::put_window_update(out, 0, window - WINDOW as u32);
 }

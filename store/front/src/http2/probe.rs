@@ -19,6 +19,7 @@ pub(super) const PROBE_BYTES: u64 = 32 * 1024;
 /// keepalives, are acknowledged at once.
 #[derive(Default)]
 pub(super) struct Probe {
+    /// Whether a probe has arrived and is not acknowledged.
     pub(super) is_waiting: bool,
     /// The connection's bytes of DATA at the last acknowledgement.
     acknowledged_at: u64,
@@ -32,8 +33,10 @@ impl Probe {
         }
     }
 
+    /// Acknowledges the waiting probe, if there is one.
     pub(super) fn acknowledge(&mut self, output: &mut Output) {
-        if std::mem::take(&mut self.is_waiting) {
+        if self.is_waiting {
+            self.is_waiting = false;
             self.acknowledged_at = output.data_sent;
             frame::put_ping(output.control(), PROBE, flag::ACK);
         }

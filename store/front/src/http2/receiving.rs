@@ -1,33 +1,44 @@
 //! How much a peer may still send, on a connection or a stream (RFC 9113, 5.2).
 
 /// The receive window of a connection or a stream.
+///
+/// Bytes leave the window when they arrive, are *consumed* once the server has room for more, and
+/// return to the window with a WINDOW_UPDATE.
 pub(super) struct ReceiveWindow {
-    /// What the peer may still send.
+    /// The bytes that the peer may still send.
     window: i64,
-    /// Bytes consumed from the window and not returned by WINDOW_UPDATE yet.
-    owed: u32,
+    /// The bytes that are consumed, and not yet returned by a WINDOW_UPDATE.
+    consumed: u32,
 }
 
 impl ReceiveWindow {
     pub(super) fn new(window: u32) -> ReceiveWindow {
-        ReceiveWindow { window: i64::from(window), owed: 0 }
+        ReceiveWindow { window: i64::from(window), consumed: 0 }
     }
 
-    /// Counts received bytes; false if the peer was not allowed to send as many.
-    pub(super) fn take(&mut self, length: u32) -> bool {
+    /// Counts bytes that have arrived.
+    pub(super) fn receive(&mut self, length: u32) {
         self.window -= i64::from(length);
-        self.window >= 0
     }
 
-    /// Notes that bytes were consumed.
-    pub(super) fn owe(&mut self, length: u32) {
-        self.owed += length;
+    /// Whether the peer has sent more than it was allowed to.
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.window < 0
     }
 
-    /// The bytes to return to the peer now; `None` if there are fewer than `least`.
-    pub(super) fn give_back(&mut self, least: u32) -> Option<u32> {
-        let owed = (self.owed >= least).then(|| std::mem::take(&mut self.owed))?;
-        self.window += i64::from(owed);
-        Some(owed)
+    /// Notes that the server has room for this many bytes again.
+    pub(super) fn consume(&mut self, length: u32) {
+        self.consumed += length;
+    }
+
+    /// Returns the consumed bytes to the window, and their number for a WINDOW_UPDATE. Fewer than
+    /// `bytes_min` are not worth a frame.
+    pub(super) fn replenish(&mut self, bytes_min: u32) -> Option<u32> {
+        if self.consumed < bytes_min {
+            return None;
+        }
+        let increment = std::mem::take(&mut self.consumed);
+        self.window += i64::from(increment);
+        Some(increment)
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, Version, header};
 use synod_api::{Method, Shape};
+use synod_http2::frame::reason;
 use synod_http2::hpack::{Decoder, Field, HpackError};
 
 use crate::call::metadata::{Metadata, parse_timeout};
@@ -29,23 +30,28 @@ const KNOWN_BYTES_MAX: usize = 2048;
 
 /// A unary gRPC call.
 #[derive(Clone)]
-pub(super) struct Call {
+pub(super) struct UnaryCall {
     pub method: Method,
     /// Shared by the calls with the same headers, which keeps their streams small.
     pub metadata: Arc<Metadata>,
     /// `grpc-timeout`, which is not in `metadata`, because it differs from call to call.
     pub timeout: Option<Duration>,
-    /// What is still to come of the `content-length`.
+    /// The bytes of the `content-length` that have not arrived yet.
     pub length: Option<u64>,
     /// The uncompressed size of its headers, which bounds the memory of `metadata`.
     pub header_bytes: u32,
 }
 
-impl Call {
-    /// Counts data of the request; false if it exceeds the `content-length`.
-    pub(super) fn receive(&mut self, bytes: usize) -> bool {
-        let Some(left) = &mut self.length else { return true };
-        left.checked_sub(bytes as u64).map(|rest| *left = rest).is_some()
+impl UnaryCall {
+    /// Counts the bytes of a DATA frame. If they contradict the `content-length`, returns the code
+    /// to reset the stream with (RFC 9113, 8.1.1).
+    pub(super) fn receive(&mut self, bytes: usize, is_last: bool) -> Result<(), u32> {
+        let Some(left) = &mut self.length else { return Ok(()) };
+        *left = left.checked_sub(bytes as u64).ok_or(reason::PROTOCOL_ERROR)?;
+        if is_last && *left > 0 {
+            return Err(reason::PROTOCOL_ERROR);
+        }
+        Ok(())
     }
 
     /// Whether the request may end here (RFC 9113, 8.1.1).
@@ -54,8 +60,8 @@ impl Call {
     }
 }
 
-/// A cached call.
-struct KnownCall {
+/// The header fields of a recent call, and the call that they were parsed to.
+struct CachedCall {
     fields: Box<[Field]>,
     /// The position of `grpc-timeout` among the fields.
     timeout_at: Option<usize>,
@@ -63,34 +69,51 @@ struct KnownCall {
     length_at: Option<usize>,
     /// The last block of this call, while the HPACK table is unchanged; otherwise empty.
     block: Vec<u8>,
-    call: Call,
+    call: UnaryCall,
 }
 
-impl KnownCall {
-    /// Whether these are the call's fields, with any valid timeout and length. If so, the call gets
-    /// those.
-    fn adopts(&mut self, fields: &[Field]) -> bool {
-        let is_same = |(at, (known, field)): (usize, (&Field, &Field))| {
-            (known.value == field.value
-                || Some(at) == self.timeout_at
-                || Some(at) == self.length_at)
-                && known.name == field.name
+impl CachedCall {
+    fn new(fields: Vec<Field>, call: UnaryCall) -> CachedCall {
+        // Of several timeouts the last one counts, also under the gateway's prefix.
+        let is_timeout = |field: &Field| {
+            matches!(&field.name[..], b"grpc-timeout" | b"grpc-metadata-grpc-timeout")
         };
-        if self.fields.len() != fields.len()
-            || !self.fields.iter().zip(fields).enumerate().all(is_same)
-        {
+        let timeout_at = fields.iter().rposition(is_timeout);
+        // Several lengths must agree with each other, so none of them may vary.
+        let is_length = |field: &Field| field.name == "content-length";
+        let lengths = fields.iter().filter(|field| is_length(field)).count();
+        let length_at = if lengths == 1 { fields.iter().position(is_length) } else { None };
+        CachedCall { fields: fields.into(), length_at, timeout_at, block: Vec::new(), call }
+    }
+
+    /// Whether these fields equal the cached ones, apart from the timeout and the length.
+    fn matches(&self, fields: &[Field]) -> bool {
+        if self.fields.len() != fields.len() {
             return false;
         }
+        self.fields.iter().zip(fields).enumerate().all(|(at, (cached, field))| {
+            let may_vary = Some(at) == self.timeout_at || Some(at) == self.length_at;
+            let value_fits = may_vary || cached.value == field.value;
+            value_fits && cached.name == field.name
+        })
+    }
+
+    /// Takes the timeout and the length from matching fields. Returns false, and changes nothing,
+    /// if either is invalid.
+    fn update(&mut self, fields: &[Field]) -> bool {
         let timeout = self.timeout_at.map(|at| parse_timeout(&fields[at].value)).transpose();
-        let length = self.length_at.map(|at| parse_length(&fields[at].value));
-        let (Ok(timeout), None | Some(Some(_))) = (timeout, length) else { return false };
+        let Ok(timeout) = timeout else { return false };
+        if let Some(at) = self.length_at {
+            let Some(length) = parse_length(&fields[at].value) else { return false };
+            self.call.length = Some(length);
+        }
         self.call.timeout = timeout;
-        self.call.length = length.unwrap_or(self.call.length);
         true
     }
 
-    /// The call; `block` is remembered if it will mean the same again.
-    fn sent_as(&mut self, block: &[u8], is_repeatable: bool) -> RequestKind {
+    /// Returns the call, and remembers its encoded `block` if the same bytes will mean the same
+    /// again.
+    fn remember_block(&mut self, block: &[u8], is_repeatable: bool) -> RequestKind {
         self.block.clear();
         if is_repeatable && block.len() <= KNOWN_BYTES_MAX {
             self.block.extend_from_slice(block);
@@ -102,9 +125,9 @@ impl KnownCall {
 /// The request in a header block.
 pub(super) enum RequestKind {
     /// A unary gRPC call for the fast path.
-    Call(Call),
+    Call(UnaryCall),
     /// Any other request, for the general path, with its content-length.
-    Plain(Box<Request<()>>, Option<u64>),
+    General(Box<Request<()>>, Option<u64>),
     /// The headers exceed the limit.
     TooLarge,
     /// Not a valid request (RFC 9113, 8.1.1).
@@ -113,100 +136,118 @@ pub(super) enum RequestKind {
 
 /// Whether all successful responses have the same headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heads {
-    /// Yes.
-    Alike,
-    /// No: responses to writes carry the number of confirmations.
-    Various,
+pub(super) enum ResponseHeaders {
+    /// They have, so any unary call may take the fast path.
+    Constant,
+    /// Responses to writes carry the number of confirmations, which needs the general path.
+    WithConfirmations,
 }
 
 /// A header block decoder with its cache; one per connection.
-pub(super) struct Reader {
+pub(super) struct HeaderReader {
     decoder: Decoder,
     scope: Scope,
-    heads: Heads,
+    response_headers: ResponseHeaders,
     remote: Option<Arc<Remote>>,
-    known: Vec<KnownCall>,
+    /// The recent calls, the oldest first.
+    cache: Vec<CachedCall>,
+    /// The fields of the current block. The vector is reused, so a cached call does not allocate
+    /// one.
     fields: Vec<Field>,
 }
 
-impl Reader {
-    pub(super) fn new(scope: Scope, heads: Heads, remote: Option<Arc<Remote>>) -> Reader {
-        let (known, fields) = (Vec::new(), Vec::new());
-        Reader { decoder: Decoder::default(), scope, heads, remote, known, fields }
+impl HeaderReader {
+    pub(super) fn new(
+        scope: Scope,
+        response_headers: ResponseHeaders,
+        remote: Option<Arc<Remote>>,
+    ) -> HeaderReader {
+        HeaderReader {
+            decoder: Decoder::default(),
+            scope,
+            response_headers,
+            remote,
+            cache: Vec::new(),
+            fields: Vec::new(),
+        }
     }
 
-    /// Decodes the header block of a request.
+    /// Decodes the header block of a request in the cheapest way: from the cache by its bytes, from
+    /// the cache by its fields, or by parsing the fields.
     pub(super) fn request(&mut self, block: &[u8]) -> Result<RequestKind, HpackError> {
-        if let Some(known) =
-            self.known.iter().find(|known| known.block == block && !block.is_empty())
+        if let Some(cached) =
+            self.cache.iter().find(|cached| cached.block == block && !block.is_empty())
         {
-            return Ok(RequestKind::Call(known.call.clone()));
+            return Ok(RequestKind::Call(cached.call.clone()));
         }
         let decoded = self.decode(block)?;
         if decoded.cut {
             self.fields = Vec::new();
             return Ok(RequestKind::TooLarge);
         }
-        if let Some(known) =
-            self.known.iter_mut().find_map(|known| known.adopts(&self.fields).then_some(known))
-        {
-            self.fields.clear();
-            return Ok(known.sent_as(block, decoded.repeatable));
+        for cached in self.cache.iter_mut().filter(|cached| cached.matches(&self.fields)) {
+            let is_valid = cached.update(&self.fields);
+            if is_valid {
+                self.fields.clear();
+                return Ok(cached.remember_block(block, decoded.repeatable));
+            }
         }
+        Ok(self.parse_and_cache(block, decoded.repeatable))
+    }
+
+    /// Parses the fields that `block` was just decoded to, and caches a call that may come again.
+    fn parse_and_cache(&mut self, block: &[u8], is_repeatable: bool) -> RequestKind {
         let fields = std::mem::take(&mut self.fields);
-        let Some(request) = assemble(&fields) else { return Ok(RequestKind::Malformed) };
-        let lengths = request.headers().get_all(header::CONTENT_LENGTH).iter().count();
+        let Some(request) = build_request(&fields) else { return RequestKind::Malformed };
         let length = content_length(request.headers());
-        if lengths > 0 && length.is_none() {
-            return Ok(RequestKind::Malformed);
+        if length.is_none() && request.headers().contains_key(header::CONTENT_LENGTH) {
+            return RequestKind::Malformed;
         }
         let header_bytes = fields.iter().map(Field::size).sum::<usize>();
-        let Some(call) = self.call(&request, length, header_bytes as u32) else {
-            return Ok(RequestKind::Plain(Box::new(request), length));
+        let Some(call) = self.fast_call(&request, length, header_bytes as u32) else {
+            return RequestKind::General(Box::new(request), length);
         };
-        // A call with a span is never sent again.
+        // A traced call names its own span, so its fields never repeat.
         if call.metadata.parent.is_some() || header_bytes > KNOWN_BYTES_MAX {
-            return Ok(RequestKind::Call(call));
+            return RequestKind::Call(call);
         }
-        if self.known.len() == KNOWN_MAX {
-            self.known.remove(0);
+        if self.cache.len() == KNOWN_MAX {
+            self.cache.remove(0);
         }
-        // Of several timeouts the last one counts, also under the gateway's prefix.
-        let is_timeout = |field: &Field| {
-            matches!(&field.name[..], b"grpc-timeout" | b"grpc-metadata-grpc-timeout")
-        };
-        let timeout_at = fields.iter().rposition(is_timeout);
-        let length_at =
-            fields.iter().position(|field| lengths == 1 && field.name == "content-length");
-        let mut known =
-            KnownCall { fields: fields.into(), length_at, timeout_at, block: Vec::new(), call };
-        let asked = known.sent_as(block, decoded.repeatable);
+        let mut cached = CachedCall::new(fields, call);
+        let request = cached.remember_block(block, is_repeatable);
         // Most connections make one kind of call.
-        self.known.reserve_exact(1);
-        self.known.push(known);
-        Ok(asked)
+        self.cache.reserve_exact(1);
+        self.cache.push(cached);
+        request
     }
 
-    /// Decodes trailers; whether they are valid. Their fields are not used, but the HPACK table
-    /// must stay in sync.
+    /// Decodes trailers, and returns whether they are valid. Their fields are not used, but the
+    /// HPACK table must stay in sync.
     pub(super) fn trailers(&mut self, block: &[u8]) -> Result<bool, HpackError> {
         self.decode(block)?;
-        Ok(std::mem::take(&mut self.fields).iter().all(|field| regular(field).is_some()))
+        Ok(std::mem::take(&mut self.fields).iter().all(|field| regular_field(field).is_some()))
     }
 
+    /// Decodes a block into `self.fields`.
     fn decode(&mut self, block: &[u8]) -> Result<synod_http2::hpack::Decoded, HpackError> {
         self.fields.clear();
         let decoded = self.decoder.decode(block, FIELDS_MAX, &mut self.fields)?;
         if !decoded.repeatable {
             // The table has changed, so the same bytes may mean other fields now.
-            self.known.iter_mut().for_each(|known| known.block.clear());
+            self.cache.iter_mut().for_each(|cached| cached.block.clear());
         }
         Ok(decoded)
     }
 
-    /// The request as a call for the fast path; `None` if anything about it is unusual.
-    fn call(&self, request: &Request<()>, length: Option<u64>, header_bytes: u32) -> Option<Call> {
+    /// Returns the request as a call for the fast path. Anything unusual, including every invalid
+    /// request, is left to the general path.
+    fn fast_call(
+        &self,
+        request: &Request<()>,
+        length: Option<u64>,
+        header_bytes: u32,
+    ) -> Option<UnaryCall> {
         if !self.scope.has_calls()
             || request.method() != http::Method::POST
             || !grpc::is_grpc(request)
@@ -214,24 +255,33 @@ impl Reader {
             return None;
         }
         let method = Method::by_path(request.uri().path())?;
-        let identity =
-            request.headers().get("grpc-encoding").is_none_or(|encoding| encoding == "identity");
+        if request.headers().get("grpc-encoding").is_some_and(|encoding| encoding != "identity") {
+            return None;
+        }
+        // A call that can wait indefinitely, such as Lock, must be cancelled when its client resets
+        // the stream. The fast path does not do that.
+        if method.shape() != Shape::Unary || method.waits_for_others() {
+            return None;
+        }
         let mut metadata = Metadata::read(request.headers()).ok()?.over_grpc(self.remote.as_ref());
-        // A session token is sent in the response headers, which are constant on the fast path.
-        let plain = !metadata.extensions.wants_token
-            && (self.heads == Heads::Alike || !says_confirmations(method));
-        // A call without a time limit must be cancelled when its client disconnects, which the fast
-        // path does not do.
-        let short =
-            identity && plain && method.shape() == Shape::Unary && !method.waits_for_others();
+        // Session tokens and confirmations are response headers, which are constant on the fast
+        // path.
+        let has_confirmations = self.response_headers == ResponseHeaders::WithConfirmations
+            && says_confirmations(method);
+        if metadata.extensions.wants_token || has_confirmations {
+            return None;
+        }
         let timeout = metadata.timeout.take();
-        short.then(|| Call { method, metadata: Arc::new(metadata), timeout, length, header_bytes })
+        Some(UnaryCall { method, metadata: Arc::new(metadata), timeout, length, header_bytes })
     }
 }
 
 /// Builds a request from its fields; `None` if they are invalid (RFC 9113, 8.2 and 8.3).
-fn assemble(fields: &[Field]) -> Option<Request<()>> {
-    let (mut method, mut scheme, mut path, mut authority) = (None, None, None, None);
+fn build_request(fields: &[Field]) -> Option<Request<()>> {
+    let mut method = None;
+    let mut scheme = None;
+    let mut path = None;
+    let mut authority = None;
     let mut headers = HeaderMap::with_capacity(fields.len());
     for field in fields {
         if field.name.first() == Some(&b':') {
@@ -243,17 +293,19 @@ fn assemble(fields: &[Field]) -> Option<Request<()>> {
                 _ => return None,
             };
             // Pseudo-header fields must be unique and come first.
-            if !headers.is_empty() || place.replace(field.value.clone()).is_some() {
+            if !headers.is_empty() || place.is_some() {
                 return None;
             }
+            *place = Some(field.value.clone());
             continue;
         }
-        let (name, value) = regular(field)?;
+        let (name, value) = regular_field(field)?;
         headers.append(name, value);
     }
     let path = path.filter(|path| path.starts_with(b"/") || path == "*")?;
     let mut uri = Uri::default().into_parts();
     uri.path_and_query = Some(PathAndQuery::from_maybe_shared(path).ok()?);
+    // The scheme is required, but its value is not used.
     scheme?;
     if let Some(authority) = authority {
         // Old clients send their endpoint as typed, including `http://`. It then serves as the Host
@@ -273,9 +325,9 @@ fn assemble(fields: &[Field]) -> Option<Request<()>> {
     Some(request)
 }
 
-/// A field that is not a pseudo-header; `None` if HTTP/2 does not allow it (RFC 9113, 8.2.1 and
-/// 8.2.2).
-fn regular(field: &Field) -> Option<(HeaderName, HeaderValue)> {
+/// Converts a field that is not a pseudo-header. Returns `None` if HTTP/2 does not allow the field
+/// (RFC 9113, 8.2.1 and 8.2.2).
+fn regular_field(field: &Field) -> Option<(HeaderName, HeaderValue)> {
     let is_allowed = match &field.name[..] {
         b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade" => {
             false
@@ -283,19 +335,29 @@ fn regular(field: &Field) -> Option<(HeaderName, HeaderValue)> {
         b"te" => field.value.is_empty() || field.value.eq_ignore_ascii_case(b"trailers"),
         name => !name.iter().any(u8::is_ascii_uppercase),
     };
-    let name = HeaderName::from_bytes(&field.name).ok().filter(|_| is_allowed)?;
+    if !is_allowed {
+        return None;
+    }
+    let name = HeaderName::from_bytes(&field.name).ok()?;
     Some((name, HeaderValue::from_maybe_shared(field.value.clone()).ok()?))
 }
 
-/// The content-length; `None` if it is not a number, or repeated with another value.
+/// Returns the content-length, unless it is absent, not a number, or repeated with another value.
 fn content_length(headers: &HeaderMap) -> Option<u64> {
     let mut values = headers.get_all(header::CONTENT_LENGTH).iter();
     let first = values.next()?;
-    parse_length(first.as_bytes()).filter(|_| values.all(|value| value == first))
+    if values.any(|value| value != first) {
+        return None;
+    }
+    parse_length(first.as_bytes())
 }
 
 fn parse_length(value: &[u8]) -> Option<u64> {
-    std::str::from_utf8(value).ok().filter(|_| value.iter().all(u8::is_ascii_digit))?.parse().ok()
+    // `parse` alone would accept a plus sign.
+    if !value.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    std::str::from_utf8(value).ok()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -324,7 +386,7 @@ mod tests {
     fn what(asked: Result<RequestKind, HpackError>) -> &'static str {
         match asked {
             Ok(RequestKind::Call(_)) => "call",
-            Ok(RequestKind::Plain(..)) => "plain",
+            Ok(RequestKind::General(..)) => "plain",
             Ok(RequestKind::TooLarge) => "too large",
             Ok(RequestKind::Malformed) => "malformed",
             Err(_) => "error",
@@ -335,7 +397,7 @@ mod tests {
     /// are malformed.
     #[test]
     fn ways() {
-        let mut reader = Reader::new(Scope::Clients, Heads::Alike, None);
+        let mut reader = HeaderReader::new(Scope::Clients, ResponseHeaders::Constant, None);
         let mut read = |fields: &[(&str, &str)]| what(reader.request(&block(fields)));
         assert_eq!(read(&PUT), "call");
         assert_eq!(read(&PUT[..5]), "call");
@@ -375,7 +437,7 @@ mod tests {
     /// Cached blocks are dropped when the HPACK table changes.
     #[test]
     fn known_blocks_are_forgotten_with_the_table() {
-        let mut reader = Reader::new(Scope::Clients, Heads::Alike, None);
+        let mut reader = HeaderReader::new(Scope::Clients, ResponseHeaders::Constant, None);
         let mut first = BytesMut::new();
         PUT.iter().for_each(|(name, value)| {
             put_remembered(&mut first, name.as_bytes(), value.as_bytes())
@@ -383,7 +445,7 @@ mod tests {
         assert_eq!(what(reader.request(&first)), "call");
         let again = [0xc3, 0xc2, 0xc1, 0xc0, 0xbf, 0xbe];
         assert_eq!(what(reader.request(&again)), "call");
-        assert_eq!(reader.known.len(), 1);
+        assert_eq!(reader.cache.len(), 1);
         assert_eq!(what(reader.request(&again)), "call");
         let mut other = BytesMut::new();
         put_remembered(&mut other, b"x", b"y");
@@ -396,7 +458,7 @@ mod tests {
     /// keep their own timeouts; any other difference makes another call.
     #[test]
     fn calls_are_known_whatever_their_timeout() {
-        let mut reader = Reader::new(Scope::Clients, Heads::Alike, None);
+        let mut reader = HeaderReader::new(Scope::Clients, ResponseHeaders::Constant, None);
         let mut read = |timeout: &str, token: &str, is_indexed: bool| {
             let mut sent = block(&PUT);
             let put = if is_indexed { put_remembered } else { put_literal };
@@ -426,7 +488,10 @@ mod tests {
     #[test]
     fn metrics_alone() {
         assert_eq!(
-            what(Reader::new(Scope::Metrics, Heads::Alike, None).request(&block(&PUT))),
+            what(
+                HeaderReader::new(Scope::Metrics, ResponseHeaders::Constant, None)
+                    .request(&block(&PUT))
+            ),
             "plain"
         );
     }

@@ -11,7 +11,7 @@ use synod_http2::frame;
 use synod_kv::watch::StreamId;
 
 use super::receiving::ReceiveWindow;
-use super::request::Call;
+use super::request::UnaryCall;
 use super::upload::Upload;
 use super::urgency::Urgency;
 use crate::body::Body;
@@ -25,40 +25,39 @@ pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 
 /// A stream, from HEADERS until both sides have closed.
 pub(super) struct Stream {
-    pub request: Request,
+    pub request: RequestState,
     pub receiving: ReceiveWindow,
     pub sending: SendState,
-    /// The rest of the response.
-    pub rest: Rest,
-    pub progress: Progress,
+    pub source: ResponseSource,
+    pub activity: Activity,
 }
 
-/// What is being sent of a response.
+/// The part of a response that exists and has not been sent.
 pub(super) struct SendState {
-    /// The send window.
+    /// The send window, in bytes. It is negative if SETTINGS has reduced it below what was sent.
     pub window: i64,
-    /// The queued pieces.
+    /// The pieces that wait for flow control or for room in the buffer.
     pub pieces: VecDeque<Piece>,
-    /// Bytes of data in them.
+    /// The bytes of data in `pieces`.
     pub bytes: usize,
     /// Whether the stream is scheduled to write.
     pub is_queued: bool,
 }
 
-/// What decides whether a client is too slow.
-pub(super) struct Progress {
+/// The times from which a stream's timeouts are counted.
+pub(super) struct Activity {
     /// The tick at which the stream was opened.
     pub opened: u32,
     /// The tick at which the client last read some of the response.
-    pub moved: u32,
+    pub last_read: u32,
     /// Whether the response may stay open indefinitely, so that its client has no read timeout.
     pub is_endless: bool,
 }
 
 /// Where the rest of a response comes from.
 #[derive(Default)]
-pub(super) struct Rest {
-    /// To be polled once there is room. Boxed, because most streams have none.
+pub(super) struct ResponseSource {
+    /// The body, while it waits for room in the queue. It is boxed, because most streams have none.
     pub body: Option<Box<Body>>,
     /// Aborts the request's future on the general path.
     pub abort: Option<AbortHandle>,
@@ -69,9 +68,9 @@ pub(super) struct Rest {
 }
 
 /// The state of the request.
-pub(super) enum Request {
+pub(super) enum RequestState {
     /// A unary call whose message is incomplete.
-    Collecting(Call, Option<Box<PartialMessage>>),
+    Collecting(UnaryCall, Option<Box<PartialMessage>>),
     /// A body that is read piece by piece.
     Uploading(Arc<Upload>),
     /// Complete, or no longer needed.
@@ -85,25 +84,25 @@ pub(super) enum Request {
 pub(super) enum Message {
     /// A range of [`Connection::take_messages`](super::connection::Connection::take_messages):
     /// nearly all calls arrive in one frame, and many with one read.
-    Among(Range<usize>),
+    Shared(Range<usize>),
     /// A message that arrived in several frames.
-    Apart(Bytes),
+    Separate(Bytes),
 }
 
 impl Message {
-    /// The message in a buffer of its own.
-    pub(super) fn detached(self, messages: &Bytes) -> Bytes {
+    /// Returns the message in a buffer of its own.
+    pub(super) fn copy_from(self, messages: &Bytes) -> Bytes {
         match self {
-            Message::Among(place) => Bytes::copy_from_slice(&messages[place]),
-            Message::Apart(message) => message,
+            Message::Shared(range) => Bytes::copy_from_slice(&messages[range]),
+            Message::Separate(message) => message,
         }
     }
 
-    /// The message as a slice of the shared buffer, which it keeps alive: for short use only.
-    pub(super) fn within(self, messages: &Bytes) -> Bytes {
+    /// Returns the message without a copy. It keeps all of `messages` in memory, so use it briefly.
+    pub(super) fn slice_of(self, messages: &Bytes) -> Bytes {
         match self {
-            Message::Among(place) => messages.slice(place),
-            Message::Apart(message) => message,
+            Message::Shared(range) => messages.slice(range),
+            Message::Separate(message) => message,
         }
     }
 }
@@ -117,27 +116,27 @@ pub(super) struct PartialMessage {
 }
 
 impl PartialMessage {
-    /// Adds data.
+    /// Adds the data of a frame, and counts it against the memory budget.
     ///
     /// # Errors
     /// For an invalid message or an exhausted memory budget; the call fails at once.
     pub(super) fn push(&mut self, data: &[u8]) -> Result<(), Status> {
         self.deframer.push_copy(data);
         while let Some(message) = self.deframer.next()? {
-            if self.message.replace(message).is_some() {
+            if self.message.is_some() {
                 return Err(grpc::several_messages());
             }
+            self.message = Some(message);
         }
         self.share.set(self.deframer.allocated() + self.message.as_ref().map_or(0, Bytes::len))
     }
 
-    /// The message, after the client has closed its side.
+    /// Returns the message, after the client has closed its side.
     pub(super) fn finish(self) -> Result<Bytes, Status> {
-        match self.message {
-            _ if self.deframer.unfinished() > 0 => Err(grpc::cut_message()),
-            Some(message) => Ok(message),
-            None => Err(no_request()),
+        if self.deframer.unfinished() > 0 {
+            return Err(grpc::cut_message());
         }
+        self.message.ok_or_else(no_request)
     }
 }
 
@@ -151,12 +150,12 @@ pub(super) enum Piece {
     Failure(Box<Status>),
     /// Other headers or trailers; only headers have a status.
     Fields { status: Option<u16>, fields: Box<HeaderMap>, is_last: bool },
-    /// Data.
+    /// Bytes of the body, for one or more DATA frames.
     Data { bytes: Bytes, is_last: bool },
 }
 
 impl Stream {
-    pub(super) fn new(request: Request, send_window: i64, now: u32) -> Stream {
+    pub(super) fn new(request: RequestState, send_window: i64, now: u32) -> Stream {
         Stream {
             request,
             receiving: ReceiveWindow::new(STREAM_WINDOW),
@@ -166,26 +165,26 @@ impl Stream {
                 bytes: 0,
                 is_queued: false,
             },
-            rest: Rest::default(),
-            progress: Progress { opened: now, moved: now, is_endless: false },
+            source: ResponseSource::default(),
+            activity: Activity { opened: now, last_read: now, is_endless: false },
         }
     }
 
     /// Whether the peer has closed its side.
     pub(super) fn is_closed_by_peer(&self) -> bool {
         match &self.request {
-            Request::Collecting(..) => false,
-            Request::Uploading(upload) => upload.has_ended(),
-            Request::Done { closed } => *closed,
+            RequestState::Collecting(..) => false,
+            RequestState::Uploading(upload) => upload.has_ended(),
+            RequestState::Done { closed } => *closed,
         }
     }
 
     /// Returns consumed bytes to the receive window, in large steps.
-    pub(super) fn give_back(&mut self, id: u32, control: &mut BytesMut) {
+    pub(super) fn replenish(&mut self, id: u32, control: &mut BytesMut) {
         if !self.is_closed_by_peer()
-            && let Some(owed) = self.receiving.give_back(STREAM_WINDOW / 2)
+            && let Some(increment) = self.receiving.replenish(STREAM_WINDOW / 2)
         {
-            frame::put_window_update(control, id, owed);
+            frame::put_window_update(control, id, increment);
         }
     }
 }

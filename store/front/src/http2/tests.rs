@@ -9,7 +9,7 @@ use synod_http2::hpack;
 
 use super::connection::{Connection, Job};
 use super::probe::{PROBE, PROBE_BYTES};
-use super::request::Heads;
+use super::request::ResponseHeaders;
 use crate::call::budget::MemoryBudget;
 use crate::call::payload::Payload;
 use crate::http::Scope;
@@ -53,7 +53,7 @@ fn any_reads_give_the_same_calls() {
             100,
             1 << 20,
             Scope::Clients,
-            Heads::Alike,
+            ResponseHeaders::Constant,
             None,
             room.clone(),
             &room,
@@ -61,11 +61,11 @@ fn any_reads_give_the_same_calls() {
         );
         let mut received = Vec::new();
         for piece in sent.chunks(size) {
-            connection.take(piece);
+            connection.receive(piece);
             let among = connection.take_messages();
             for job in connection.jobs.drain(..) {
                 let Job::Call(_, _, message) = job else { panic!("a put takes the fast path") };
-                received.push(message.within(&among));
+                received.push(message.slice_of(&among));
             }
         }
         assert!(received == messages, "reads of {size}");
@@ -82,7 +82,7 @@ fn a_bandwidth_probe_waits_for_data() {
         100,
         1 << 20,
         Scope::Clients,
-        Heads::Alike,
+        ResponseHeaders::Constant,
         None,
         room.clone(),
         &room,
@@ -104,15 +104,15 @@ fn a_bandwidth_probe_waits_for_data() {
         let value = vec![0; bytes].into();
         Ok(Payload::encode(&synod_api::etcdserverpb::PutRequest { value, ..Default::default() }))
     };
-    connection.take(&pings(&[PROBE], 0));
+    connection.receive(&pings(&[PROBE], 0));
     connection.answer(1, response(100));
     assert!(acknowledgements(&mut connection).is_empty());
     connection.answer(3, response(PROBE_BYTES as usize));
     assert_eq!(acknowledgements(&mut connection), pings(&[PROBE], flag::ACK));
-    connection.take(&pings(&[PROBE], 0));
+    connection.receive(&pings(&[PROBE], 0));
     assert!(acknowledgements(&mut connection).is_empty());
     connection.tick().unwrap();
     assert_eq!(connection.output.control().split(), pings(&[PROBE], flag::ACK));
-    connection.take(&pings(&[PROBE, [0; 8]], 0));
+    connection.receive(&pings(&[PROBE, [0; 8]], 0));
     assert_eq!(connection.output.control().split(), pings(&[PROBE, [0; 8]], flag::ACK));
 }

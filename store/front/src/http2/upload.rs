@@ -21,43 +21,48 @@ use crate::call::budget::Share;
 #[error("the client closed the stream before the request was complete")]
 pub(crate) struct ClientGone;
 
-/// Bytes read since the connection last looked, by stream.
+/// Pairs of a stream ID and a number of bytes that the connection has yet to return to the windows.
 pub(super) type BytesRead = Arc<Mutex<Vec<(u32, usize)>>>;
 
 /// The connection's end of a request body.
 pub(super) struct Upload(Mutex<State>);
 
 struct State {
+    /// The data that the reader has not taken.
     waiting: BytesMut,
+    /// Counts `waiting` against the memory budget.
     share: Share,
     /// The content-length.
-    announced: Option<u64>,
+    content_length: Option<u64>,
+    /// The bytes of all data so far.
     received: u64,
+    /// Whether the client has sent the whole body.
     ended: bool,
+    /// Whether the stream was reset.
     gone: bool,
     reader: Option<Waker>,
 }
 
 impl Upload {
-    /// A request body and its reader.
+    /// Creates both ends of a request body.
     pub(super) fn new(
         stream: u32,
-        announced: Option<u64>,
-        taken: &BytesRead,
+        content_length: Option<u64>,
+        bytes_read: &BytesRead,
         share: Share,
     ) -> (Arc<Upload>, UploadBody) {
         let waiting = BytesMut::new();
         let state = State {
             waiting,
             share,
-            announced,
+            content_length,
             received: 0,
             ended: false,
             gone: false,
             reader: None,
         };
         let upload = Arc::new(Upload(Mutex::new(state)));
-        let body = UploadBody { upload: upload.clone(), stream, taken: taken.clone() };
+        let body = UploadBody { upload: upload.clone(), stream, bytes_read: bytes_read.clone() };
         (upload, body)
     }
 
@@ -72,10 +77,11 @@ impl Upload {
             return Err(reason::STREAM_CLOSED);
         }
         state.received += piece.len() as u64;
-        let received = state.received;
-        if state.announced.is_some_and(|length| received > length || (is_last && received < length))
-        {
-            return Err(reason::PROTOCOL_ERROR);
+        if let Some(length) = state.content_length {
+            let ends_early = is_last && state.received < length;
+            if ends_early || state.received > length {
+                return Err(reason::PROTOCOL_ERROR);
+            }
         }
         if piece.is_empty() {
             return Ok(());
@@ -90,13 +96,16 @@ impl Upload {
     /// Whether all announced bytes have arrived.
     pub(super) fn is_complete(&self) -> bool {
         let state = self.0.lock();
-        state.announced.is_none_or(|length| length == state.received)
+        state.content_length.is_none_or(|length| length == state.received)
     }
 
+    /// Notifies the reader that the body is complete.
     pub(super) fn end(&self) {
         self.change(|state| state.ended = true);
     }
 
+    /// Notifies the reader that the stream was reset, so that it does not take a part for the whole
+    /// body.
     pub(super) fn fail(&self) {
         self.change(|state| state.gone = true);
     }
@@ -125,7 +134,7 @@ fn wake(mut state: MutexGuard<'_, State>) {
 pub(crate) struct UploadBody {
     upload: Arc<Upload>,
     stream: u32,
-    taken: BytesRead,
+    bytes_read: BytesRead,
 }
 
 impl Body for UploadBody {
@@ -141,7 +150,7 @@ impl Body for UploadBody {
             let piece = std::mem::take(&mut state.waiting).freeze();
             // Shrinking a share cannot fail.
             let _ = state.share.set(0);
-            self.taken.lock().push((self.stream, piece.len()));
+            self.bytes_read.lock().push((self.stream, piece.len()));
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
         if state.gone {
@@ -155,7 +164,7 @@ impl Body for UploadBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        match self.upload.0.lock().announced {
+        match self.upload.0.lock().content_length {
             Some(bytes) => SizeHint::with_exact(bytes),
             None => SizeHint::default(),
         }
@@ -171,7 +180,7 @@ impl Drop for UploadBody {
             std::mem::take(&mut state.waiting).len()
         };
         if left > 0 {
-            self.taken.lock().push((self.stream, left));
+            self.bytes_read.lock().push((self.stream, left));
         }
     }
 }

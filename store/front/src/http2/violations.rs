@@ -9,7 +9,7 @@ use synod_http2::frame::{self, FrameHeader, HEAD, flag, kind};
 use synod_http2::hpack;
 
 use super::connection::Connection;
-use super::request::Heads;
+use super::request::ResponseHeaders;
 use crate::call::budget::MemoryBudget;
 use crate::http::Scope;
 use crate::status;
@@ -62,7 +62,7 @@ fn connection() -> Connection {
         100,
         1 << 20,
         Scope::Clients,
-        Heads::Alike,
+        ResponseHeaders::Constant,
         None,
         budget.clone(),
         &budget,
@@ -73,7 +73,7 @@ fn connection() -> Connection {
 /// The errors that a connection sends in reaction to these frames.
 fn react(connection: &mut Connection, frames: &[BytesMut]) -> Vec<Reaction> {
     connection.drain_output(true);
-    connection.take(&frames.concat());
+    connection.receive(&frames.concat());
     let (mut sent, mut reactions) = (&connection.output.control()[..], Vec::new());
     while let Some(head) = FrameHeader::read(sent) {
         let code =

@@ -2,6 +2,11 @@
 //!
 //! Passwords are hashed and checked here, on background threads; the log gets hashes only. A login
 //! is an operation, too, so every member knows a simple token, as a digest.
+//!
+//! A *simple token* has etcd's form `LETTERS.INDEX`. The random letters are the secret. The log
+//! index tells a member that lags behind how far it must catch up to know the token.
+//!
+//! Before any handler here runs, `caller` has checked that the user may call its method.
 
 use std::io::Read;
 
@@ -27,21 +32,23 @@ use crate::status::{self, Code, Status};
 /// Attempts of a login whose password check was overtaken by a change of users or roles.
 const LOGIN_ATTEMPTS_MAX: usize = 5;
 
-/// Random letters, of 52 kinds.
-fn letters() -> std::io::Result<String> {
+/// Returns the secret part of a new simple token.
+fn random_letters() -> std::io::Result<String> {
     const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
     let mut source = std::fs::File::open("/dev/urandom")?;
-    let (mut letters, mut bytes) = (String::new(), [0; 2 * TOKEN_LETTERS]);
+    let mut letters = String::new();
+    let mut bytes = [0; 2 * TOKEN_LETTERS];
     while letters.len() < TOKEN_LETTERS {
         source.read_exact(&mut bytes)?;
-        // Larger bytes would make some letters more likely than others.
-        let fair = bytes.iter().filter(|byte| **byte < 208).take(TOKEN_LETTERS - letters.len());
+        // Only whole multiples of the alphabet are used, or some letters would be more likely than
+        // others.
+        let fair = bytes.iter().filter(|byte| **byte < 4 * 52).take(TOKEN_LETTERS - letters.len());
         letters.extend(fair.map(|byte| char::from(ALPHABET[usize::from(byte % 52)])));
     }
     Ok(letters)
 }
 
-fn shown(permission: &Permission) -> authpb::Permission {
+fn permission_message(permission: &Permission) -> authpb::Permission {
     authpb::Permission {
         perm_type: permission.access as i32,
         key: permission.key.clone(),
@@ -49,12 +56,18 @@ fn shown(permission: &Permission) -> authpb::Permission {
     }
 }
 
+/// Defines handlers that decode a request, propose one [`AuthOp`], and respond with only a header.
 macro_rules! changes {
-    ($($method:ident $request:ident $response:ident $it:ident $op:expr;)*) => {$(
-        pub(super) async fn $method(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
-            let $it: pb::$request = decode(body)?;
+    ($(fn $method:ident($name:ident: $request:ident) -> $response:ident $op:block)*) => {$(
+        pub(super) async fn $method(
+            &self,
+            who: &Requester,
+            body: Bytes,
+        ) -> Result<Payload, Status> {
+            let $name: pb::$request = decode(body)?;
             self.allow(Call::Users, Level::Linearizable)?;
-            let (revision, _) = self.propose(who, Op::Auth($op)).await?;
+            let change = $op;
+            let (revision, _) = self.propose(who, Op::Auth(change)).await?;
             Ok(Payload::encode(&pb::$response { header: Some(self.header(revision).message()) }))
         }
     )*};
@@ -62,17 +75,36 @@ macro_rules! changes {
 
 impl Service {
     changes! {
-        auth_enable AuthEnableRequest AuthEnableResponse _it AuthOp::Enable;
-        auth_disable AuthDisableRequest AuthDisableResponse _it AuthOp::Disable;
-        user_delete AuthUserDeleteRequest AuthUserDeleteResponse it AuthOp::UserDelete { name: it.name };
-        user_grant_role AuthUserGrantRoleRequest AuthUserGrantRoleResponse it
-            AuthOp::UserGrant { name: it.user, role: it.role };
-        user_revoke_role AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse it
-            AuthOp::UserRevoke { name: it.name, role: it.role };
-        role_add AuthRoleAddRequest AuthRoleAddResponse it AuthOp::RoleAdd { role: it.name };
-        role_delete AuthRoleDeleteRequest AuthRoleDeleteResponse it AuthOp::RoleDelete { role: it.role };
-        role_revoke_permission AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse it
-            AuthOp::RoleRevoke { role: it.role, key: it.key, range_end: it.range_end };
+        fn auth_enable(_request: AuthEnableRequest) -> AuthEnableResponse {
+            AuthOp::Enable
+        }
+        fn auth_disable(_request: AuthDisableRequest) -> AuthDisableResponse {
+            AuthOp::Disable
+        }
+        fn user_delete(request: AuthUserDeleteRequest) -> AuthUserDeleteResponse {
+            AuthOp::UserDelete { name: request.name }
+        }
+        fn user_grant_role(request: AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse {
+            AuthOp::UserGrant { name: request.user, role: request.role }
+        }
+        fn user_revoke_role(request: AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse {
+            AuthOp::UserRevoke { name: request.name, role: request.role }
+        }
+        fn role_add(request: AuthRoleAddRequest) -> AuthRoleAddResponse {
+            AuthOp::RoleAdd { role: request.name }
+        }
+        fn role_delete(request: AuthRoleDeleteRequest) -> AuthRoleDeleteResponse {
+            AuthOp::RoleDelete { role: request.role }
+        }
+        fn role_revoke_permission(request: AuthRoleRevokePermissionRequest)
+            -> AuthRoleRevokePermissionResponse
+        {
+            AuthOp::RoleRevoke {
+                role: request.role,
+                key: request.key,
+                range_end: request.range_end,
+            }
+        }
     }
 
     pub(super) async fn role_grant_permission(
@@ -91,7 +123,8 @@ impl Service {
         Ok(Payload::encode(&pb::AuthRoleGrantPermissionResponse { header }))
     }
 
-    /// The hash of a new password; or the one that the client made, encoded in base64.
+    /// Returns the hash to store for a new password. As in etcd, a client may send a bcrypt hash in
+    /// base64 instead of the password.
     async fn hash_of(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
         if password.is_empty() && !hashed.is_empty() {
             let hash = STANDARD.decode(hashed).ok().filter(|hash| auth::is_bcrypt(hash));
@@ -108,9 +141,10 @@ impl Service {
             return Err(OpError::UserEmpty.into());
         }
         let no_password = request.options.is_some_and(|options| options.no_password);
-        let password = match no_password {
-            true => Bytes::new(),
-            false => self.hash_of(request.password, &request.hashed_password).await?,
+        let password = if no_password {
+            Bytes::new()
+        } else {
+            self.hash_of(request.password, &request.hashed_password).await?
         };
         let change = AuthOp::UserAdd { name: request.name, password, no_password };
         let (revision, _) = self.propose(who, Op::Auth(change)).await?;
@@ -127,9 +161,10 @@ impl Service {
         let request: pb::AuthUserChangePasswordRequest = decode(body)?;
         self.allow(Call::Users, Level::Linearizable)?;
         // As in etcd, a change to nothing removes the password: no login matches the empty hash.
-        let password = match request.password.is_empty() && request.hashed_password.is_empty() {
-            true => Bytes::new(),
-            false => self.hash_of(request.password, &request.hashed_password).await?,
+        let password = if request.password.is_empty() && request.hashed_password.is_empty() {
+            Bytes::new()
+        } else {
+            self.hash_of(request.password, &request.hashed_password).await?
         };
         let change = AuthOp::UserPassword { name: request.name, password };
         let (revision, _) = self.propose(who, Op::Auth(change)).await?;
@@ -142,7 +177,8 @@ impl Service {
         self.read_barrier_if_any().await?;
         let header = Some(self.header_now().message());
         let store = self.backend.store().read();
-        let (enabled, auth_revision) = (store.is_guarded(), store.auth().revision());
+        let enabled = store.is_guarded();
+        let auth_revision = store.auth().revision();
         Ok(Payload::encode(&pb::AuthStatusResponse { header, enabled, auth_revision }))
     }
 
@@ -158,7 +194,8 @@ impl Service {
         Ok(Payload::encode(&pb::AuthRoleListResponse { header, roles }))
     }
 
-    /// Names of users or roles, for administrators.
+    /// Lists users or roles. The caller is checked again after the read barrier, which may have
+    /// revealed that it lost the role `root`.
     async fn names(
         &self,
         who: &Requester,
@@ -171,21 +208,20 @@ impl Service {
         Ok((header, names(store.auth().state())))
     }
 
-    /// The roles of a user; every user may see its own.
+    /// Returns the roles of a user. As in etcd, every user may see its own.
     pub(super) async fn user_get(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let request: pb::AuthUserGetRequest = decode(body)?;
         self.ready_for_users().await?;
         let header = Some(self.header_now().message());
         let store = self.backend.store().read();
-        who.check(&store, |auth, caller| match caller.name == request.name {
-            true => Ok(()),
-            false => auth.administer(caller),
+        who.check(&store, |auth, caller| {
+            if caller.name == request.name { Ok(()) } else { auth.administer(caller) }
         })?;
         let user = store.auth().state().users.get(&request.name).ok_or(OpError::UserNotFound)?;
         Ok(Payload::encode(&pb::AuthUserGetResponse { header, roles: user.roles.clone() }))
     }
 
-    /// The permissions of a role; every user may see those of its own roles.
+    /// Returns the permissions of a role. As in etcd, every user may see the roles that it has.
     pub(super) async fn role_get(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let request: pb::AuthRoleGetRequest = decode(body)?;
         self.ready_for_users().await?;
@@ -193,24 +229,23 @@ impl Service {
         let store = self.backend.store().read();
         who.check(&store, |auth, caller| {
             let user = auth.state().users.get(&caller.name);
-            match user.is_some_and(|user| user.has_role(&request.role)) {
-                true => Ok(()),
-                false => auth.administer(caller),
-            }
+            let has_role = user.is_some_and(|user| user.has_role(&request.role));
+            if has_role { Ok(()) } else { auth.administer(caller) }
         })?;
         let permissions =
             store.auth().state().roles.get(&request.role).ok_or(OpError::RoleNotFound)?;
-        let perm = match request.role == ROOT {
-            true => {
-                let everything = Bytes::from_static(b"\0");
-                let perm_type = authpb::permission::Type::Readwrite.into();
-                vec![authpb::Permission { perm_type, key: Bytes::new(), range_end: everything }]
-            }
-            false => permissions.iter().map(shown).collect(),
+        let perm = if request.role == ROOT {
+            // `root` needs no permissions. etcd shows that as one permission for all keys.
+            let everything = Bytes::from_static(b"\0");
+            let perm_type = authpb::permission::Type::Readwrite.into();
+            vec![authpb::Permission { perm_type, key: Bytes::new(), range_end: everything }]
+        } else {
+            permissions.iter().map(permission_message).collect()
         };
         Ok(Payload::encode(&pb::AuthRoleGetResponse { header, perm }))
     }
 
+    /// Waits until the local users and roles include every acknowledged change.
     async fn ready_for_users(&self) -> Result<(), Status> {
         self.allow(Call::Users, Level::Linearizable)?;
         self.read_barrier().await
@@ -219,21 +254,13 @@ impl Service {
     /// Checks a password, and returns a token.
     pub(super) async fn authenticate(&self, body: Bytes) -> Result<Payload, Status> {
         let pb::AuthenticateRequest { name, password } = decode(body)?;
-        if !self.is_guarded() {
+        if !self.is_auth_enabled() {
             return Err(OpError::AuthNotEnabled.into());
         }
+        // A member that lags behind would accept a password that has been changed.
         self.read_barrier().await?;
         for _ in 0..LOGIN_ATTEMPTS_MAX {
-            let (hash, revision) = {
-                let store = self.backend.store().read();
-                let user = store.auth().state().users.get(&name).filter(|user| !user.no_password);
-                (user.map(|user| user.password.clone()), store.auth().revision())
-            };
-            if !auth::verify(password.clone(), hash, self.options.auth.bcrypt_cost).await? {
-                tracing::info!(user = name, "a login failed");
-                return Err(status::login_failed());
-            }
-            let caller = Caller { name: name.clone(), revision };
+            let caller = self.check_password(&name, &password).await?;
             let token = match &self.options.auth.tokens {
                 TokenKind::Disabled => {
                     tracing::info!(
@@ -249,7 +276,8 @@ impl Service {
                     signed.ok_or(Status::new(Code::FailedPrecondition, why))?
                 }
                 TokenKind::Simple { .. } => match self.log_in(caller).await {
-                    // Users or roles have changed since; perhaps this password.
+                    // Users or roles have changed during the check, and the password may be among
+                    // the changes.
                     Err(overtaken) if overtaken == OpError::AuthRevisionOld.into() => continue,
                     token => token?,
                 },
@@ -260,13 +288,32 @@ impl Service {
         Err(OpError::AuthRevisionOld.into())
     }
 
-    /// Makes a simple token known to all members.
+    /// Checks a password. Returns its user with the auth revision at which the hash was read, so
+    /// that a later change invalidates the login.
+    async fn check_password(&self, name: &str, password: &str) -> Result<Caller, Status> {
+        let (hash, revision) = {
+            let store = self.backend.store().read();
+            let user = store.auth().state().users.get(name).filter(|user| !user.no_password);
+            (user.map(|user| user.password.clone()), store.auth().revision())
+        };
+        // An unknown user gets the same error as a wrong password, so that names cannot be probed.
+        let matches =
+            auth::verify(password.to_owned(), hash, self.options.auth.bcrypt_cost).await?;
+        if !matches {
+            tracing::info!(user = name, "a login failed");
+            return Err(status::login_failed());
+        }
+        Ok(Caller { name: name.to_owned(), revision })
+    }
+
+    /// Creates a simple token, and replicates its digest to all members.
     async fn log_in(&self, caller: Caller) -> Result<String, Status> {
-        let letters = run_short(letters).await.map_err(failed)?.map_err(failed)?;
+        let letters = run_short(random_letters).await.map_err(failed)?.map_err(failed)?;
         let login =
             AuthOp::Login { name: caller.name, token: digest(&letters), revision: caller.revision };
         let op = Op::Signed(Box::new(Signed { caller: Caller::member(), op: Op::Auth(login) }));
-        self.order(ClientId::default(), op).await?;
+        self.propose_as_is(ClientId::default(), op).await?;
+        // The login is applied by now, so any member that has reached this index knows the token.
         let index = match self.backend.place() {
             Place::Index(index) => index,
             Place::Vector(_) => 0,

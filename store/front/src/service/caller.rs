@@ -1,9 +1,12 @@
-//! Who makes a call, and whether it may.
+//! Authentication and authorization of calls.
 //!
 //! With authentication enabled, a client shows a token (metadata `token` or `authorization`) or,
 //! over gRPC and with `--client-cert-auth`, a verified certificate whose common name is its user.
 //! Each call is checked here before it starts, and each operation again when it is applied
 //! ([`synod_kv::auth`]). With authentication disabled this costs one atomic load.
+//!
+//! An operation is *signed* when it carries the name of its user and the auth revision at which it
+//! was checked. No cryptography is involved.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -24,25 +27,26 @@ use crate::call::session::Place;
 use crate::fairness::ClientId;
 use crate::status::Status;
 
-/// The letters in front of a simple token's index.
+/// The number of random letters in a simple token.
 pub(super) const TOKEN_LETTERS: usize = 16;
 
 /// Attempts to propose an operation while users and roles change.
 const ATTEMPTS_MAX: usize = 10;
 
 /// A member that lags behind waits this long for the login of a token that it does not know yet.
-const LOGIN_PATIENCE: Duration = Duration::from_secs(1);
+const LOGIN_WAIT: Duration = Duration::from_secs(1);
 
-/// The user that makes a call; none while authentication is disabled.
+/// The client that makes a call.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Requester {
-    user: Option<Arc<Identified>>,
-    /// Whose share of the capacity the call uses.
+    /// `None` while authentication is disabled, and for methods that need no user.
+    user: Option<Arc<AuthenticatedUser>>,
+    /// The identity under which fair admission counts the call.
     pub(super) client: ClientId,
 }
 
 #[derive(Debug)]
-struct Identified {
+struct AuthenticatedUser {
     caller: Caller,
     proof: Proof,
 }
@@ -50,25 +54,29 @@ struct Identified {
 /// How a user was identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
-    /// By something that the cluster still accepts: what counts is what the user may do now.
+    /// By a simple token or a certificate. Both outlast a change of roles, and the user's current
+    /// permissions apply.
     Current,
-    /// By a signed token, which is void after any change of users and roles.
+    /// By a JSON Web Token. As in etcd, any change of users or roles outdates it.
     AtRevision,
 }
 
 /// What a method demands of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Demand {
-    /// Nothing, or something for each message of a stream.
+    /// No user is needed. Watch and LeaseKeepAlive check each of their requests instead.
     Nothing,
     /// Any user; the handler checks the keys.
     User,
     /// The role `root`.
     Root,
-    /// Not available: the caller speaks for others and cannot prove for whom.
+    /// Refused while authentication is enabled: the proxy acts for its clients, and cannot prove
+    /// who they are.
     NotAProxy,
 }
 
+/// Returns what a method demands while authentication is enabled. There is no default, so that a
+/// new method cannot be left open by accident.
 fn demand(method: Method) -> Demand {
     match method {
         Method::Authenticate
@@ -81,7 +89,11 @@ fn demand(method: Method) -> Demand {
         | Method::LeaseKeepAlive => Demand::Nothing,
         Method::Testify => Demand::NotAProxy,
         Method::Compact
-        | Method::QuotaSet | Method::QuotaRemove | Method::QuotaList | Method::Clients | Method::Defragment
+        | Method::QuotaSet
+        | Method::QuotaRemove
+        | Method::QuotaList
+        | Method::Clients
+        | Method::Defragment
         | Method::Hash
         | Method::HashKv
         | Method::Snapshot
@@ -134,14 +146,14 @@ impl Requester {
         Requester { user: None, client: metadata.origin.client() }
     }
 
-    pub(super) fn is_known(&self) -> bool {
+    pub(super) fn has_user(&self) -> bool {
         self.user.is_some()
     }
 
-    /// The user, as of the current users and roles.
+    /// Returns the user, with the auth revision for which its proof is valid.
     fn current(&self, auth: &Auth) -> Result<Caller, OpError> {
         let Some(identified) = &self.user else { return Err(OpError::UserEmpty) };
-        let Identified { caller, proof } = &**identified;
+        let AuthenticatedUser { caller, proof } = &**identified;
         let revision = match proof {
             Proof::Current => auth.revision(),
             Proof::AtRevision => caller.revision,
@@ -149,136 +161,157 @@ impl Requester {
         Ok(Caller { name: caller.name.clone(), revision })
     }
 
-    /// Checks something with the current users and roles.
+    /// Runs a permission check for this user. Everything passes while authentication is disabled.
+    ///
+    /// Read the protected data under the same lock of `store`, or the permission could be revoked
+    /// in between.
     pub(super) fn check(
         &self,
         store: &Store,
-        judge: impl FnOnce(&Auth, &Caller) -> Result<(), OpError>,
+        permits: impl FnOnce(&Auth, &Caller) -> Result<(), OpError>,
     ) -> Result<(), OpError> {
-        if store.is_guarded() { judge(store.auth(), &self.current(store.auth())?) } else { Ok(()) }
+        if !store.is_guarded() {
+            return Ok(());
+        }
+        let caller = self.current(store.auth())?;
+        permits(store.auth(), &caller)
     }
 
-    /// The owner of the user's watches.
+    /// Returns the owner to record in this user's watches, so that they can end when it loses its
+    /// permission.
     pub(super) fn owner(&self) -> Option<WatchOwner> {
         self.user.as_ref().map(|identified| WatchOwner::from(&identified.caller.name[..]))
     }
 }
 
-/// The token in the value of its header.
+/// Returns the token in a header's value. As in etcd, the prefix `Bearer` is optional.
 fn token_text(value: &HeaderValue) -> Option<&str> {
     let text = value.to_str().ok()?;
     Some(text.strip_prefix("Bearer ").unwrap_or(text))
 }
 
-/// The letters of a simple token, and the index of its login.
-fn parts(token: &str) -> Option<(&str, u64)> {
+/// Splits a simple token into its letters and the log index of its login.
+fn parse_simple_token(token: &str) -> Option<(&str, u64)> {
     let (letters, index) = token.split_once('.')?;
-    let is_whole =
+    let is_well_formed =
         letters.len() == TOKEN_LETTERS && letters.bytes().all(|byte| byte.is_ascii_alphabetic());
-    is_whole.then_some((letters, index.parse().ok()?))
+    if !is_well_formed {
+        return None;
+    }
+    Some((letters, index.parse().ok()?))
 }
 
-/// What members remember of a simple token.
+/// Hashes the letters of a simple token. Only this digest is replicated, so the log reveals no
+/// token.
 pub(super) fn digest(letters: &str) -> synod_kv::auth::tokens::Digest {
     Sha256::digest(letters.as_bytes()).into()
 }
 
 impl Service {
     /// Whether authentication is enabled.
-    pub(super) fn is_guarded(&self) -> bool {
+    pub(super) fn is_auth_enabled(&self) -> bool {
         self.auth_switch.load(Relaxed)
     }
 
-    /// The user of a call, if it may call this method at all.
+    /// Identifies the user of a call, and checks that it may call this method at all.
     pub(super) async fn authorize(
         &self,
         method: Method,
         metadata: &Metadata,
     ) -> Result<Requester, Status> {
-        let demand = demand(method);
-        if demand == Demand::Nothing {
-            return Ok(Requester::anonymous(metadata));
-        }
-        if demand == Demand::NotAProxy {
-            return Err(OpError::Unnamed.into());
-        }
-        let requester = self.identify(metadata).await?;
-        if demand == Demand::Root {
-            requester
-                .check(&self.backend.store().read(), |auth, caller| auth.administer(caller))?;
-        }
-        Ok(requester)
-    }
-
-    /// The user of a call.
-    pub(super) async fn identify(&self, metadata: &Metadata) -> Result<Requester, OpError> {
-        // Before the lookup, so that a login that is applied in between is not missed.
-        let login = self.unapplied_login(metadata);
-        match (self.identify_now(metadata), login) {
-            // Another member knows the token already, and this one will in a moment.
-            (Err(_), Some(index)) => {
-                let reaching = self.backend.reach(vec![Place::Index(index)]);
-                // Whether it came in time shows in what is known then.
-                let _ = tokio::time::timeout(LOGIN_PATIENCE, reaching).await;
-                self.identify_now(metadata)
+        match demand(method) {
+            Demand::Nothing => Ok(Requester::anonymous(metadata)),
+            Demand::NotAProxy => Err(OpError::Unnamed.into()),
+            Demand::User => Ok(self.identify(metadata).await?),
+            Demand::Root => {
+                let who = self.identify(metadata).await?;
+                who.check(&self.backend.store().read(), |auth, caller| auth.administer(caller))?;
+                Ok(who)
             }
-            (who, _) => who,
         }
     }
 
-    /// The index of the login of a call's simple token, if this member has not applied it yet.
+    /// Identifies the user of a call. A client may log in at one member and call another at once,
+    /// so this waits briefly for a login that is not applied here yet.
+    pub(super) async fn identify(&self, metadata: &Metadata) -> Result<Requester, OpError> {
+        // This comes before the lookup, so that a login that is applied in between is not missed.
+        let login = self.unapplied_login(metadata);
+        let who = self.identify_now(metadata);
+        if who.is_err()
+            && let Some(index) = login
+        {
+            let reaching = self.backend.reach(vec![Place::Index(index)]);
+            // After a timeout, the second lookup reports the invalid token.
+            let _ = tokio::time::timeout(LOGIN_WAIT, reaching).await;
+            return self.identify_now(metadata);
+        }
+        who
+    }
+
+    /// Returns the log index in a call's simple token, if this member has not applied it yet.
     fn unapplied_login(&self, metadata: &Metadata) -> Option<u64> {
         let TokenKind::Simple { .. } = self.options.auth.tokens else { return None };
-        let (_, index) = parts(token_text(metadata.credentials.token.as_ref()?)?)?;
+        let token = token_text(metadata.credentials.token.as_ref()?)?;
+        let (_, index) = parse_simple_token(token)?;
         (self.backend.status().applied < index).then_some(index)
     }
 
-    /// The user of a call, by the logins that this member has applied.
+    /// Identifies the user of a call without waiting, from the logins that this member has applied.
     pub(super) fn identify_now(&self, metadata: &Metadata) -> Result<Requester, OpError> {
-        if !self.is_guarded() {
+        if !self.is_auth_enabled() {
             return Ok(Requester::anonymous(metadata));
         }
-        let (caller, proof) =
-            match (&metadata.credentials.token, &metadata.credentials.certificate_name) {
-                (Some(token), _) => {
-                    let token = token_text(token).ok_or(OpError::TokenInvalid)?;
-                    let (known, proof) = match &self.options.auth.tokens {
-                        TokenKind::Disabled => return Err(OpError::TokenInvalid),
-                        TokenKind::Jwt(jwt) => (jwt.verify(token), Proof::AtRevision),
-                        TokenKind::Simple { ttl } => (self.logged_in(token, *ttl), Proof::Current),
-                    };
-                    (known.ok_or(OpError::TokenInvalid)?, proof)
-                }
-                (None, Some(name))
-                    if self.options.auth.has_certificate_users && !name.is_empty() =>
-                {
-                    (Caller { name: name.clone(), revision: 0 }, Proof::Current)
-                }
-                (None, _) => return Err(OpError::UserEmpty),
-            };
-        metadata.origin.identify(&caller.name);
-        Ok(Requester {
-            user: Some(Arc::new(Identified { caller, proof })),
-            client: metadata.origin.client(),
-        })
+        // As in etcd, a certificate counts only without a token, even if the token is invalid.
+        let user = match &metadata.credentials.token {
+            Some(token) => self.user_of_token(token).ok_or(OpError::TokenInvalid)?,
+            None => self.user_of_certificate(metadata).ok_or(OpError::UserEmpty)?,
+        };
+        metadata.origin.identify(&user.caller.name);
+        Ok(Requester { user: Some(Arc::new(user)), client: metadata.origin.client() })
     }
 
-    /// The user of a simple token.
-    fn logged_in(&self, token: &str, ttl: Duration) -> Option<Caller> {
-        let digest = digest(parts(token)?.0);
+    fn user_of_token(&self, token: &HeaderValue) -> Option<AuthenticatedUser> {
+        let token = token_text(token)?;
+        match &self.options.auth.tokens {
+            TokenKind::Disabled => None,
+            TokenKind::Jwt(jwt) => {
+                Some(AuthenticatedUser { caller: jwt.verify(token)?, proof: Proof::AtRevision })
+            }
+            TokenKind::Simple { ttl } => Some(AuthenticatedUser {
+                caller: self.user_of_simple_token(token, *ttl)?,
+                proof: Proof::Current,
+            }),
+        }
+    }
+
+    fn user_of_certificate(&self, metadata: &Metadata) -> Option<AuthenticatedUser> {
+        let name = metadata.credentials.certificate_name.as_ref()?;
+        // The empty name stands for the member itself, which no client may claim to be.
+        if !self.options.auth.has_certificate_users || name.is_empty() {
+            return None;
+        }
+        let caller = Caller { name: name.clone(), revision: 0 };
+        Some(AuthenticatedUser { caller, proof: Proof::Current })
+    }
+
+    /// Looks up the user of a simple token. As in etcd, each use restarts the token's `ttl` on this
+    /// member.
+    fn user_of_simple_token(&self, token: &str, ttl: Duration) -> Option<Caller> {
+        let (letters, _) = parse_simple_token(token)?;
+        let digest = digest(letters);
         let store = self.backend.store().read();
         let name = store.tokens().user(&digest, self.auth_seconds(), ttl.as_secs())?.to_owned();
         Some(Caller { name, revision: 0 })
     }
 
-    /// An operation in its caller's name, if the caller may have it carried out.
-    pub(super) fn signed(&self, who: &Requester, op: &Op) -> Result<Op, OpError> {
+    /// Checks an operation against this member's users and roles, and signs it with its user.
+    pub(super) fn sign_locally(&self, who: &Requester, op: &Op) -> Result<Op, OpError> {
         let store = self.backend.store().read();
         if !store.is_guarded() {
             return Ok(op.clone());
         }
         let mut caller = who.current(store.auth())?;
-        // As in etcd, these accept a signed token from before the last change of users or roles.
+        // As in etcd, these accept a JSON Web Token from before the last change of users or roles.
         let accepts_old_token = match op {
             Op::LeaseGrant { .. } => store.auth().state().users.contains_key(&caller.name),
             Op::LeaseRevoke { .. } => store.auth().administer(&caller).is_ok(),
@@ -291,22 +324,24 @@ impl Service {
         Ok(Op::Signed(Box::new(Signed { caller, op: op.clone() })))
     }
 
-    /// The same, judged by what every member has acknowledged: a refusal must not come from a
-    /// member that lags behind.
-    pub(super) async fn signed_now(&self, who: &Requester, op: &Op) -> Result<Op, Status> {
-        match self.signed(who, op) {
-            Ok(signed) => Ok(signed),
-            Err(_) => {
-                self.read_barrier_if_any().await?;
-                Ok(self.signed(who, op)?)
-            }
+    /// Checks and signs an operation, also on a member that lags behind.
+    ///
+    /// A stale approval is harmless, because the operation is checked again when it is applied. A
+    /// stale refusal would be final, so it is confirmed after a read barrier.
+    pub(super) async fn sign(&self, who: &Requester, op: &Op) -> Result<Op, Status> {
+        if let Ok(signed) = self.sign_locally(who, op) {
+            return Ok(signed);
         }
+        self.read_barrier_if_any().await?;
+        Ok(self.sign_locally(who, op)?)
     }
 
-    /// Refuses an operation that its caller may not have carried out, before anything is done for
-    /// it.
-    pub(super) async fn judge(&self, who: &Requester, op: &Op) -> Result<(), Status> {
-        if who.is_known() { Box::pin(self.signed_now(who, op)).await.map(drop) } else { Ok(()) }
+    /// Refuses an operation that its user is not permitted, before expensive work is done for it.
+    pub(super) async fn check_permission(&self, who: &Requester, op: &Op) -> Result<(), Status> {
+        if who.has_user() {
+            Box::pin(self.sign(who, op)).await?;
+        }
+        Ok(())
     }
 
     /// Proposes an operation in its caller's name. If users or roles change on the way, it is
@@ -318,8 +353,8 @@ impl Service {
     ) -> Result<(i64, OpReply), Status> {
         let mut attempts = 1;
         loop {
-            let signed = self.signed_now(who, &op).await?;
-            match self.order(who.client, signed).await {
+            let signed = self.sign(who, &op).await?;
+            match self.propose_as_is(who.client, signed).await {
                 Err(old) if attempts < ATTEMPTS_MAX && old == OpError::AuthRevisionOld.into() => {
                     self.read_barrier_if_any().await?;
                 }
@@ -329,20 +364,21 @@ impl Service {
         }
     }
 
-    /// The clock of tokens: seconds since the start, from 1 on.
+    /// Returns the time by which simple tokens expire: seconds since the service started, counted
+    /// from 1.
     pub(super) fn auth_seconds(&self) -> u64 {
         self.begun.elapsed().as_secs() + 1
     }
 
     /// Forgets expired tokens every second, as long as the service lives.
-    pub(super) fn expire_tokens(self: &Arc<Self>) {
+    pub(super) fn spawn_token_expiry(self: &Arc<Self>) {
         let TokenKind::Simple { ttl } = self.options.auth.tokens else { return };
         let service = Arc::downgrade(self);
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 let Some(service) = service.upgrade() else { return };
-                if service.is_guarded() {
+                if service.is_auth_enabled() {
                     let now = service.auth_seconds();
                     service.backend.store().write().tokens_mut().sweep(now, ttl.as_secs());
                 }
@@ -351,8 +387,8 @@ impl Service {
     }
 
     /// Resolves once authentication is enabled.
-    pub(super) async fn auth_enabled(&self) {
-        while !self.is_guarded() {
+    pub(super) async fn until_auth_enabled(&self) {
+        while !self.is_auth_enabled() {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     }
@@ -365,7 +401,7 @@ mod tests {
     /// Only the form that members hand out is a token.
     #[test]
     fn tokens_have_a_form() {
-        assert_eq!(parts("abcdefghijklmnop.17"), Some(("abcdefghijklmnop", 17)));
+        assert_eq!(parse_simple_token("abcdefghijklmnop.17"), Some(("abcdefghijklmnop", 17)));
         for wrong in [
             "",
             ".",
@@ -375,7 +411,7 @@ mod tests {
             "abcdefghijklmno1.17",
             "abcdefghijklmnop.-1",
         ] {
-            assert_eq!(parts(wrong), None, "{wrong}");
+            assert_eq!(parse_simple_token(wrong), None, "{wrong}");
         }
     }
 }

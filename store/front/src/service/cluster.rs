@@ -1,5 +1,8 @@
 //! The Cluster service. The coordinator checks each change and makes it; this module converts the
 //! requests.
+//!
+//! A response lists the members after the change. Another member may have made the change, so a
+//! read barrier comes before the list is read.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -18,7 +21,7 @@ use crate::values::{Address, Scheme, added_member_id};
 /// Peer URLs of an added member.
 const ADDRESSES_MAX: usize = 64;
 
-fn shown(member: MemberInfo) -> pb::Member {
+fn member_message(member: MemberInfo) -> pb::Member {
     pb::Member {
         id: member.id.0,
         name: member.name,
@@ -56,15 +59,16 @@ impl Service {
         if request.linearizable {
             self.read_barrier_if_any().await?;
         }
-        // The response headers of this service have no revision.
+        // As in etcd, the response headers of this service have no revision.
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberListResponse { header, members: self.members() }))
     }
 
     fn members(&self) -> Vec<pb::Member> {
-        self.backend.members().into_iter().map(shown).collect()
+        self.backend.members().into_iter().map(member_message).collect()
     }
 
+    /// Requests a membership change, with the safety checks that this member's flags ask for.
     async fn change(&self, edit: Edit) -> Result<(), Status> {
         let guard = if self.options.strict_reconfig { Guard::Quorum } else { Guard::None };
         let change =
@@ -78,14 +82,14 @@ impl Service {
         let addresses = addresses(&request.peer_urls)?;
         let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let id = added_member_id(&addresses, self.backend.identity().cluster, nanos);
-        let (peer_urls, is_learner) =
-            (spelled_as_known(&addresses, &self.backend.members()), request.is_learner);
+        let peer_urls = spelled_as_known(&addresses, &self.backend.members());
+        let is_learner = request.is_learner;
         self.change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner }).await?;
-        // A barrier would need the second voter, which has not started. The first one has made the
-        // change itself.
-        let others =
+        // When a cluster grows from one voter to two, a barrier would wait for the new voter, which
+        // has not started. None is needed, because this member has made the change itself.
+        let other_voters =
             self.members().iter().filter(|member| !member.is_learner && member.id != id.0).count();
-        if is_learner || others > 1 {
+        if is_learner || other_voters > 1 {
             self.read_barrier_if_any().await?;
         }
         let member = pb::Member { id: id.0, peer_urls, is_learner, ..Default::default() };
@@ -101,6 +105,8 @@ impl Service {
         let request: pb::MemberRemoveRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
         self.change(Edit::Remove(NodeId(request.id))).await?;
+        // A member that has removed itself is no longer served by the others, so it edits its own
+        // list instead.
         if request.id != self.backend.identity().member.0 {
             self.read_barrier_if_any().await?;
         }

@@ -28,11 +28,14 @@ impl Service {
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
-        let request: pb::CampaignRequest = self.decode_change(body)?;
+        let request: pb::CampaignRequest = self.decode_write(body)?;
         let mut ticket =
             self.enqueue(who, &request.name, request.lease, request.value.clone()).await?;
-        if ticket.found.as_ref().is_some_and(|said| *said != request.value) {
-            self.say_as(who, &ticket.key, ticket.revision, ticket.lease, request.value).await?;
+        // As in etcd, a repeated campaign with the same lease keeps its place and updates its
+        // value.
+        if ticket.existing_value.as_ref().is_some_and(|value| *value != request.value) {
+            self.publish_value(who, &ticket.key, ticket.revision, ticket.lease, request.value)
+                .await?;
         }
         self.wait_for_turn(who, &ticket, metadata, status::not_elected).await?;
         ticket.keep();
@@ -48,15 +51,18 @@ impl Service {
 
     /// Publishes a new value, if the key is still the elected one.
     pub(super) async fn proclaim(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
-        let request: pb::ProclaimRequest = self.decode_change(body)?;
+        let request: pb::ProclaimRequest = self.decode_write(body)?;
         let leader = request.leader.ok_or_else(status::leader_missing)?;
         self.allow_queue()?;
         let revision =
-            self.say_as(who, &leader.key, leader.rev, leader.lease, request.value).await?;
+            self.publish_value(who, &leader.key, leader.rev, leader.lease, request.value).await?;
         Ok(Payload::encode(&pb::ProclaimResponse { header: Some(self.header(revision).message()) }))
     }
 
-    async fn say_as(
+    /// Sets the value of a candidate's key, and returns the new revision. The comparison with
+    /// `create_revision` keeps a former leader from recreating its key, or overwriting a later
+    /// campaign.
+    async fn publish_value(
         &self,
         who: &Requester,
         key: &Bytes,
@@ -76,13 +82,14 @@ impl Service {
         }
     }
 
-    /// The current leader.
+    /// Returns the key and the value of the current leader.
     pub(super) async fn leader(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let request: pb::LeaderRequest = decode(body)?;
         self.allow_queue()?;
         self.read_barrier().await?;
         let (leader, revision) = {
-            let (store, queue) = (self.backend.store().read(), KeyQueue::of(&request.name));
+            let store = self.backend.store().read();
+            let queue = KeyQueue::of(&request.name);
             who.check(&store, |auth, caller| auth.read(caller, &queue.front()))?;
             (store.view().range_unread(&queue.front())?, store.revision())
         };
@@ -95,7 +102,7 @@ impl Service {
 
     /// Resigns; a leadership that has already ended is no error.
     pub(super) async fn resign(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
-        let request: pb::ResignRequest = self.decode_change(body)?;
+        let request: pb::ResignRequest = self.decode_write(body)?;
         let leader = request.leader.ok_or_else(status::leader_missing)?;
         self.allow_queue()?;
         let op: Op = queue::delete_if(leader.key, leader.rev);
@@ -117,29 +124,40 @@ impl Service {
         self.read_barrier().await?;
         let queue = KeyQueue::of(&request.name);
         loop {
-            // Again for each leader: the token may have expired since, and ends the stream then.
+            // The user is identified again for each leader, so that an expired token ends the
+            // stream.
             let who = self.identify(metadata).await?;
-            let ObservedLeader { revision, kv, next } = self.current_leader(&who, &queue).await?;
-            let watch = WatchRequest { start_revision: next, ..watch_of(kv.key.clone()) };
-            self.send_leader(&outbox, revision, kv).await;
-            let listening = self.listen();
-            self.backend.store().write().hub().create_for(
-                who.owner().as_ref(),
-                listening.stream,
-                &watch,
-            );
-            // Other outputs end the watch, for example a compaction. Then the current state is read
-            // from the store.
-            'leads: while let WatchOutput::Events { revision, batches, .. } = listening.next().await
-            {
-                for batch in batches {
-                    for event in decode::<WatchResponse>(batch.bytes.clone())?.events {
-                        match (event.r#type(), event.kv) {
-                            (EventType::Put, Some(kv)) => {
-                                self.send_leader(&outbox, revision, kv).await
-                            }
-                            _ => break 'leads,
-                        }
+            let leader = self.current_leader(&who, &queue).await?;
+            self.follow_leader(&who, leader, &outbox).await?;
+        }
+    }
+
+    /// Sends a leader and each of its later values. Returns when its key is deleted, or when the
+    /// watch ends, for example by a compaction.
+    async fn follow_leader(
+        &self,
+        who: &Requester,
+        leader: ObservedLeader,
+        outbox: &Outbox,
+    ) -> Result<(), Status> {
+        let ObservedLeader { revision, kv } = leader;
+        let watch = WatchRequest {
+            key: kv.key.clone(),
+            start_revision: revision + 1,
+            ..WatchRequest::default()
+        };
+        self.send_leader(outbox, revision, kv).await;
+        let watcher = self.open_internal_watch();
+        self.backend.store().write().hub().create_for(who.owner().as_ref(), watcher.stream, &watch);
+        loop {
+            let WatchOutput::Events { revision, batches, .. } = watcher.next().await else {
+                return Ok(());
+            };
+            for batch in batches {
+                for event in decode::<WatchResponse>(batch.bytes.clone())?.events {
+                    match (event.r#type(), event.kv) {
+                        (EventType::Put, Some(kv)) => self.send_leader(outbox, revision, kv).await,
+                        _ => return Ok(()),
                     }
                 }
             }
@@ -151,60 +169,46 @@ impl Service {
         outbox.send(Payload::encode(&pb::LeaderResponse { header, kv: Some(kv) })).await;
     }
 
-    /// The current leader, or the next one if there is none.
+    /// Returns the current leader, and waits for one if there is none.
     async fn current_leader(
         &self,
         who: &Requester,
         queue: &KeyQueue,
     ) -> Result<ObservedLeader, Status> {
         loop {
-            let listening = self.listen();
+            let watcher = self.open_internal_watch();
             let oldest = {
+                // One lock covers the read and the new watch, so that no candidate is missed in
+                // between.
                 let mut store = self.backend.store().write();
                 who.check(&store, |auth, caller| auth.read(caller, &queue.front()))?;
                 let oldest = store.view().range_unread(&queue.front())?;
                 if oldest.count == 0 {
-                    store.hub().create_for(
-                        who.owner().as_ref(),
-                        listening.stream,
-                        &queue.arrivals(),
-                    );
+                    store.hub().create_for(who.owner().as_ref(), watcher.stream, &queue.arrivals());
                 }
                 oldest
             };
             if let Some(kv) = first_of(oldest.kvs).await? {
-                return Ok(ObservedLeader {
-                    revision: oldest.revision,
-                    kv,
-                    next: oldest.revision + 1,
-                });
+                return Ok(ObservedLeader { revision: oldest.revision, kv });
             }
-            let WatchOutput::Events { batches, .. } = listening.next().await else { continue };
+            let WatchOutput::Events { batches, .. } = watcher.next().await else { continue };
             for batch in batches {
                 let events = decode::<WatchResponse>(batch.bytes.clone())?.events;
                 if let Some(kv) = events.into_iter().find_map(|event| event.kv) {
-                    let revision = kv.mod_revision;
-                    return Ok(ObservedLeader { revision, kv, next: revision + 1 });
+                    return Ok(ObservedLeader { revision: kv.mod_revision, kv });
                 }
             }
         }
     }
 }
 
-/// A leader and its value, as read.
+/// A leader's key and value at a revision of the store.
 struct ObservedLeader {
-    /// The revision for the response header.
     revision: i64,
     kv: KeyValue,
-    /// The revision from which to watch for changes.
-    next: i64,
 }
 
-fn watch_of(key: Bytes) -> WatchRequest {
-    WatchRequest { key, ..WatchRequest::default() }
-}
-
-/// The first pair of a list; another thread reads its value if that is cold.
+/// Returns the first pair of a list. If its value is on disk, another thread reads it.
 async fn first_of(mut pairs: KvList) -> Result<Option<KeyValue>, Status> {
     if pairs.is_unread() {
         pairs = run_reading(move || pairs.read().map(|()| pairs)).await.map_err(failed)??;

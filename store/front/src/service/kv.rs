@@ -1,4 +1,14 @@
-//! The KV service.
+//! The KV service: Range, RangeStream, Put, DeleteRange, Txn and Compact.
+//!
+//! The store defines what these calls do. This file keeps a large one from blocking the event loop
+//! or exhausting memory:
+//!
+//! - A *narrow* read covers few keys, whose values are in memory. It runs at once, under the
+//!   store's lock.
+//! - Any other read is *broad*. It runs on a background thread, from a *frozen view* that later
+//!   writes do not change.
+//! - A write that may return many pairs reserves memory for them before it is proposed. Once it is
+//!   in the log, it is too late to refuse it.
 
 use std::sync::Arc;
 
@@ -27,37 +37,45 @@ use crate::status::{self, Status};
 /// the store's lock.
 const BREADTH_MAX: usize = 512;
 
-/// The same for a range whose response exceeds this many bytes, once that is known.
+/// A range whose response exceeds this many bytes is broad, however few keys it has.
 const NARROW_BYTES: usize = 1 << 20;
 
 /// Bytes that the reads of one transaction, or the previous pairs of a deletion, may return; more
 /// is refused before any change.
 const TOGETHER_BYTES_MAX: u64 = 256 << 20;
 
-/// Up to this many keys, the size of the result is not computed in advance.
-const UNCOUNTED: usize = 16;
+/// For fewer keys than this, the size of a response is not computed in advance.
+const UNCOUNTED_KEYS: usize = 16;
 
 /// Bytes of a response: clients store its length as a signed 32-bit number.
 const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The approximate size of the pieces in which such a range is encoded.
-const PIECE: usize = 64 * 1024;
+/// The approximate size in bytes of the pieces in which a large response is encoded.
+const PIECE_BYTES: usize = 64 * 1024;
 
-pub(super) fn read_of(revision: i64) -> Call {
+/// Returns the contract's kind of call for a read. As in etcd, a revision of 0 or less means the
+/// current one.
+pub(super) fn kind_of_read(revision: i64) -> Call {
     if revision > 0 { Call::ReadAt } else { Call::Read }
 }
 
 /// The guarantees that a transaction needs, including nested ones. Decoding has limited the
 /// nesting.
 #[derive(Default)]
-struct Needs {
+struct RequiredGuarantees {
     compares: bool,
     leases: bool,
     /// The highest revision read.
     revision: i64,
 }
 
-impl Needs {
+impl RequiredGuarantees {
+    fn of(txn: &Txn) -> RequiredGuarantees {
+        let mut needs = RequiredGuarantees::default();
+        needs.gather(txn);
+        needs
+    }
+
     fn gather(&mut self, txn: &Txn) {
         self.compares |= !txn.compare.is_empty();
         for op in txn.success.iter().chain(&txn.failure) {
@@ -71,10 +89,12 @@ impl Needs {
     }
 }
 
-/// The range that returns the previous pairs of a deletion.
-fn former(delete: &DeleteRange) -> Option<RangeRequest> {
-    let several = delete.prev_kv && !delete.range_end.is_empty();
-    several.then(|| RangeRequest {
+/// Returns the read that has the same pairs as a deletion's response, if there may be several.
+fn previous_pairs(delete: &DeleteRange) -> Option<RangeRequest> {
+    if !delete.prev_kv || delete.range_end.is_empty() {
+        return None;
+    }
+    Some(RangeRequest {
         key: delete.key.clone(),
         range_end: delete.range_end.clone(),
         ..RangeRequest::default()
@@ -85,7 +105,7 @@ fn former(delete: &DeleteRange) -> Option<RangeRequest> {
 fn reads_several(op: &TxnOp) -> bool {
     match op {
         TxnOp::Range(range) => !range.range_end.is_empty(),
-        TxnOp::DeleteRange(delete) => former(delete).is_some(),
+        TxnOp::DeleteRange(delete) => previous_pairs(delete).is_some(),
         TxnOp::Txn(_) => true,
         TxnOp::Put(_) | TxnOp::Empty => false,
     }
@@ -98,15 +118,15 @@ fn covers_ranges(txn: &Txn) -> bool {
 }
 
 /// Whether memory must be reserved for the response of a write before it is proposed.
-pub(super) fn needs_room(op: &Op) -> bool {
+pub(super) fn needs_reservation(op: &Op) -> bool {
     match op {
-        Op::DeleteRange(delete) => former(delete).is_some(),
+        Op::DeleteRange(delete) => previous_pairs(delete).is_some(),
         Op::Txn(txn) => covers_ranges(txn),
         _ => false,
     }
 }
 
-/// The response of a write, with the revision of its reply.
+/// Encodes the response of a write. The revision in `header` is replaced by the write's own.
 fn encode_write(header: reply::Header, reply: &OpReply) -> Result<Payload, Status> {
     let at = |revision| reply::Header { revision, ..header };
     match reply {
@@ -129,7 +149,7 @@ fn gather_reads(txn: &Txn, reads: &mut Vec<RangeRequest>, compared: &mut Vec<Ran
     for op in txn.success.iter().chain(&txn.failure) {
         match op {
             TxnOp::Range(range) => reads.push(range.clone()),
-            TxnOp::DeleteRange(delete) => reads.extend(former(delete)),
+            TxnOp::DeleteRange(delete) => reads.extend(previous_pairs(delete)),
             TxnOp::Txn(inner) => gather_reads(inner, reads, compared),
             TxnOp::Put(_) | TxnOp::Empty => {}
         }
@@ -143,12 +163,15 @@ struct Reservation {
     is_broad: bool,
 }
 
-/// A range that is read from a frozen view, after counting.
+/// A range of a frozen view whose size is known. gRPC needs the length of a message before its
+/// first byte.
 struct FrozenRange {
+    /// The encoded fields before the pairs.
     head: Bytes,
+    /// The encoded fields after the pairs.
     tail: Bytes,
     cursor: RangeCursor,
-    /// Bytes of all pairs.
+    /// The encoded length of all pairs.
     bytes: usize,
 }
 
@@ -163,7 +186,32 @@ impl FrozenRange {
         Ok(FrozenRange { head, tail, bytes: cursor.remaining_bytes() as usize, cursor })
     }
 
-    /// The response in one piece; may wait for the disk.
+    /// Returns a response that is encoded while it is sent, so that it is never in memory as a
+    /// whole. `share` pays for the cursor until then.
+    fn in_pieces(self, mut share: Share, is_from_disk: bool) -> Result<Payload, Status> {
+        let FrozenRange { head, tail, mut cursor, bytes } = self;
+        share.set(cursor.held_bytes())?;
+        let length = head.len() + tail.len() + bytes;
+        if length > ANSWER_BYTES_MAX {
+            return Err(status::answer_too_large());
+        }
+        let mut tail = Some(tail);
+        let rest = std::iter::from_fn(move || {
+            // This moves the share into the closure, where it lives as long as the cursor.
+            let _ = &share;
+            if cursor.is_done() {
+                return tail.take();
+            }
+            let mut piece = BytesMut::with_capacity(PIECE_BYTES + PIECE_BYTES / 4);
+            // After an error the pieces fall short of `length`, which fails the call.
+            cursor.read(usize::MAX, PIECE_BYTES, &mut piece).ok()?;
+            Some(piece.freeze())
+        });
+        let pieces = Box::new(std::iter::once(head).chain(rest).filter(|piece| !piece.is_empty()));
+        Ok(Payload::Pieces(Pieces { length, pieces, is_from_disk }))
+    }
+
+    /// Encodes the response in one piece. This may wait for the disk.
     fn whole(mut self) -> Result<Payload, OpError> {
         let mut out = payload::start(self.head.len() + self.bytes + self.tail.len());
         out.extend_from_slice(&self.head);
@@ -174,23 +222,24 @@ impl FrozenRange {
 }
 
 impl Service {
+    /// Reads a range. The steps have etcd's order: validation, read barrier, permission, read.
     pub(super) async fn range(
         &self,
         who: &Requester,
-
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
         let range = request::range(body)?;
         let _admitted = self.reads.admit(|| who.client.flow(&range.key))?;
-        self.ready_to_read(metadata, range.serializable, read_of(range.revision)).await?;
+        self.ready_to_read(metadata, range.serializable, kind_of_read(range.revision)).await?;
         match self.read_narrow(who, &range)? {
             Some(payload) => Ok(payload),
             None => Box::pin(self.read_broad(who, range)).await,
         }
     }
 
-    /// Reads a range directly; `None` if it covers too many keys, or would wait for the disk.
+    /// Reads a range on the event loop. Returns `None` if it is too large, or would wait for the
+    /// disk.
     pub(super) fn read_narrow(
         &self,
         who: &Requester,
@@ -221,89 +270,74 @@ impl Service {
             Some(self.broad.acquire(who.client.flow(&range.key)).await)
         };
         let view = self.freeze_for(who, &range)?;
-        let (header, is_from_disk) = (self.header(view.revision()), view.has_values_on_disk());
+        let header = self.header(view.revision());
+        let is_from_disk = view.has_values_on_disk();
         let counting = move || FrozenRange::count(view, &range, &header);
         let broad = if turn.is_some() { run_long(counting).await?? } else { counting()? };
         drop(turn);
         if broad.bytes <= NARROW_BYTES || broad.cursor.summary().pairs == 1 {
             return Ok(run_reading(|| broad.whole()).await.map_err(failed)??);
         }
-        let FrozenRange { head, tail, mut cursor, bytes } = broad;
-        let mut share = self.backlog.share();
-        share.set(cursor.held_bytes())?;
-        let length = head.len() + tail.len() + bytes;
-        if length > ANSWER_BYTES_MAX {
-            return Err(status::answer_too_large());
-        }
-        let mut tail = Some(tail);
-        let rest = std::iter::from_fn(move || {
-            // The share lives as long as the memory of the cursor.
-            let _ = &share;
-            if cursor.is_done() {
-                return tail.take();
-            }
-            let mut piece = BytesMut::with_capacity(PIECE + PIECE / 4);
-            cursor.read(usize::MAX, PIECE, &mut piece).ok().map(|_| piece.freeze())
-        });
-        let pieces = Box::new(std::iter::once(head).chain(rest).filter(|piece| !piece.is_empty()));
-        Ok(Payload::Pieces(Pieces { length, pieces, is_from_disk }))
+        broad.in_pieces(self.answers_budget.share(), is_from_disk)
     }
 
     /// Reserves memory for the results of these reads, or refuses them before any change. Also
     /// determines whether they, and the compared ranges, are too large for the event loop.
-    async fn make_room(
+    async fn reserve(
         &self,
         flow: Flow,
         reads: Vec<RangeRequest>,
         compared: &[RangeRequest],
     ) -> Result<Reservation, Status> {
-        let mut share = self.backlog.share();
-        let (breadth, bytes) = {
+        let mut share = self.answers_budget.share();
+        let size_in = |view: &View, reads: &[RangeRequest]| -> u64 {
+            reads.iter().map(|range| view.range_bytes(range)).sum()
+        };
+        let narrow_bytes = {
             let store = self.backend.store().read();
             let view = store.view();
-            let breadth = |range: &RangeRequest| view.breadth(range, BREADTH_MAX);
-            let breadth = reads.iter().chain(compared).map(breadth).sum::<usize>();
-            match breadth {
-                ..UNCOUNTED => return Ok(Reservation { share, is_broad: false }),
-                UNCOUNTED..BREADTH_MAX => {
-                    (breadth, Some(reads.iter().map(|range| view.range_bytes(range)).sum::<u64>()))
-                }
-                _ => (breadth, None),
+            let keys: usize =
+                reads.iter().chain(compared).map(|range| view.breadth(range, BREADTH_MAX)).sum();
+            if keys < UNCOUNTED_KEYS {
+                return Ok(Reservation { share, is_broad: false });
             }
+            if keys < BREADTH_MAX { Some(size_in(view, &reads)) } else { None }
         };
-        let bytes = match bytes {
+        let bytes = match narrow_bytes {
             Some(bytes) => bytes,
+            // With this many keys, even measuring them takes too long for the event loop.
             None => {
                 let _turn = self.broad.acquire(flow).await;
                 let view = self.backend.store().write().freeze_view();
-                run_long(move || reads.iter().map(|range| view.range_bytes(range)).sum()).await?
+                run_long(move || size_in(&view, &reads)).await?
             }
         };
         if bytes > TOGETHER_BYTES_MAX {
             return Err(status::answer_too_large());
         }
         share.set(bytes as usize)?;
-        Ok(Reservation { is_broad: breadth >= BREADTH_MAX || share.bytes() > NARROW_BYTES, share })
+        let is_broad = narrow_bytes.is_none() || share.bytes() > NARROW_BYTES;
+        Ok(Reservation { share, is_broad })
     }
 
-    /// A view for a range that its caller may read.
+    /// Checks that the user may read a range, and freezes a view of the same moment.
     fn freeze_for(&self, who: &Requester, range: &RangeRequest) -> Result<Arc<View>, Status> {
         let mut store = self.backend.store().write();
         who.check(&store, |auth, caller| auth.read(caller, range))?;
         Ok(store.freeze_view())
     }
 
+    /// Decodes a put, and runs the checks that need no store.
     pub(super) fn check_put(&self, body: Bytes) -> Result<Op, Status> {
         self.refuse_learner()?;
         self.check_size(&body)?;
         let put = request::put(body)?;
-        self.allow(
-            if put.lease == 0 { Call::Write } else { Call::WriteLeased },
-            Level::Linearizable,
-        )?;
+        let call = if put.lease == 0 { Call::Write } else { Call::WriteLeased };
+        self.allow(call, Level::Linearizable)?;
         Ok(Op::Put(put))
     }
 
+    /// Decodes a deletion, and runs the checks that need no store.
     pub(super) fn check_delete(&self, body: Bytes) -> Result<Op, Status> {
         self.refuse_learner()?;
         self.check_size(&body)?;
@@ -315,6 +349,7 @@ impl Service {
     /// Decodes a transaction, and checks it if it writes.
     pub(super) fn check_txn(&self, body: Bytes) -> Result<Txn, Status> {
         self.refuse_learner()?;
+        // As in etcd, the size limit applies only to what enters the log.
         let size = self.check_size(&body);
         let txn = request::txn(body, self.options.txn_ops_max)?;
         if !txn.is_read_only() {
@@ -324,45 +359,37 @@ impl Service {
         Ok(txn)
     }
 
-    /// The stored values that a write compares or keeps, if they are cold.
+    /// Returns the stored values that a write compares or keeps, if they must be read from disk.
     pub(super) fn cold_operands(&self, op: &Op) -> Option<Operands> {
         Operands::of(op).filter(|operands| operands.are_cold(self.backend.store().read().view()))
     }
 
     /// Proposes a checked put, deletion or transaction, and returns its response.
     pub(super) async fn write(&self, who: &Requester, op: Op) -> Result<Payload, Status> {
-        // Once it is in the log, later writes wait for it.
+        // If applying the write had to wait for the disk, all later writes would wait with it. So
+        // its operands are read first.
         if let Some(operands) = self.cold_operands(&op) {
-            self.judge(who, &op).await?;
+            self.check_permission(who, &op).await?;
             let view = self.backend.store().write().freeze_view();
             run_reading(move || operands.warm(&view)).await.map_err(failed)??;
         }
-        let mut room = None;
-        if needs_room(&op) {
-            self.judge(who, &op).await?;
-            room = match &op {
-                Op::Txn(txn) => self.room_for(who, txn).await?,
-                Op::DeleteRange(delete) => Some(
-                    Box::pin(self.make_room(
-                        who.client.flow(&delete.key),
-                        Vec::from_iter(former(delete)),
-                        &[],
-                    ))
-                    .await?,
-                ),
-                _ => None,
-            };
+        let mut reservation = None;
+        if needs_reservation(&op) {
+            self.check_permission(who, &op).await?;
+            reservation = self.reserve_for_write(who, &op).await?;
         }
         let (_, reply) = self.propose(who, op).await?;
-        let (header, bytes) = (self.header(0), room.as_ref().map_or(0, |room| room.share.bytes()));
+        let header = self.header(0);
+        let bytes = reservation.as_ref().map_or(0, |reservation| reservation.share.bytes());
         run_if_large(bytes, move || encode_write(header, &reply)).await?
     }
 
-    /// The response of a write that is not large.
+    /// Encodes the response of a write that needed no reservation, on the event loop.
     pub(super) fn write_answer_now(&self, reply: &OpReply) -> Result<Payload, Status> {
         encode_write(self.header(0), reply)
     }
 
+    /// Executes a transaction. As in etcd, one that only reads does not enter the log.
     pub(super) async fn txn(
         &self,
         who: &Requester,
@@ -371,58 +398,95 @@ impl Service {
     ) -> Result<Payload, Status> {
         let txn = self.check_txn(body)?;
         if txn.is_read_only() {
-            let _admitted = self.reads.admit(|| who.client.txn_flow(&txn))?;
-            let mut needs = Needs::default();
-            needs.gather(&txn);
-            if needs.compares {
-                self.allow(Call::Compare, Level::Linearizable)?;
-            }
-            self.ready_to_read(metadata, txn.is_serializable(), read_of(needs.revision)).await?;
-            let check = |store: &Store| {
-                who.check(store, |auth, caller| auth.txn(caller, store.leases(), &txn))
-            };
-            check(&self.backend.store().read())?;
-            let room = self.room_for(who, &txn).await?;
-            if !room.as_ref().is_some_and(|room| room.is_broad) {
-                let store = self.backend.store().read();
-                check(&store)?;
-                let reply = store.view().read_txn_at_once(&txn)?;
-                drop(store);
-                if let Some(reply) = reply {
-                    return Ok(reply::txn(&self.header(reply.revision), &reply));
-                }
-            }
-            let _turn = if room.is_some() {
-                Some(self.broad.acquire(who.client.txn_flow(&txn)).await)
-            } else {
-                None
-            };
-            let view = {
-                let mut store = self.backend.store().write();
-                check(&store)?;
-                store.freeze_view()
-            };
-            let header = self.header(view.revision());
-            let reading = move || view.read_txn(&txn).map(|reply| reply::txn(&header, &reply));
-            return Ok(run_long(reading).await??);
+            self.read_txn(who, metadata, txn).await
+        } else {
+            self.write(who, Op::Txn(txn)).await
         }
-        self.write(who, Op::Txn(txn)).await
+    }
+
+    /// Executes a read-only transaction on one state of the local store.
+    async fn read_txn(
+        &self,
+        who: &Requester,
+        metadata: &Metadata,
+        txn: Txn,
+    ) -> Result<Payload, Status> {
+        let _admitted = self.reads.admit(|| who.client.txn_flow(&txn))?;
+        let needs = RequiredGuarantees::of(&txn);
+        if needs.compares {
+            self.allow(Call::Compare, Level::Linearizable)?;
+        }
+        self.ready_to_read(metadata, txn.is_serializable(), kind_of_read(needs.revision)).await?;
+
+        // The permission is checked before the expensive reservation. It may be revoked during any
+        // wait, so it is checked again under the lock that reads.
+        let check =
+            |store: &Store| who.check(store, |auth, caller| auth.txn(caller, store.leases(), &txn));
+        check(&self.backend.store().read())?;
+        let reservation = self.reserve_for_txn(who, &txn).await?;
+        let is_broad = reservation.as_ref().is_some_and(|reservation| reservation.is_broad);
+        if !is_broad {
+            let store = self.backend.store().read();
+            check(&store)?;
+            let reply = store.view().read_txn_at_once(&txn)?;
+            drop(store);
+            if let Some(reply) = reply {
+                return Ok(reply::txn(&self.header(reply.revision), &reply));
+            }
+        }
+
+        // The transaction is large, or needs the disk. If it reads only single keys, it need not
+        // wait behind large ranges.
+        let _turn = if reservation.is_some() {
+            Some(self.broad.acquire(who.client.txn_flow(&txn)).await)
+        } else {
+            None
+        };
+        let view = {
+            let mut store = self.backend.store().write();
+            check(&store)?;
+            store.freeze_view()
+        };
+        let header = self.header(view.revision());
+        let reading = move || view.read_txn(&txn).map(|reply| reply::txn(&header, &reply));
+        Ok(run_long(reading).await??)
+    }
+
+    /// Reserves memory for the pairs that a write returns.
+    async fn reserve_for_write(
+        &self,
+        who: &Requester,
+        op: &Op,
+    ) -> Result<Option<Reservation>, Status> {
+        match op {
+            Op::Txn(txn) => self.reserve_for_txn(who, txn).await,
+            Op::DeleteRange(delete) => {
+                let flow = who.client.flow(&delete.key);
+                let reads = Vec::from_iter(previous_pairs(delete));
+                Box::pin(self.reserve(flow, reads, &[])).await.map(Some)
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Reserves memory for the reads of a transaction.
-    async fn room_for(&self, who: &Requester, txn: &Txn) -> Result<Option<Reservation>, Status> {
+    async fn reserve_for_txn(
+        &self,
+        who: &Requester,
+        txn: &Txn,
+    ) -> Result<Option<Reservation>, Status> {
         if !covers_ranges(txn) {
             return Ok(None);
         }
-        let (mut reads, mut compared) = (Vec::new(), Vec::new());
+        let mut reads = Vec::new();
+        let mut compared = Vec::new();
         gather_reads(txn, &mut reads, &mut compared);
-        Box::pin(self.make_room(who.client.txn_flow(txn), reads, &compared)).await.map(Some)
+        Box::pin(self.reserve(who.client.txn_flow(txn), reads, &compared)).await.map(Some)
     }
 
     /// Checks that the protocol gives what a writing transaction needs.
     fn allow_txn(&self, txn: &Txn) -> Result<(), Status> {
-        let mut needs = Needs::default();
-        needs.gather(txn);
+        let needs = RequiredGuarantees::of(txn);
         let level = Level::Linearizable;
         self.allow(if needs.compares { Call::Compare } else { Call::Group }, level)?;
         if needs.leases {
@@ -431,6 +495,8 @@ impl Service {
         if needs.revision > 0 { self.allow(Call::ReadAt, Level::Eventual) } else { Ok(()) }
     }
 
+    /// Discards the history before a revision. As in etcd, the space is freed in the background,
+    /// and only a `physical` request waits for that.
     pub(super) async fn compact(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let request: pb::CompactionRequest = decode(body)?;
         self.allow(Call::Compact, Level::Linearizable)?;
@@ -443,37 +509,48 @@ impl Service {
         }))
     }
 
+    /// Sends a range in several messages. All are read from one frozen view, so together they equal
+    /// the response of Range.
     pub(super) async fn range_stream(
         &self,
         metadata: &Metadata,
         mut inbox: Inbox,
         outbox: Outbox,
     ) -> Result<(), Status> {
-        let Some(body) = inbox.next().await? else { return Err(crate::call::stream::no_request()) };
+        let body = inbox.first().await?;
         let range = request::range(body)?;
         range.validate_stream()?;
         if self.backend.status().role == Role::Learner && !range.serializable {
             return Err(status::learner());
         }
-        self.ready_to_read(metadata, range.serializable, read_of(range.revision)).await?;
+        self.ready_to_read(metadata, range.serializable, kind_of_read(range.revision)).await?;
         let view = self.freeze_for(&self.identify(metadata).await?, &range)?;
         let header = self.header(view.revision());
-        let mut cursor = Some(run_long(move || RangeCursor::new(view, &range)).await??);
+        let mut cursor = run_long(move || RangeCursor::new(view, &range)).await??;
         let mut pace = StreamPace::new(self.options.request_bytes_max);
-        while let Some(mut from) = cursor {
+        loop {
             let pairs_max = pace.pairs();
-            let reading = move || {
-                let mut pairs = BytesMut::new();
-                from.read(pairs_max, usize::MAX, &mut pairs)?;
-                let summary = from.is_done().then(|| from.summary());
-                let chunk = reply::range_chunk(&header, pairs, summary.as_ref());
-                Ok::<_, OpError>((chunk, summary.is_none().then_some(from)))
-            };
-            let chunk;
-            (chunk, cursor) = run_reading(reading).await.map_err(failed)??;
+            let reading = run_reading(move || read_chunk(cursor, &header, pairs_max));
+            let (chunk, rest) = reading.await.map_err(failed)??;
             pace.sent(chunk.len());
             outbox.send(chunk).await;
+            let Some(rest) = rest else { return Ok(()) };
+            cursor = rest;
         }
-        Ok(())
     }
+}
+
+/// Encodes the next message of a RangeStream. Also returns the cursor, unless this message is the
+/// last.
+fn read_chunk(
+    mut cursor: RangeCursor,
+    header: &reply::Header,
+    pairs_max: usize,
+) -> Result<(Payload, Option<RangeCursor>), OpError> {
+    let mut pairs = BytesMut::new();
+    cursor.read(pairs_max, usize::MAX, &mut pairs)?;
+    if cursor.is_done() {
+        return Ok((reply::range_chunk(header, pairs, Some(&cursor.summary())), None));
+    }
+    Ok((reply::range_chunk(header, pairs, None), Some(cursor)))
 }

@@ -24,6 +24,15 @@ use crate::status::{self, Status};
 /// Attempts to find a free lease id.
 const ID_TRIES_MAX: usize = 4;
 
+/// A lease that has just been granted.
+pub(super) struct GrantedLease {
+    pub(super) id: i64,
+    /// The TTL in seconds, which may be longer than the requested one.
+    ttl: i64,
+    /// The store's revision at the grant.
+    revision: i64,
+}
+
 impl Service {
     pub(super) async fn lease_grant(
         &self,
@@ -32,33 +41,35 @@ impl Service {
     ) -> Result<Payload, Status> {
         let request: pb::LeaseGrantRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
-        let (revision, id, ttl) = self.grant(who, request.id, request.ttl).await?;
+        let GrantedLease { id, ttl, revision } = self.grant(who, request.id, request.ttl).await?;
         let header = Some(self.header(revision).message());
         Ok(Payload::encode(&pb::LeaseGrantResponse { header, id, ttl, error: String::new() }))
     }
 
-    /// Grants a lease with this id, or with a random one for 0. Returns the revision, the id, and
-    /// the granted TTL in seconds.
+    /// Grants a lease for `ttl` seconds. As in etcd, the server chooses the ID if `id` is 0.
     pub(super) async fn grant(
         &self,
         who: &Requester,
         id: i64,
         ttl: i64,
-    ) -> Result<(i64, i64, i64), Status> {
+    ) -> Result<GrantedLease, Status> {
+        // As in etcd, a short TTL is raised without an error, so that a lease can outlast an
+        // election.
         let ttl = ttl.max(ttl_min(self.options.election_timeout));
         let mut tries = 0;
         let (revision, reply) = loop {
             let op = Op::LeaseGrant { id: if id == 0 { random_id() } else { id }, ttl };
             op.validate(self.options.txn_ops_max)?;
             tries += 1;
-            match self.propose(who, op).await {
-                Err(taken)
-                    if id == 0 && taken == status::lease_exists() && tries < ID_TRIES_MAX => {}
-                outcome => break outcome?,
+            let outcome = self.propose(who, op).await;
+            let is_collision =
+                id == 0 && outcome.as_ref().is_err_and(|error| *error == status::lease_exists());
+            if !is_collision || tries >= ID_TRIES_MAX {
+                break outcome?;
             }
         };
         let OpReply::LeaseGrant { id, ttl } = reply else { return Err(status::mismatched(&reply)) };
-        Ok((revision, id, ttl))
+        Ok(GrantedLease { id, ttl, revision })
     }
 
     pub(super) async fn lease_revoke(
@@ -87,6 +98,7 @@ impl Service {
             self.check_lease(who, Touch::Read, request.id)?;
         }
         let time = self.backend.lease_time(request.id).await.map_err(Status::from)?;
+        // As in etcd, an unknown lease is no error, and has a TTL of -1.
         let mut reply =
             pb::LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
         if let Some(time) = time {
@@ -108,28 +120,23 @@ impl Service {
         let store = self.backend.store().read();
         who.check(&store, |auth, caller| {
             let has_keys = store.leases().keys_after(id, b"").next().is_some();
-            match has_keys && auth.administer(caller).is_err() {
-                true => auth.lease(caller, touch, store.leases(), id),
-                false => Ok(()),
+            if !has_keys || auth.administer(caller).is_ok() {
+                return Ok(());
             }
+            auth.lease(caller, touch, store.leases(), id)
         })
     }
 
-    /// The keys of a lease, read in batches: there may be a million.
+    /// Returns the keys of a lease. There may be a million, so other tasks run between batches.
     async fn keys_of(&self, id: i64) -> Vec<Bytes> {
         let mut keys: Vec<Bytes> = Vec::new();
         loop {
             let before = keys.len();
             {
-                let (store, last) =
-                    (self.backend.store().read(), keys.last().cloned().unwrap_or_default());
-                keys.extend(
-                    store
-                        .leases()
-                        .keys_after(id, &last)
-                        .take(AT_A_TIME)
-                        .map(Bytes::copy_from_slice),
-                );
+                let store = self.backend.store().read();
+                let last = keys.last().cloned().unwrap_or_default();
+                let batch = store.leases().keys_after(id, &last).take(AT_A_TIME);
+                keys.extend(batch.map(Bytes::copy_from_slice));
             }
             if keys.len() < before + AT_A_TIME {
                 return keys;
@@ -138,10 +145,11 @@ impl Service {
         }
     }
 
-    /// Listing leases needs the right to read all their keys, as in etcd.
+    /// Checks that a user may list the leases. As in etcd, it must be allowed to read all their
+    /// keys.
     async fn check_leases(&self, who: &Requester) -> Result<(), Status> {
         let mut last = i64::MIN;
-        while self.is_guarded() {
+        while self.is_auth_enabled() {
             {
                 let store = self.backend.store().read();
                 if who.check(&store, |auth, caller| auth.administer(caller)).is_ok() {
@@ -181,32 +189,36 @@ impl Service {
         .await
     }
 
-    /// One response for each request, in order; an unknown lease gets a TTL of 0.
+    /// Renews leases. As in etcd, each request gets one response, in order, and an unknown lease
+    /// gets a TTL of 0 instead of an error.
     pub(super) async fn lease_keep_alive(
         &self,
         metadata: &Metadata,
         mut inbox: Inbox,
         outbox: Outbox,
     ) -> Result<(), Status> {
-        // A client renews all its leases on one stream, and each renewal waits for the log.
-        let (mut renewals, mut is_open) = (FuturesOrdered::new(), true);
+        // A client renews all its leases on one stream, and each renewal waits for the log. They
+        // overlap, or a client with many leases could not renew them in time.
+        let mut renewals = FuturesOrdered::new();
+        let mut is_open = true;
         loop {
             tokio::select! {
-            biased;
-            Some(response) = renewals.next() => outbox.send(response?).await,
-            body = inbox.next(), if is_open && renewals.len() < RENEWALS_MAX => match body? {
-            Some(body) => renewals.push_back(self.renew(metadata, body)),
-            None => is_open = false,
-            },
-            else => return Ok(()),
+                biased;
+                Some(response) = renewals.next() => outbox.send(response?).await,
+                body = inbox.next(), if is_open && renewals.len() < RENEWALS_MAX => match body? {
+                    Some(body) => renewals.push_back(self.renew(metadata, body)),
+                    None => is_open = false,
+                },
+                else => return Ok(()),
             }
         }
     }
 
+    /// Handles one request of a keep-alive stream.
     async fn renew(&self, metadata: &Metadata, body: Bytes) -> Result<Payload, Status> {
         let request: pb::LeaseKeepAliveRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
-        if self.is_guarded() {
+        if self.is_auth_enabled() {
             let who = Box::pin(self.identify(metadata)).await?;
             self.check_lease(&who, Touch::Write, request.id)?;
         }

@@ -31,7 +31,8 @@ pub fn says_confirmations(method: Method) -> bool {
 /// The last time at which this replica was known to be up to date.
 pub(super) struct Freshness {
     begun: Instant,
-    /// Nanoseconds after `begun`; 0: never.
+    /// The time at which the last successful barrier was requested, in nanoseconds after `begun`.
+    /// It is 0 before the first one.
     known_at: AtomicU64,
 }
 
@@ -54,6 +55,7 @@ impl Service {
     /// Checks that the protocol and this member serve a read at this level.
     pub(super) fn allow_read(&self, call: Call, level: Level) -> Result<(), Status> {
         self.allow(call, level)?;
+        // As in etcd, a learner serves only reads that may be stale.
         if level == Level::Linearizable { self.refuse_learner() } else { Ok(()) }
     }
 
@@ -84,13 +86,16 @@ impl Service {
     /// Waits until this replica is known to lag by at most `bound`.
     async fn bound_staleness(&self, bound: Duration) -> Result<(), Status> {
         self.allow(Call::ReadBounded, Level::Eventual)?;
-        let (started, known_at) = (self.freshness.now(), self.freshness.known_at.load(Relaxed));
-        if known_at > 0 && Duration::from_nanos(started - known_at.min(started)) <= bound {
+        let started = self.freshness.now();
+        let known_at = self.freshness.known_at.load(Relaxed);
+        let age = Duration::from_nanos(started.saturating_sub(known_at));
+        if known_at > 0 && age <= bound {
             return Ok(());
         }
-        // A completed read barrier covers everything acknowledged before it was requested.
-        let patience = bound + self.options.election_timeout;
-        match tokio::time::timeout(patience, self.backend.read_barrier()).await {
+        // A barrier covers what was acknowledged before it was requested. So it proves freshness as
+        // of `started`, however late it completes.
+        let timeout = bound + self.options.election_timeout;
+        match tokio::time::timeout(timeout, self.backend.read_barrier()).await {
             Ok(Ok(())) => {
                 self.freshness.known_at.fetch_max(started, Relaxed);
                 Ok(())
@@ -106,29 +111,15 @@ impl Service {
     }
 
     /// Waits until this replica has applied up to the client's session tokens.
-    pub(super) async fn follow(&self, tokens: &[Token]) -> Result<(), Status> {
-        let (contract, identity) = (self.backend.contract(), self.backend.identity());
+    pub(super) async fn await_session(&self, tokens: &[Token]) -> Result<(), Status> {
         let applied = self.backend.status().applied;
-        let single = matches!(self.backend.place(), Place::Index(_));
+        let has_total_order = matches!(self.backend.place(), Place::Index(_));
         let mut places = Vec::new();
         for token in tokens {
-            let foreign = |what: &str, theirs: String, ours: String| {
-                let sentence = format!(
-                    "synod: synod-session is a token of {what} {theirs}, and this is {what} {ours}"
-                );
-                Status::new(Code::InvalidArgument, sentence)
-            };
-            if token.protocol != contract.protocol.as_bytes() {
-                let theirs = String::from_utf8_lossy(&token.protocol).into_owned();
-                return Err(foreign("protocol", theirs, contract.protocol.to_owned()));
-            }
-            if token.cluster != identity.cluster {
-                let (theirs, ours) =
-                    (format!("{:x}", token.cluster), format!("{:x}", identity.cluster));
-                return Err(foreign("cluster", theirs, ours));
-            }
+            self.check_issuer(token)?;
             match &token.place {
-                Place::Index(index) if single && *index <= applied => {}
+                // This position is reached already, so the node need not be asked.
+                Place::Index(index) if has_total_order && *index <= applied => {}
                 place => places.push(place.clone()),
             }
         }
@@ -138,11 +129,32 @@ impl Service {
         self.backend.reach(places).await.map_err(Status::from)
     }
 
-    /// The number of confirmations for a response of this method.
+    /// Refuses a session token of another protocol or cluster, whose positions mean nothing here.
+    fn check_issuer(&self, token: &Token) -> Result<(), Status> {
+        let foreign = |what: &str, theirs: &str, ours: &str| {
+            let sentence = format!(
+                "synod: synod-session is a token of {what} {theirs}, and this is {what} {ours}"
+            );
+            Status::new(Code::InvalidArgument, sentence)
+        };
+        let protocol = self.backend.contract().protocol;
+        if token.protocol != protocol.as_bytes() {
+            return Err(foreign("protocol", &String::from_utf8_lossy(&token.protocol), protocol));
+        }
+        let cluster = self.backend.identity().cluster;
+        if token.cluster != cluster {
+            let theirs = format!("{:x}", token.cluster);
+            return Err(foreign("cluster", &theirs, &format!("{cluster:x}")));
+        }
+        Ok(())
+    }
+
+    /// Returns the value of the header [`CONFIRMATIONS`], if a response of this method has one.
     pub fn confirmations(&self, method: Method) -> Option<HeaderValue> {
-        let confirmations =
-            self.backend.contract().offer.confirmations.filter(|_| says_confirmations(method))?;
-        Some(HeaderValue::from(confirmations))
+        if !says_confirmations(method) {
+            return None;
+        }
+        self.backend.contract().offer.confirmations.map(HeaderValue::from)
     }
 
     /// Whether this protocol has confirmations.
@@ -150,7 +162,8 @@ impl Service {
         self.backend.contract().offer.confirmations.is_some()
     }
 
-    /// The session token for a response computed before this call.
+    /// Returns the session token for a response. Call it after computing the response, so that the
+    /// token covers everything that the client sees.
     pub fn token(&self) -> HeaderValue {
         let place = self.backend.place();
         let token = Token {

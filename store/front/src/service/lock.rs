@@ -18,7 +18,7 @@ impl Service {
         metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
-        let request: pb::LockRequest = self.decode_change(body)?;
+        let request: pb::LockRequest = self.decode_write(body)?;
         let mut ticket = self.enqueue(who, &request.name, request.lease, Bytes::new()).await?;
         self.wait_for_turn(who, &ticket, metadata, status::lock_lost).await?;
         ticket.keep();
@@ -26,9 +26,9 @@ impl Service {
         Ok(Payload::encode(&pb::LockResponse { header, key: ticket.key.clone() }))
     }
 
-    /// Deletes the key; a missing key is no error.
+    /// Deletes the lock's key. As in etcd, a missing key is no error.
     pub(super) async fn unlock(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
-        let request: pb::UnlockRequest = self.decode_change(body)?;
+        let request: pb::UnlockRequest = self.decode_write(body)?;
         self.allow_queue()?;
         let delete = DeleteRange { key: request.key, ..DeleteRange::default() };
         delete.validate()?;

@@ -1,4 +1,4 @@
-//! The Maintenance service.
+//! The Maintenance service: status, alarms, hashes, snapshots and leadership transfer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +21,14 @@ use crate::contract::{Call, Level};
 use crate::outcome::Failure;
 use crate::status::{self, Code, Status};
 
-/// The size of a snapshot's pieces.
+/// The bytes of a snapshot in one message, as in etcd.
 const SNAPSHOT_PIECE: usize = 32 * 1024;
 
 /// The snapshot is padded to whole sectors, as in etcd: etcdctl requires the size without the hash
 /// to be a multiple of this.
 pub const SECTOR_BYTES: u64 = 512;
 
-/// What Status reports of an empty store: a page, which the smallest snapshot has, too.
+/// The size that Status reports for an empty store: one page, which the smallest snapshot has, too.
 const EMPTY_BYTES: u64 = 4096;
 
 /// Keys of a large deletion that the Hash call completes before it yields.
@@ -60,6 +60,7 @@ pub struct StatusExtension {
 }
 
 impl Service {
+    /// Reports this member's state. It uses no read barrier, so it works without a quorum.
     pub(super) fn status(&self, body: Bytes) -> Result<Payload, Status> {
         let request: StatusRequestExtension = decode(body)?;
         let status = self.backend.status();
@@ -72,8 +73,6 @@ impl Service {
             let kind = alarm_type(alarm.kind).as_str_name();
             errors.push(format!("memberID:{} alarm:{kind}", alarm.member));
         }
-        let minor =
-            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
         let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         // JSON leaves out a zero, and scripts look for the sizes of an empty store, too.
         let size = store.size().max(EMPTY_BYTES);
@@ -88,7 +87,7 @@ impl Service {
             errors,
             db_size_in_use: bytes(size),
             is_learner: status.role == Role::Learner,
-            storage_version: format!("{minor}.0"),
+            storage_version: format!("{}.0", self.options.minor_version()),
             db_size_quota: bytes(store.quota()),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         };
@@ -98,15 +97,15 @@ impl Service {
             self.backend.contract().protocol.clone_into(&mut extension.protocol);
             env!("CARGO_PKG_VERSION").clone_into(&mut extension.release);
         }
-        Ok(match extension.encoded_len() == 0 {
-            true => Payload::encode(&response),
-            false => Payload::Parts(vec![
-                response.encode_to_vec().into(),
-                extension.encode_to_vec().into(),
-            ]),
-        })
+        if extension.encoded_len() == 0 {
+            return Ok(Payload::encode(&response));
+        }
+        // Two protobuf messages in a row decode as one message with the fields of both.
+        Ok(Payload::Parts(vec![response.encode_to_vec().into(), extension.encode_to_vec().into()]))
     }
 
+    /// Lists, raises or clears alarms. As in etcd, any user may list them, but only root may change
+    /// them. The type `NONE` lists all alarms, and changes none.
     pub(super) async fn alarm(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         use pb::alarm_request::AlarmAction as Action;
         let request: pb::AlarmRequest = decode(body)?;
@@ -155,13 +154,15 @@ impl Service {
         Ok(Payload::encode(&pb::AlarmResponse { header, alarms: alarms.collect() }))
     }
 
+    /// Frees unused space on this member. As in etcd, the response has no header.
     pub(super) async fn defragment(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::DefragmentRequest = decode(body)?;
         self.backend.defragment().await.map_err(Status::from)?;
         Ok(Payload::encode(&pb::DefragmentResponse { header: None }))
     }
 
-    /// A hash of the whole state, for tests. As in etcd, it is not comparable between versions.
+    /// Returns a hash of the whole state, for tests. As in etcd, it is not comparable between
+    /// versions.
     pub(super) async fn hash(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::HashRequest = decode(body)?;
         // Computing the digest during a large deletion would block the event loop.
@@ -175,6 +176,8 @@ impl Service {
         Ok(Payload::encode(&pb::HashResponse { header, hash: (digest ^ (digest >> 32)) as u32 }))
     }
 
+    /// Returns a hash of the keys and their history up to a revision. Members with the same
+    /// compaction revision must agree on it.
     pub(super) async fn hash_kv(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::HashKvRequest = decode(body)?;
         self.allow(Call::HashKv, Level::Linearizable)?;
@@ -199,7 +202,7 @@ impl Service {
     }
 
     /// Computes the hashes of compacted revisions, as long as the service lives.
-    pub(super) fn hash_compactions(self: &Arc<Self>) {
+    pub(super) fn spawn_compaction_hasher(self: &Arc<Self>) {
         self.backend.store().write().keep_compaction_hashes();
         let service = Arc::downgrade(self);
         tokio::spawn(async move {
@@ -216,26 +219,27 @@ impl Service {
         });
     }
 
-    /// No release of etcd can take over a member's data directory, so every target is refused, and
-    /// there is nothing to cancel. `synod snapshot save` is the way back to etcd.
+    /// Refuses every downgrade, because no release of etcd can take over a member's data directory.
+    /// Cancelling one succeeds without effect. `synod snapshot save` is the way back to etcd.
     pub(super) fn downgrade(&self, body: Bytes) -> Result<Payload, Status> {
         use pb::downgrade_request::DowngradeAction as Action;
         let request: pb::DowngradeRequest = decode(body)?;
         if request.action != Action::Cancel as i32 {
-            let mut parts = request.version.split('.');
-            let is_version =
-                parts.by_ref().take(3).filter(|part| part.parse::<u32>().is_ok()).count() >= 2;
-            return Err(match is_version && parts.next().is_none() {
-                true => status::downgrade_target(),
-                false => status::downgrade_format(),
+            let parts = request.version.split('.');
+            let numbers = parts.clone().filter(|part| part.parse::<u32>().is_ok()).count();
+            let is_version = numbers >= 2 && parts.count() <= 3;
+            return Err(if is_version {
+                status::downgrade_target()
+            } else {
+                status::downgrade_format()
             });
         }
         let header = Some(self.header_now().message());
-        let minor =
-            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
-        Ok(Payload::encode(&pb::DowngradeResponse { header, version: format!("{minor}.0") }))
+        let version = format!("{}.0", self.options.minor_version());
+        Ok(Payload::encode(&pb::DowngradeResponse { header, version }))
     }
 
+    /// Transfers leadership. As in etcd, the response has no header.
     pub(super) async fn move_leader(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MoveLeaderRequest = decode(body)?;
         self.allow(Call::Transfer, Level::Linearizable)?;
@@ -248,55 +252,69 @@ impl Service {
         let body = inbox.first().await?;
         let _: pb::SnapshotRequest = decode(body)?;
         let Image { bytes, mut pieces } = self.backend.snapshot().await.map_err(Status::from)?;
-        let minor =
-            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
-        let version = format!("{minor}.0");
         let padded = bytes.next_multiple_of(SECTOR_BYTES);
-        let mut hash = Sha256::new();
-        let mut left = padded;
-        let mut held = BytesMut::new();
+        let mut sender = SnapshotSender {
+            outbox,
+            version: format!("{}.0", self.options.minor_version()),
+            buffer: BytesMut::new(),
+            hash: Sha256::new(),
+            unsent_bytes: padded,
+        };
         let mut received = 0;
-        loop {
-            let ended = match pieces.recv().await {
-                Some(piece) => {
-                    let piece =
-                        piece.map_err(|error| Status::from(Failure::Io(error.to_string())))?;
-                    received += piece.len() as u64;
-                    held.extend_from_slice(&piece);
-                    false
-                }
-                None => {
-                    if received != bytes {
-                        let why =
-                            format!("synod: the snapshot ended after {received} of {bytes} bytes");
-                        return Err(Status::new(Code::Internal, why));
-                    }
-                    held.resize(held.len() + (padded - bytes) as usize, 0);
-                    true
-                }
-            };
-            while held.len() >= SNAPSHOT_PIECE || (ended && !held.is_empty()) {
-                let blob = held.split_to(held.len().min(SNAPSHOT_PIECE)).freeze();
-                hash.update(&blob);
-                left = left.saturating_sub(blob.len() as u64);
-                // The hash follows.
-                let remaining_bytes = left + 32;
-                let reply = pb::SnapshotResponse {
-                    header: None,
-                    remaining_bytes,
-                    blob,
-                    version: version.clone(),
-                };
-                outbox.send(Payload::encode(&reply)).await;
-            }
-            if ended {
-                let blob = Bytes::copy_from_slice(&hash.finalize());
-                let reply =
-                    pb::SnapshotResponse { header: None, remaining_bytes: 0, blob, version };
-                outbox.send(Payload::encode(&reply)).await;
-                return Ok(());
-            }
+        while let Some(piece) = pieces.recv().await {
+            let piece = piece.map_err(|error| Status::from(Failure::Io(error.to_string())))?;
+            received += piece.len() as u64;
+            sender.write(&piece).await;
         }
+        // With a matching hash, the client would take a truncated snapshot for a good backup.
+        if received != bytes {
+            let why = format!("synod: the snapshot ended after {received} of {bytes} bytes");
+            return Err(Status::new(Code::Internal, why));
+        }
+        sender.write(&vec![0; (padded - bytes) as usize]).await;
+        sender.finish().await;
+        Ok(())
+    }
+}
+
+/// Sends a snapshot as etcd does: in messages of equal size, and then one with the SHA-256 of all.
+struct SnapshotSender {
+    outbox: Outbox,
+    version: String,
+    /// The bytes that do not fill a message yet.
+    buffer: BytesMut,
+    hash: Sha256,
+    /// The bytes of the padded snapshot that are still to be sent, without the hash.
+    unsent_bytes: u64,
+}
+
+impl SnapshotSender {
+    async fn write(&mut self, data: &[u8]) {
+        self.buffer.extend_from_slice(data);
+        while self.buffer.len() >= SNAPSHOT_PIECE {
+            self.send_buffered(SNAPSHOT_PIECE).await;
+        }
+    }
+
+    async fn finish(mut self) {
+        if !self.buffer.is_empty() {
+            self.send_buffered(self.buffer.len()).await;
+        }
+        let hash = Bytes::copy_from_slice(&self.hash.finalize_reset());
+        self.send(hash, 0).await;
+    }
+
+    async fn send_buffered(&mut self, length: usize) {
+        let blob = self.buffer.split_to(length).freeze();
+        self.hash.update(&blob);
+        self.unsent_bytes = self.unsent_bytes.saturating_sub(length as u64);
+        self.send(blob, self.unsent_bytes + Sha256::output_size() as u64).await;
+    }
+
+    async fn send(&self, blob: Bytes, remaining_bytes: u64) {
+        let version = self.version.clone();
+        let reply = pb::SnapshotResponse { header: None, remaining_bytes, blob, version };
+        self.outbox.send(Payload::encode(&reply)).await;
     }
 }
 

@@ -2,6 +2,22 @@
 //!
 //! All transports call [`Service::unary`], which maps a method and the bytes of its request to the
 //! bytes of its response, or [`Service::stream`] for streaming methods.
+//!
+//! Both check a call's metadata first: the leader requirement, the session tokens, and the user.
+//! The handler then decodes the request and checks it against the protocol's contract. A write is
+//! proposed to the replica. A read waits until the local store is fresh enough, and reads from
+//! there.
+//!
+//! | file | what |
+//! |---|---|
+//! | `kv`, `watch`, `lease` | keys, their changes, and their expiry |
+//! | `levels` | what a read waits for |
+//! | `short` | the fast path for reads and writes of keys |
+//! | `caller`, `auth` | checking users, and managing them |
+//! | `queue`, `lock`, `election` | locks and elections, built from keys and leases |
+//! | `cluster`, `maintenance` | membership, alarms and snapshots |
+//! | `tenants`, `usage` | Synod's own calls for quotas and usage |
+//! | `probe`, `monitoring`, `process`, `reflection` | health, metrics, and the API's description |
 
 mod auth;
 mod caller;
@@ -12,6 +28,7 @@ mod lease;
 mod levels;
 mod lock;
 mod maintenance;
+mod monitoring;
 pub mod probe;
 mod process;
 mod queue;
@@ -38,7 +55,6 @@ pub use self::levels::{CONFIRMATIONS, says_confirmations};
 pub use self::maintenance::{SECTOR_BYTES, StatusExtension, StatusRequestExtension};
 pub use self::watch::watch_request;
 use crate::backend::Backend;
-use crate::background::{failed, run_short};
 use crate::call::budget::{ANSWERS_BYTES_MAX, MemoryBudget, REQUESTS_BYTES_MAX};
 use crate::call::clients::ClientTable;
 use crate::call::metadata::Metadata;
@@ -48,7 +64,7 @@ use crate::call::stream::{Handler, Inbox, Outbox};
 use crate::convert::reply::Header;
 use crate::fairness::{ClientId, ReadAdmission, Turn, Turns};
 use crate::intercept::Interceptor;
-use crate::metrics::{Metrics, Page};
+use crate::metrics::Metrics;
 pub use crate::options::{ETCD_VERSION, Options};
 use crate::outcome::Failure;
 use crate::status::{self, Code, Status};
@@ -65,27 +81,32 @@ pub struct Service {
     backend: Arc<dyn Backend>,
     options: Options,
     metrics: Arc<Metrics>,
-    intake: Arc<MemoryBudget>,
-    backlog: Arc<MemoryBudget>,
+    requests_budget: Arc<MemoryBudget>,
+    answers_budget: Arc<MemoryBudget>,
     /// The reads in flight.
     reads: ReadAdmission,
+    /// The turns of HTTP/2 connections that have used up their share of the event loop.
     busy_connections: Turns,
     /// Bytes of calls that connections have read and not started.
     pub(crate) read_ahead: AtomicUsize,
     pub(crate) clients: Arc<ClientTable>,
     /// Permits for ranges over many keys.
     broad: Turns,
+    /// Permits for Usage calls.
     usage_scans: Semaphore,
+    /// Permits for calls of the JSON gateway.
     gateway: Arc<Semaphore>,
     freshness: levels::Freshness,
-    /// Whether authentication is enabled.
+    /// Whether authentication is enabled. The store sets it, and calls read it without the store's
+    /// lock.
     auth_switch: Arc<AtomicBool>,
-    /// The time that tokens are measured by.
+    /// The start of the clock by which simple tokens expire.
     begun: Instant,
 }
 
 fn unsupported(method: Method) -> Status {
-    let (service, name) = (method.service(), method.name());
+    let service = method.service();
+    let name = method.name();
     Status::new(
         Code::Unimplemented,
         format!("synod: {service}/{name} is not supported by this release"),
@@ -100,8 +121,8 @@ pub fn decode<M: Message + Default>(body: Bytes) -> Result<M, Status> {
 }
 
 impl Service {
-    /// The services for a replica. Must be called within a runtime: a task that lives as long as
-    /// the service sends progress notifications to idle watches.
+    /// Creates the services for a replica. It needs a Tokio runtime, because it spawns periodic
+    /// tasks, which end when the service is dropped.
     pub fn new(backend: Arc<dyn Backend>, options: Options, metrics: Arc<Metrics>) -> Arc<Service> {
         let gateway_calls = (options.gateway_calls_max as usize).min(Semaphore::MAX_PERMITS);
         let auth_switch = backend.store().read().auth_switch();
@@ -112,8 +133,8 @@ impl Service {
             gateway: Arc::new(Semaphore::new(gateway_calls)),
             options,
             metrics,
-            intake: Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX)),
-            backlog: Arc::new(MemoryBudget::new(ANSWERS_BYTES_MAX)),
+            requests_budget: Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX)),
+            answers_budget: Arc::new(MemoryBudget::new(ANSWERS_BYTES_MAX)),
             reads: ReadAdmission::default(),
             busy_connections: Turns::new(BUSY_CONNECTIONS_MAX),
             read_ahead: AtomicUsize::new(0),
@@ -122,10 +143,10 @@ impl Service {
             usage_scans: Semaphore::new(usage::USAGE_SCANS_MAX),
             freshness: levels::Freshness::new(),
         });
-        service.notify_progress(service.options.progress_interval);
-        service.expire_tokens();
-        service.observe_tenants();
-        service.hash_compactions();
+        service.spawn_progress_notifier(service.options.progress_interval);
+        service.spawn_token_expiry();
+        service.spawn_tenant_monitor();
+        service.spawn_compaction_hasher();
         service
     }
 
@@ -144,7 +165,7 @@ impl Service {
     /// The memory budget for incomplete requests.
     #[must_use]
     pub fn requests_budget(&self) -> &Arc<MemoryBudget> {
-        &self.intake
+        &self.requests_budget
     }
 
     /// Waits for a permit of the JSON gateway; dropping it admits the next call.
@@ -160,7 +181,7 @@ impl Service {
     /// The memory budget for unsent responses.
     #[must_use]
     pub fn answers_budget(&self) -> &Arc<MemoryBudget> {
-        &self.backlog
+        &self.answers_budget
     }
 
     /// The replica.
@@ -196,6 +217,8 @@ impl Service {
         (is_about_keys && interceptor.is_active()).then_some(interceptor)
     }
 
+    /// Checks the metadata of a unary call, and runs its handler. Rare steps are boxed, to keep the
+    /// future of the frequent calls small.
     async fn answer_unary(
         &self,
         method: Method,
@@ -204,26 +227,27 @@ impl Service {
     ) -> Result<Payload, Status> {
         self.require_leader(metadata)?;
         if !metadata.extensions.session.is_empty() {
-            Box::pin(self.follow(&metadata.extensions.session)).await?;
+            Box::pin(self.await_session(&metadata.extensions.session)).await?;
         }
         if let Some(answer) = self.backend.answer(&self.options, method, &body) {
             return answer.await;
         }
-        let who = match self.is_guarded() {
-            true => Box::pin(self.authorize(method, metadata)).await?,
-            false => Requester::anonymous(metadata),
+        let who = if self.is_auth_enabled() {
+            Box::pin(self.authorize(method, metadata)).await?
+        } else {
+            Requester::anonymous(metadata)
         };
         match method {
             Method::Range => self.range(&who, metadata, body).await,
             Method::Put => self.write(&who, self.check_put(body)?).await,
             Method::Txn => self.txn(&who, metadata, body).await,
             Method::DeleteRange => self.write(&who, self.check_delete(body)?).await,
-            // The rest is boxed to keep the future of the frequent calls small.
-            _ => Box::pin(self.seldom(&who, method, metadata, body)).await,
+            _ => Box::pin(self.answer_infrequent(&who, method, metadata, body)).await,
         }
     }
 
-    async fn seldom(
+    /// Runs the handler of any unary method other than the reads and writes of keys.
+    async fn answer_infrequent(
         &self,
         who: &Requester,
         method: Method,
@@ -294,10 +318,10 @@ impl Service {
         outbox: Outbox,
     ) -> Handler {
         let service = self.clone();
-        let asked = metadata.clone();
+        let metadata_to_check = metadata.clone();
         let inbox = inbox.recorded(Record::new(method, metadata.origin.clone()));
         let inbox = match self.backend.answer_stream(&self.options, method, inbox, &outbox) {
-            Ok(handler) => return self.guarded(method, asked, handler),
+            Ok(handler) => return self.with_stream_checks(method, metadata_to_check, handler),
             Err(inbox) => inbox,
         };
         let handler: Handler = match method {
@@ -318,12 +342,17 @@ impl Service {
             Method::Reflection => Box::pin(reflection::serve(inbox, outbox)),
             _ => Box::pin(std::future::ready(Err(unsupported(method)))),
         };
-        self.guarded(method, asked, handler)
+        self.with_stream_checks(method, metadata_to_check, handler)
     }
 
-    /// Checks the caller before the handler starts; ends it at shutdown, and at the loss of the
-    /// leader if the client requires one.
-    fn guarded(self: &Arc<Self>, method: Method, metadata: Metadata, handler: Handler) -> Handler {
+    /// Wraps a stream's handler in the checks of its metadata. The stream also ends at shutdown,
+    /// and at the loss of the leader if the client requires one.
+    fn with_stream_checks(
+        self: &Arc<Self>,
+        method: Method,
+        metadata: Metadata,
+        handler: Handler,
+    ) -> Handler {
         let service = self.clone();
         let Metadata { leader_required, .. } = metadata;
         Box::pin(async move {
@@ -332,9 +361,9 @@ impl Service {
                 service.refuse_learner()?;
             }
             if !metadata.extensions.session.is_empty() {
-                service.follow(&metadata.extensions.session).await?;
+                service.await_session(&metadata.extensions.session).await?;
             }
-            if service.is_guarded() {
+            if service.is_auth_enabled() {
                 service.authorize(method, &metadata).await?;
                 // Streams that check each request still count for their user from the start.
                 let _ = service.identify_now(&metadata);
@@ -343,35 +372,43 @@ impl Service {
             tokio::select! {
                 result = handler => result,
                 () = service.leader_lost(), if leader_required => Err(status::no_leader()),
-                () = service.auth_enabled(), if method == Method::Testify => Err(OpError::Unnamed.into()),
+                // A proxy's stream has no user, so it would bypass authentication from then on.
+                () = service.until_auth_enabled(), if method == Method::Testify => {
+                    Err(OpError::Unnamed.into())
+                }
                 _ = stopping.wait_for(|stop| *stop) => Err(status::stopped()),
             }
         })
     }
 
-    /// Resolves once this member is isolated, or there has been no leader for three election
-    /// timeouts.
+    /// Resolves once this member is isolated or has been without a leader for long. A client that
+    /// requires a leader should then move to another member, or its watches would silently miss
+    /// events.
     async fn leader_lost(&self) {
         tokio::select! {
-        () = self.backend.isolated() => {}
-        () = self.long_without_leader() => {}
+            () = self.backend.isolated() => {}
+            () = self.long_without_leader() => {}
         }
     }
 
+    /// Resolves after three election timeouts without a leader, as in etcd, or when the node has
+    /// stopped. An ordinary election therefore ends no stream.
     async fn long_without_leader(&self) {
         let mut coordinator = self.backend.coordinator();
         loop {
-            if coordinator.wait_for(Option::is_none).await.is_err() {
+            let has_stopped = coordinator.wait_for(Option::is_none).await.is_err();
+            if has_stopped {
                 return;
             }
-            let patience = self.options.election_timeout * 3;
-            let found = tokio::time::timeout(patience, coordinator.wait_for(Option::is_some)).await;
+            let timeout = self.options.election_timeout * 3;
+            let found = tokio::time::timeout(timeout, coordinator.wait_for(Option::is_some)).await;
             if !matches!(found, Ok(Ok(_))) {
                 return;
             }
         }
     }
 
+    /// Fails a call with etcd's metadata `hasleader` at once if there is no leader.
     fn require_leader(&self, metadata: &Metadata) -> Result<(), Status> {
         if metadata.leader_required && self.backend.lacks_leader() {
             Err(status::no_leader())
@@ -380,6 +417,8 @@ impl Service {
         }
     }
 
+    /// Fails on a learner. As in etcd, a learner serves little more than its status, snapshots and
+    /// stale reads.
     fn refuse_learner(&self) -> Result<(), Status> {
         if self.backend.status().role == Role::Learner { Err(status::learner()) } else { Ok(()) }
     }
@@ -397,22 +436,22 @@ impl Service {
         self.header(revision)
     }
 
-    /// Proposes an operation for a caller; returns the revision after it and its result.
+    /// Proposes an operation for a client, and waits until it is applied. Returns the revision
+    /// after it, and its reply.
     async fn propose(&self, who: &Requester, op: Op) -> Result<(i64, OpReply), Status> {
-        match who.is_known() {
-            true => Box::pin(self.propose_signed(who, op)).await,
-            // If authentication has been enabled since, the operation is refused when it is
-            // applied.
-            false => self.order(who.client, op).await,
+        if who.has_user() {
+            return Box::pin(self.propose_signed(who, op)).await;
         }
+        // If authentication has been enabled since, the operation is refused when it is applied.
+        self.propose_as_is(who.client, op).await
     }
 
-    /// Proposes an operation as it is.
-    async fn order(&self, client: ClientId, op: Op) -> Result<(i64, OpReply), Status> {
+    /// Proposes an operation that is signed already, or needs no user.
+    async fn propose_as_is(&self, client: ClientId, op: Op) -> Result<(i64, OpReply), Status> {
         if self.would_raise_alarm(&op) {
             Box::pin(self.refuse_without_alarm(&op)).await?;
         }
-        let pending = Pending::new(&self.metrics.proposals_pending);
+        let pending = GaugeGuard::new(&self.metrics.proposals_pending);
         let outcome = self.backend.propose_for(client, op).await;
         drop(pending);
         match outcome {
@@ -435,7 +474,7 @@ impl Service {
         failure.into()
     }
 
-    /// Refuses requests that exceed the log's record size.
+    /// Refuses a request that exceeds `--max-request-bytes`.
     fn check_size(&self, body: &Bytes) -> Result<(), Status> {
         if body.len() > self.options.request_bytes_max {
             Err(status::request_too_large())
@@ -445,144 +484,23 @@ impl Service {
     }
 
     /// Decodes a request that will be written to the log, outside of the hot path.
-    fn decode_change<M: Message + Default>(&self, body: Bytes) -> Result<M, Status> {
+    fn decode_write<M: Message + Default>(&self, body: Bytes) -> Result<M, Status> {
         self.check_size(&body)?;
         decode(body)
-    }
-
-    /// The metrics page. It is built on a background thread, because the operating system counts
-    /// every open socket.
-    ///
-    /// # Errors
-    /// If that thread panics, which is a bug.
-    pub async fn metrics_page(&self) -> Result<String, Status> {
-        let mut page = run_short(|| {
-            let mut page = Page::default();
-            process::write_metrics(&mut page);
-            crate::metrics::write_certificates(&mut page);
-            page
-        })
-        .await
-        .map_err(failed)?;
-        crate::metrics::write_connections(&mut page);
-        self.write_metrics(&mut page);
-        Ok(page.into_text())
-    }
-
-    fn write_metrics(&self, page: &mut Page) {
-        self.metrics.write(page);
-        let version = [("server_version", self.options.version)];
-        page.family(
-            "etcd_server_version",
-            crate::metrics::Kind::Gauge,
-            "Which version is running.",
-        );
-        page.sample("etcd_server_version", &version, 1);
-        let cluster =
-            self.options.version.rsplit_once('.').map_or(self.options.version, |(minor, _)| minor);
-        page.family(
-            "etcd_cluster_version",
-            crate::metrics::Kind::Gauge,
-            "Which version is running.",
-        );
-        page.sample("etcd_cluster_version", &[("cluster_version", cluster)], 1);
-        let identity = self.backend.identity();
-        let id = format!("{:x}", identity.member.0);
-        page.family(
-            "etcd_server_id",
-            crate::metrics::Kind::Gauge,
-            "Server or member ID in hexadecimal format.",
-        );
-        page.sample("etcd_server_id", &[("server_id", &id)], 1);
-        self.write_store_metrics(page);
-        self.backend.write_metrics(page);
-    }
-
-    fn write_store_metrics(&self, page: &mut Page) {
-        let mut store = self.backend.store().write();
-        let census = store.hub().census();
-        page.gauge(
-            "etcd_server_quota_backend_bytes",
-            "Current backend storage quota size in bytes.",
-            store.quota(),
-        );
-        page.gauge(
-            "etcd_mvcc_db_total_size_in_use_in_bytes",
-            "Bytes that are logically in use.",
-            store.size(),
-        );
-        page.gauge(
-            "etcd_mvcc_db_total_size_in_bytes",
-            "Bytes that are allocated.",
-            store.size_held().max(store.size()),
-        );
-        page.gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.", store.keys());
-        page.gauge(
-            "etcd_debugging_mvcc_current_revision",
-            "The current revision of store.",
-            store.revision(),
-        );
-        page.gauge(
-            "etcd_debugging_mvcc_compact_revision",
-            "The revision of the last compaction.",
-            store.compacted(),
-        );
-        tenants::write_quota_metrics(&store, page);
-        drop(store);
-        page.gauge(
-            "etcd_debugging_mvcc_watch_stream_total",
-            "Total number of watch streams.",
-            census.streams,
-        );
-        page.gauge(
-            "etcd_debugging_mvcc_watcher_total",
-            "Total number of watchers.",
-            census.watchers,
-        );
-        page.gauge(
-            "etcd_debugging_mvcc_slow_watcher_total",
-            "Total number of unsynced slow watchers.",
-            census.slow_watchers,
-        );
-        page.gauge(
-            "synod_watch_queued_bytes",
-            "Bytes of events that wait for watchers.",
-            census.queued_bytes,
-        );
-    }
-
-    /// The content of `/debug/vars`.
-    #[must_use]
-    pub fn variables(&self) -> serde_json::Value {
-        let status = self.backend.status();
-        // The page needs no login.
-        let command = crate::values::without_secrets(std::env::args());
-        serde_json::json!({
-            "cmdline": command,
-            "raft.status": {
-                "id": format!("{:x}", self.backend.identity().member.0),
-                "term": status.term,
-                "lead": status.leader.map(|leader| format!("{:x}", leader.0)),
-                "raftState": format!("{:?}", status.role),
-                "commit": status.decided,
-                "applied": status.applied,
-            },
-            "file_descriptor_limit": process::open_files_max(),
-        })
     }
 }
 
 /// Increments a gauge while it lives.
-struct Pending<'a>(&'a AtomicU64);
+struct GaugeGuard<'a>(&'a AtomicU64);
 
-impl<'a> Pending<'a> {
-    fn new(gauge: &'a AtomicU64) -> Pending<'a> {
+impl<'a> GaugeGuard<'a> {
+    fn new(gauge: &'a AtomicU64) -> GaugeGuard<'a> {
         gauge.fetch_add(1, Relaxed);
-        Pending(gauge)
+        GaugeGuard(gauge)
     }
 }
 
-impl Drop for Pending<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
     }

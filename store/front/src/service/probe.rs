@@ -22,7 +22,7 @@ pub enum Freshness {
     Linearizable,
 }
 
-/// A check of `/livez` or `/readyz`.
+/// A check of `/livez` or `/readyz`. The checks and their names are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     /// There is no CORRUPT alarm.
@@ -67,13 +67,13 @@ impl Service {
         match check {
             Check::DataCorruption => {
                 let store = self.backend.store().read();
-                match store.alarms().iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
-                    true => Err("alarm activated: CORRUPT".to_owned()),
-                    false => Ok(()),
+                if store.alarms().iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+                    return Err("alarm activated: CORRUPT".to_owned());
                 }
+                Ok(())
             }
             Check::SerializableRead => {
-                self.read_here().map_err(|status| status.message.into_owned())
+                self.read_locally().map_err(|status| status.message.into_owned())
             }
             Check::LinearizableRead => {
                 self.readable().await.map_err(|status| status.message.into_owned())
@@ -85,8 +85,8 @@ impl Service {
         }
     }
 
-    /// etcd's `/health`: no alarms except the excluded ones, a working read, and a leader unless
-    /// `freshness` is local.
+    /// Runs the checks of etcd's `/health`: no alarms except the excluded ones, a working read, and
+    /// a leader unless `freshness` is local.
     ///
     /// # Errors
     /// The reason, in etcd's wording.
@@ -103,7 +103,7 @@ impl Service {
             return Err(format!("ALARM {name}"));
         }
         let read = match freshness {
-            Freshness::Local => self.read_here(),
+            Freshness::Local => self.read_locally(),
             Freshness::Linearizable if self.backend.lacks_leader() => {
                 return Err("RAFT NO LEADER".to_owned());
             }
@@ -113,7 +113,7 @@ impl Service {
     }
 
     /// Reads a key of the local store; it need not exist.
-    fn read_here(&self) -> Result<(), Status> {
+    fn read_locally(&self) -> Result<(), Status> {
         let range = RangeRequest {
             key: Bytes::from_static(b"health"),
             content: Content::KeysOnly,
@@ -136,11 +136,13 @@ impl Service {
             ));
         }
         match self.backend.read_barrier().await {
-            Ok(()) | Err(Failure::Unsupported(_)) => self.read_here(),
+            Ok(()) | Err(Failure::Unsupported(_)) => self.read_locally(),
             Err(failure) => Err(failure.into()),
         }
     }
 
+    /// Answers gRPC's health check. As in etcd, only the empty name, which means the whole server,
+    /// is known.
     pub(super) fn health_check(&self, body: Bytes) -> Result<Payload, Status> {
         let request: HealthCheckRequest = decode(body)?;
         if !request.service.is_empty() {

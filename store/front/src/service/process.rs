@@ -13,17 +13,22 @@ const PAGE_BYTES: u64 = 4096;
 
 /// Writes the available metrics.
 pub(super) fn write_metrics(page: &mut Page) {
-    if let Some((resident, start, cpu)) = stat() {
-        page.gauge("process_resident_memory_bytes", "Resident memory size in bytes.", resident);
+    if let Some(ProcessStat { resident_bytes, start_seconds, cpu_seconds }) = stat() {
+        page.gauge(
+            "process_resident_memory_bytes",
+            "Resident memory size in bytes.",
+            resident_bytes,
+        );
         page.gauge(
             "process_start_time_seconds",
             "Start time of the process since unix epoch in seconds.",
-            start,
+            start_seconds,
         );
         let name = "process_cpu_seconds_total";
         page.family(name, Kind::Counter, "Total user and system CPU time spent in seconds.");
-        page.sample(name, &[], cpu);
+        page.sample(name, &[], cpu_seconds);
     }
+    // Reading the directory takes a descriptor of its own, which is not counted.
     let open = fs::read_dir("/proc/self/fd").map(|entries| entries.count().saturating_sub(1)).ok();
     if let (Some(open), Some(max)) = (open, open_files_max()) {
         page.gauge("process_open_fds", "Number of open file descriptors.", open);
@@ -33,15 +38,22 @@ pub(super) fn write_metrics(page: &mut Page) {
     }
 }
 
-/// The limit of file descriptors and their current number, for `/debug/vars`.
+/// Returns the soft limit of open file descriptors.
 pub(super) fn open_files_max() -> Option<u64> {
     let limits = fs::read_to_string("/proc/self/limits").ok()?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Resident bytes, start in seconds since 1970, and CPU seconds used.
-fn stat() -> Option<(u64, f64, f64)> {
+struct ProcessStat {
+    resident_bytes: u64,
+    /// The start of the process, in seconds since 1970.
+    start_seconds: f64,
+    cpu_seconds: f64,
+}
+
+/// Reads `/proc/self/stat`, whose fields are numbered as in proc(5).
+fn stat() -> Option<ProcessStat> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // The program's name is in parentheses and may contain any character; field 3 follows it.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
@@ -49,8 +61,13 @@ fn stat() -> Option<(u64, f64, f64)> {
     let boot = fs::read_to_string("/proc/stat").ok()?;
     let boot: f64 =
         boot.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()?;
-    let resident = field(24)? as u64 * PAGE_BYTES;
-    Some((resident, boot + field(22)? / TICKS, (field(14)? + field(15)?) / TICKS))
+    let user_ticks = field(14)?;
+    let system_ticks = field(15)?;
+    Some(ProcessStat {
+        resident_bytes: field(24)? as u64 * PAGE_BYTES,
+        start_seconds: boot + field(22)? / TICKS,
+        cpu_seconds: (user_ticks + system_ticks) / TICKS,
+    })
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_kv::op::{
     Compare, CompareResult, CompareTarget, Content, DeleteRange, Op, OpReply, Put, RangeRequest,
-    SortOrder, SortTarget, Txn, TxnOp, TxnOpReply,
+    Reply, SortOrder, SortTarget, Txn, TxnOp, TxnOpReply,
 };
 use synod_kv::view::View;
 use synod_kv::watch::{StreamId, WatchFlags, WatchOutput, WatchRequest};
@@ -31,10 +31,11 @@ use crate::call::wakers::WatchWaker;
 use crate::contract::{Call, Level};
 use crate::status::{self, Status};
 
-/// The TTL of the lease created for a call without one, in seconds; only the client keeps it alive.
+/// The TTL in seconds of the lease that a call without one gets, as in etcd. The server does not
+/// keep it alive.
 const LEASE_SECONDS: i64 = 60;
 
-/// The keys of one queue.
+/// The key range of one queue: all keys with the prefix `NAME/`.
 pub(super) struct KeyQueue {
     first: Bytes,
     end: Bytes,
@@ -46,14 +47,15 @@ impl KeyQueue {
         KeyQueue { first: [name, b"/"].concat().into(), end: [name, b"0"].concat().into() }
     }
 
-    /// The key for a lease. Negative ids have a sign, as Go prints them.
+    /// Returns the key for a lease, whose ID is in hexadecimal. A negative ID has a sign, as Go
+    /// prints it.
     fn key(&self, lease: i64) -> Bytes {
         let sign = if lease < 0 { "-" } else { "" };
         [&self.first[..], format!("{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat().into()
     }
 
-    /// A read of the oldest or the newest key.
-    fn one(&self, order: SortOrder) -> RangeRequest {
+    /// Returns a request for the oldest key (ascending order) or the newest one (descending order).
+    fn first_by_creation(&self, order: SortOrder) -> RangeRequest {
         RangeRequest {
             key: self.first.clone(),
             range_end: self.end.clone(),
@@ -64,12 +66,12 @@ impl KeyQueue {
         }
     }
 
-    /// A read of the oldest key.
+    /// Returns a request for the oldest key, whose client owns the queue.
     pub(super) fn front(&self) -> RangeRequest {
-        self.one(SortOrder::Ascend)
+        self.first_by_creation(SortOrder::Ascend)
     }
 
-    /// A watch for new keys in the queue.
+    /// Returns a request to watch for new keys in the queue.
     pub(super) fn arrivals(&self) -> WatchRequest {
         WatchRequest {
             key: self.first.clone(),
@@ -79,19 +81,20 @@ impl KeyQueue {
         }
     }
 
-    /// The newest key created before this revision.
-    fn before(&self, view: &View, revision: i64) -> Option<Bytes> {
+    /// Returns the newest key that was created before this revision.
+    fn predecessor(&self, view: &View, revision: i64) -> Option<Bytes> {
         let request = RangeRequest {
             max_create_revision: revision - 1,
             content: Content::KeysOnly,
-            ..self.one(SortOrder::Descend)
+            ..self.first_by_creation(SortOrder::Descend)
         };
         let found = view.range(&request).ok()?;
         found.kvs.iter().next().map(|pair| Bytes::copy_from_slice(pair.key))
     }
 }
 
-/// A key in a queue, deleted on drop unless [`Ticket::keep`] was called.
+/// A call's key in a queue. It is deleted on drop unless [`Ticket::keep`] was called, because the
+/// key of a client that has given up would block all others until its lease expires.
 pub(super) struct Ticket {
     backend: Arc<dyn Backend>,
     queue: KeyQueue,
@@ -100,18 +103,27 @@ pub(super) struct Ticket {
     /// The key's create revision, which grows from owner to owner.
     pub(super) revision: i64,
     /// The key's value, if it existed already.
-    pub(super) found: Option<Bytes>,
-    given_up: bool,
+    pub(super) existing_value: Option<Bytes>,
+    deletes_on_drop: bool,
 }
 
 impl Ticket {
+    /// Takes over the key that an earlier call with the same lease has created.
+    fn adopt(&mut self, create_revision: i64, value: &[u8]) {
+        self.revision = create_revision;
+        self.existing_value = Some(Bytes::copy_from_slice(value));
+        // If that call owns the queue, cancelling this one must not release the lock under it.
+        let store = self.backend.store().read();
+        self.deletes_on_drop = self.queue.predecessor(store.view(), create_revision).is_some();
+    }
+
     /// Keeps the key when the call ends.
     pub(super) fn keep(&mut self) {
-        self.given_up = false;
+        self.deletes_on_drop = false;
     }
 
     /// Whether the key still exists with the same create revision.
-    fn is_there(&self, view: &View) -> bool {
+    fn key_exists(&self, view: &View) -> bool {
         let request = RangeRequest {
             key: self.key.clone(),
             content: Content::KeysOnly,
@@ -124,11 +136,13 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        // Without a runtime the process is ending, and the lease will expire.
-        let (true, Ok(runtime)) = (self.given_up, tokio::runtime::Handle::try_current()) else {
+        if !self.deletes_on_drop {
             return;
-        };
-        // Its user created the key, and may have lost the right to delete it.
+        }
+        // Without a runtime the process is exiting, and the lease will expire.
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        // The member deletes the key in its own name, because the user may have lost the
+        // permission.
         let op = self.backend.store().read().by_member(delete_if(self.key.clone(), self.revision));
         let backend = self.backend.clone();
         runtime.spawn(async move {
@@ -142,12 +156,15 @@ impl Drop for Ticket {
     }
 }
 
+/// Returns the condition that a key has this create revision. Revision 0 means that it does not
+/// exist.
 fn created_at(key: Bytes, revision: i64) -> Compare {
     let target = CompareTarget::Create(revision);
     Compare { key, range_end: Bytes::new(), result: CompareResult::Equal, target }
 }
 
-/// Deletes the key if it has this create revision.
+/// Returns an operation that deletes the key only if it has this create revision, so that a later
+/// key of the same name survives.
 pub(super) fn delete_if(key: Bytes, revision: i64) -> Op {
     let delete = DeleteRange { key: key.clone(), ..DeleteRange::default() };
     Op::Txn(Txn {
@@ -157,7 +174,7 @@ pub(super) fn delete_if(key: Bytes, revision: i64) -> Op {
     })
 }
 
-/// Sets the key if it has this create revision.
+/// Returns an operation that sets the key only if it has this create revision.
 pub(super) fn put_if(put: Put, revision: i64) -> Op {
     Op::Txn(Txn {
         compare: vec![created_at(put.key.clone(), revision)],
@@ -166,7 +183,7 @@ pub(super) fn put_if(put: Put, revision: i64) -> Op {
     })
 }
 
-/// A watch stream for internal use.
+/// A watch stream that a handler reads itself. Dropping it cancels its watches.
 pub(super) struct InternalWatch<'a> {
     service: &'a Service,
     pub(super) stream: StreamId,
@@ -175,7 +192,7 @@ pub(super) struct InternalWatch<'a> {
 }
 
 impl InternalWatch<'_> {
-    /// The next output, except for confirmations of new watches.
+    /// Waits for events or for the end of a watch.
     pub(super) async fn next(&self) -> WatchOutput {
         loop {
             let (output, lagging) = {
@@ -203,9 +220,10 @@ impl Service {
     }
 
     /// Opens a watch stream.
-    pub(super) fn listen(&self) -> InternalWatch<'_> {
+    pub(super) fn open_internal_watch(&self) -> InternalWatch<'_> {
         let opened = HubStream::open(self.backend.store());
-        let (stream, waker) = (opened.id, self.backend.wakers().register(opened.id));
+        let stream = opened.id;
+        let waker = self.backend.wakers().register(stream);
         InternalWatch { service: self, stream, _opened: opened, waker }
     }
 
@@ -221,7 +239,7 @@ impl Service {
         self.allow_queue()?;
         let queue = KeyQueue::of(name);
         who.check(&self.backend.store().read(), |auth, caller| auth.read(caller, &queue.front()))?;
-        let lease = if lease == 0 { self.grant(who, 0, LEASE_SECONDS).await?.1 } else { lease };
+        let lease = if lease == 0 { self.grant(who, 0, LEASE_SECONDS).await?.id } else { lease };
         let key = queue.key(lease);
         let get = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let put = Put { key: key.clone(), value, lease, ..Put::default() };
@@ -230,38 +248,33 @@ impl Service {
             success: vec![TxnOp::Put(put)],
             failure: vec![TxnOp::Range(get)],
         });
-        let op = self.signed_now(who, &op).await?;
-        // A task of its own, because the key must be deleted even if the client disconnects before
-        // it is created.
-        let (sender, receiver) = oneshot::channel();
+        let op = self.sign(who, &op).await?;
         let backend = self.backend.clone();
+        let creating = async move {
+            let Reply { revision, result } = backend.propose(op).await?;
+            let reply = result?;
+            let OpReply::Txn(txn) = reply else { return Err(status::mismatched(&reply)) };
+            let mut ticket = Ticket {
+                backend,
+                queue,
+                key,
+                lease,
+                revision,
+                existing_value: None,
+                deletes_on_drop: txn.succeeded,
+            };
+            if let Some(TxnOpReply::Range(range)) = txn.responses.first()
+                && let Some(pair) = range.kvs.iter().next()
+            {
+                ticket.adopt(pair.create, pair.value);
+            }
+            Ok(ticket)
+        };
+        // The key may be created after the client has disconnected. A task of its own still gets
+        // the ticket then, finds the receiver gone, and drops the ticket, which deletes the key.
+        let (sender, receiver) = oneshot::channel();
         tokio::spawn(async move {
-            let outcome = backend.propose(op).await.map_err(Status::from);
-            let outcome = outcome.and_then(|reply| Ok((reply.revision, reply.result?)));
-            let ticket = outcome.and_then(|(revision, reply)| {
-                let OpReply::Txn(txn) = reply else { return Err(status::mismatched(&reply)) };
-                let mut ticket = Ticket {
-                    backend,
-                    queue,
-                    key,
-                    lease,
-                    revision,
-                    found: None,
-                    given_up: txn.succeeded,
-                };
-                if let Some(TxnOpReply::Range(range)) = txn.responses.first()
-                    && let Some(pair) = range.kvs.iter().next()
-                {
-                    ticket.revision = pair.create;
-                    ticket.found = Some(Bytes::copy_from_slice(pair.value));
-                    // An existing owner keeps the key when this call ends.
-                    let store = ticket.backend.store().read();
-                    ticket.given_up = ticket.queue.before(store.view(), pair.create).is_some();
-                }
-                Ok(ticket)
-            });
-            // If the receiver is gone, the ticket is dropped, which deletes the key.
-            let _ = sender.send(ticket);
+            let _ = sender.send(creating.await);
         });
         receiver.await.unwrap_or_else(|_| Err(status::stopped()))
     }
@@ -276,10 +289,14 @@ impl Service {
     ) -> Result<(), Status> {
         let mut stopping = self.backend.stopping();
         let waiting = async {
-            while self.wait_for_one(who, ticket, lost).await? {}
-            // The local store may lag behind: the key may be deleted already.
+            while let Some(deletions) = self.watch_predecessor(who, ticket, lost)? {
+                // The predecessor may only have given up waiting, so the queue is read again.
+                deletions.next().await;
+            }
+            // The local store may lag behind. If the key is deleted already, another client holds
+            // the lock.
             self.read_barrier().await?;
-            if ticket.is_there(self.backend.store().read().view()) { Ok(()) } else { Err(lost()) }
+            if ticket.key_exists(self.backend.store().read().view()) { Ok(()) } else { Err(lost()) }
         };
         tokio::select! {
             outcome = waiting => outcome,
@@ -288,35 +305,31 @@ impl Service {
         }
     }
 
-    /// Waits for the deletion of the key just before, or of the own key. False if there is no key
-    /// before.
-    async fn wait_for_one(
+    /// Watches for the deletion of the key just before the ticket's, and of the ticket's own key.
+    /// Returns `None` if the ticket's key is the oldest.
+    fn watch_predecessor(
         &self,
         who: &Requester,
         ticket: &Ticket,
         lost: fn() -> Status,
-    ) -> Result<bool, Status> {
-        let listening = self.listen();
-        {
-            // The lock covers the read and the creation of the watches, so that no deletion is
-            // missed in between.
-            let mut store = self.backend.store().write();
-            who.check(&store, |auth, caller| auth.read(caller, &ticket.queue.front()))?;
-            if !ticket.is_there(store.view()) {
-                return Err(lost());
-            }
-            let owner = who.owner();
-            let Some(before) = ticket.queue.before(store.view(), ticket.revision) else {
-                return Ok(false);
-            };
-            let flags = WatchFlags { no_put: true, ..WatchFlags::default() };
-            for key in [before, ticket.key.clone()] {
-                let watch = WatchRequest { key, flags, ..WatchRequest::default() };
-                store.hub().create_for(owner.as_ref(), listening.stream, &watch);
-            }
+    ) -> Result<Option<InternalWatch<'_>>, Status> {
+        // Opening and dropping the stream both lock the store, so it must outlive the guard below.
+        let watcher = self.open_internal_watch();
+        // One lock covers the read and the new watches, so that no deletion is missed in between.
+        let mut store = self.backend.store().write();
+        who.check(&store, |auth, caller| auth.read(caller, &ticket.queue.front()))?;
+        if !ticket.key_exists(store.view()) {
+            return Err(lost());
         }
-        // Any output is a reason to read the store again.
-        listening.next().await;
-        Ok(true)
+        let owner = who.owner();
+        let Some(predecessor) = ticket.queue.predecessor(store.view(), ticket.revision) else {
+            return Ok(None);
+        };
+        let flags = WatchFlags { no_put: true, ..WatchFlags::default() };
+        for key in [predecessor, ticket.key.clone()] {
+            let watch = WatchRequest { key, flags, ..WatchRequest::default() };
+            store.hub().create_for(owner.as_ref(), watcher.stream, &watch);
+        }
+        Ok(Some(watcher))
     }
 }

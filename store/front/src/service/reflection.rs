@@ -6,8 +6,8 @@ use bytes::Bytes;
 use prost::Message;
 use prost_reflect::FileDescriptor;
 use synod_api::reflection as pb;
-use synod_api::reflection::server_reflection_request::MessageRequest as Ask;
-use synod_api::reflection::server_reflection_response::MessageResponse as Answer;
+use synod_api::reflection::server_reflection_request::MessageRequest;
+use synod_api::reflection::server_reflection_response::MessageResponse;
 
 use super::decode;
 use crate::call::payload::Payload;
@@ -28,35 +28,39 @@ pub(super) async fn serve(mut inbox: Inbox, outbox: Outbox) -> Result<(), Status
     Ok(())
 }
 
-fn answer(ask: Option<&Ask>) -> Answer {
+fn answer(request: Option<&MessageRequest>) -> MessageResponse {
     let pool = synod_api::descriptors();
-    match ask {
-        Some(Ask::ListServices(_)) => {
+    match request {
+        Some(MessageRequest::ListServices(_)) => {
             let service = pool
                 .services()
                 .map(|service| pb::ServiceResponse { name: service.full_name().to_owned() });
-            Answer::ListServicesResponse(pb::ListServiceResponse { service: service.collect() })
+            MessageResponse::ListServicesResponse(pb::ListServiceResponse {
+                service: service.collect(),
+            })
         }
-        Some(Ask::FileByFilename(name)) => match pool.get_file_by_name(name) {
+        Some(MessageRequest::FileByFilename(name)) => match pool.get_file_by_name(name) {
             Some(file) => with_imports(&file),
             None => missing(&format!("file {name}")),
         },
-        Some(Ask::FileContainingSymbol(symbol)) => match file_of(symbol) {
+        Some(MessageRequest::FileContainingSymbol(symbol)) => match file_of(symbol) {
             Some(file) => with_imports(&file),
             None => missing(&format!("symbol {symbol}")),
         },
-        Some(Ask::AllExtensionNumbersOfType(name)) => match pool.get_message_by_name(name) {
-            Some(_) => Answer::AllExtensionNumbersResponse(pb::ExtensionNumberResponse {
+        Some(MessageRequest::AllExtensionNumbersOfType(name)) => match pool
+            .get_message_by_name(name)
+        {
+            Some(_) => MessageResponse::AllExtensionNumbersResponse(pb::ExtensionNumberResponse {
                 base_type_name: name.clone(),
                 extension_number: Vec::new(),
             }),
             None => missing(&format!("type {name}")),
         },
-        Some(Ask::FileContainingExtension(extension)) => missing(&format!(
+        Some(MessageRequest::FileContainingExtension(extension)) => missing(&format!(
             "extension {} of {}",
             extension.extension_number, extension.containing_type
         )),
-        None => Answer::ErrorResponse(pb::ErrorResponse {
+        None => MessageResponse::ErrorResponse(pb::ErrorResponse {
             error_code: Code::InvalidArgument as i32,
             error_message: "the request is empty".to_owned(),
         }),
@@ -69,27 +73,31 @@ fn file_of(symbol: &str) -> Option<FileDescriptor> {
     let declared = |name: &str| {
         let message = pool.get_message_by_name(name).map(|found| found.parent_file());
         let service = || pool.get_service_by_name(name).map(|found| found.parent_file());
-        let choices = || pool.get_enum_by_name(name).map(|found| found.parent_file());
-        message.or_else(service).or_else(choices)
+        let enumeration = || pool.get_enum_by_name(name).map(|found| found.parent_file());
+        message.or_else(service).or_else(enumeration)
     };
     declared(symbol).or_else(|| symbol.rsplit_once('.').and_then(|(parent, _)| declared(parent)))
 }
 
-fn with_imports(file: &FileDescriptor) -> Answer {
+/// Returns the descriptors of a file and of all files that it imports, directly or not.
+fn with_imports(file: &FileDescriptor) -> MessageResponse {
     let mut seen = BTreeSet::new();
     let mut files = Vec::new();
     let mut waiting = vec![file.clone()];
     while let Some(file) = waiting.pop() {
-        if seen.insert(file.name().to_owned()) {
+        let is_new = seen.insert(file.name().to_owned());
+        if is_new {
             files.push(Bytes::from(file.file_descriptor_proto().encode_to_vec()));
             waiting.extend(file.dependencies());
         }
     }
-    Answer::FileDescriptorResponse(pb::FileDescriptorResponse { file_descriptor_proto: files })
+    MessageResponse::FileDescriptorResponse(pb::FileDescriptorResponse {
+        file_descriptor_proto: files,
+    })
 }
 
-fn missing(what: &str) -> Answer {
-    Answer::ErrorResponse(pb::ErrorResponse {
+fn missing(what: &str) -> MessageResponse {
+    MessageResponse::ErrorResponse(pb::ErrorResponse {
         error_code: Code::NotFound as i32,
         error_message: format!("not found: {what}"),
     })

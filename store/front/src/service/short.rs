@@ -1,10 +1,13 @@
-//! The start and the end of a unary call on an HTTP/2 connection.
+//! The fast path: the start and the end of a unary call on an HTTP/2 connection.
 //!
 //! Nearly all calls are writes and reads of keys, and a future, a channel, a timer and a wake-up
 //! for each would be a large part of their cost. So they wait as plain data in their connection: a
 //! write for its outcome, which arrives through the connection's completions, and a read for a read
 //! barrier that it shares with those that arrived with it. A call gets a future only if it has to
 //! wait for something else. Checks and responses are the handlers' own in both cases.
+//!
+//! A client must not be able to tell the paths apart, which `tests/front/paths.rs` checks. The
+//! exception is overload: this path refuses a write before it validates it.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,8 +21,8 @@ use synod_kv::op::{Op, RangeRequest};
 use tokio::time::{Instant, timeout_at};
 
 use super::caller::Requester;
-use super::kv::{needs_room, read_of};
-use super::{Pending, Service};
+use super::kv::{kind_of_read, needs_reservation};
+use super::{GaugeGuard, Service};
 use crate::backend::Waiter;
 use crate::call::completions::{Completions, ConnectionCall, PendingCall};
 use crate::call::metadata::Metadata;
@@ -32,13 +35,13 @@ use crate::metrics::Tally;
 use crate::outcome::{Failure, Outcome};
 use crate::status::{self, Status};
 
-/// The result of a call, with its stream.
+/// The ID of a call's stream, and the call's result.
 pub(crate) type Answer = (u32, Result<Payload, Status>);
 
 /// The rest of a call that needs a future; it ends at the call's deadline.
 pub(crate) type CallFuture<'a> = Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
 
-/// What every call in flight has.
+/// The state that every call in flight has.
 pub(crate) struct OpenCall {
     pub(crate) stream: u32,
     pub(crate) deadline: Option<Instant>,
@@ -48,9 +51,16 @@ pub(crate) struct OpenCall {
 /// A write that waits for its outcome.
 pub(crate) struct PendingWrite<'a> {
     pub(crate) call: OpenCall,
-    /// A user's operation, to be proposed again if users or roles change on its way.
-    retry: Option<Box<(Requester, Op)>>,
-    _pending: Pending<'a>,
+    /// `None` while authentication is disabled.
+    retry: Option<Box<Retry>>,
+    _pending: GaugeGuard<'a>,
+}
+
+/// A user's unsigned operation, to be checked and proposed again if users or roles change before it
+/// is applied.
+struct Retry {
+    who: Requester,
+    op: Op,
 }
 
 /// A read that waits for its read barrier, or for its turn.
@@ -83,11 +93,12 @@ pub(crate) enum Progress<'a> {
     Running(CallFuture<'a>),
 }
 
-/// A checked request that needs no future.
+/// How a checked request is executed.
 enum Plan {
-    /// The operation to propose, and [`PendingWrite::retry`].
-    Write(Op, Option<Box<(Requester, Op)>>),
+    Write(Op, Option<Box<Retry>>),
     Read(Requester, RangeRequest, Level),
+    /// [`Service::unary`] handles the request from its start, in a future.
+    General,
 }
 
 impl OpenCall {
@@ -136,17 +147,18 @@ impl Service {
         self.metrics.received_bytes.fetch_add(body.len() as u64, Relaxed);
         match self.plan(method, &metadata, &body) {
             Err(status) => call.end(Err(status)),
-            Ok(Some(Plan::Write(op, retry))) => {
-                let place = ConnectionCall { completions: completions.clone(), call: call.stream };
-                let _pending = Pending::new(&self.metrics.proposals_pending);
+            Ok(Plan::Write(op, retry)) => {
+                let address =
+                    ConnectionCall { completions: completions.clone(), call: call.stream };
+                let _pending = GaugeGuard::new(&self.metrics.proposals_pending);
                 self.backend.submit_for(
                     metadata.origin.client(),
                     op,
-                    Waiter::Connection(PendingCall::new(place, call.deadline)),
+                    Waiter::Connection(PendingCall::new(address, call.deadline)),
                 );
                 Progress::Proposed(PendingWrite { call, retry, _pending })
             }
-            Ok(Some(Plan::Read(who, range, level))) => {
+            Ok(Plan::Read(who, range, level)) => {
                 let admitted = match self.reads.admit(|| who.client.flow(&range.key)) {
                     Ok(admitted) => admitted,
                     Err(failure) => return call.end(Err(failure.into())),
@@ -158,60 +170,71 @@ impl Service {
                     _ => Progress::Readable(read),
                 }
             }
-            Ok(None) => {
+            Ok(Plan::General) => {
                 let body = Bytes::copy_from_slice(&body);
                 call.run(async move { self.unary(method, &metadata, body).await })
             }
         }
     }
 
-    /// Checks a request in the order of [`Service::unary`]; `None` if the call needs that future.
-    fn plan(
-        &self,
-        method: Method,
-        metadata: &Metadata,
-        body: &Bytes,
-    ) -> Result<Option<Plan>, Status> {
-        let is_frequent = matches!(method, Method::Put | Method::Txn | Method::DeleteRange)
-            || method == Method::Range && self.backend.has_store();
-        if !is_frequent || metadata.extensions.wants_token || self.interceptor_for(method).is_some()
+    /// Checks a request, and decides how it is executed. The checks have the order of
+    /// [`Service::unary`], so that both paths report the same error.
+    fn plan(&self, method: Method, metadata: &Metadata, body: &Bytes) -> Result<Plan, Status> {
+        let has_fast_path = match method {
+            Method::Put | Method::Txn | Method::DeleteRange => true,
+            Method::Range => self.backend.has_store(),
+            _ => false,
+        };
+        if !has_fast_path
+            || metadata.extensions.wants_token
+            || self.interceptor_for(method).is_some()
         {
-            return Ok(None);
+            return Ok(Plan::General);
         }
         self.require_leader(metadata)?;
         // An unknown token may belong to a login that this member has yet to apply.
-        let Ok(who) = self.identify_now(metadata) else { return Ok(None) };
-        if method == Method::Range {
-            let range = request::range(body.clone())?;
-            let level = metadata.level(range.serializable);
-            self.allow_read(read_of(range.revision), level)?;
-            return Ok(Some(Plan::Read(who, range, level)));
+        let Ok(who) = self.identify_now(metadata) else { return Ok(Plan::General) };
+        if method != Method::Range {
+            return self.plan_write(who, method, body);
         }
+        let range = request::range(body.clone())?;
+        let level = metadata.level(range.serializable);
+        self.allow_read(kind_of_read(range.revision), level)?;
+        Ok(Plan::Read(who, range, level))
+    }
+
+    /// Plans a put, a deletion or a transaction.
+    fn plan_write(&self, who: Requester, method: Method, body: &Bytes) -> Result<Plan, Status> {
         // Under overload most calls end here, so this comes before decoding.
         let flow = || who.client.flow(first_key(method, body).unwrap_or_default());
         if self.backend.refuses(&flow) && !self.is_read_only_txn(method, body) {
             self.metrics.proposals_failed.fetch_add(1, Relaxed);
             return Err(Failure::Busy.into());
         }
-        let body = if who.is_known() { Bytes::copy_from_slice(body) } else { body.clone() };
+        // A user's operation is kept for a retry, and must not keep the whole buffer in memory.
+        let body = if who.has_user() { Bytes::copy_from_slice(body) } else { body.clone() };
         let op = match method {
             Method::Put => self.check_put(body)?,
             Method::DeleteRange => self.check_delete(body)?,
             _ => match self.check_txn(body)? {
-                txn if txn.is_read_only() => return Ok(None),
+                txn if txn.is_read_only() => return Ok(Plan::General),
                 txn => Op::Txn(txn),
             },
         };
-        Ok(match () {
-            () if needs_room(&op) || self.cold_operands(&op).is_some() => None,
-            () if self.would_raise_alarm(&op) => None,
-            () if !who.is_known() => Some(Plan::Write(op, None)),
-            // A refusal is final only after a read barrier.
-            () => self
-                .signed(&who, &op)
-                .ok()
-                .map(|signed| Plan::Write(signed, Some(Box::new((who, op))))),
-        })
+        // These writes may wait before they are proposed: for the size of their response, for the
+        // disk, or for a read barrier.
+        if needs_reservation(&op)
+            || self.cold_operands(&op).is_some()
+            || self.would_raise_alarm(&op)
+        {
+            return Ok(Plan::General);
+        }
+        if !who.has_user() {
+            return Ok(Plan::Write(op, None));
+        }
+        // This member's permissions may be stale, so a refusal is final only after a read barrier.
+        let Ok(signed) = self.sign_locally(&who, &op) else { return Ok(Plan::General) };
+        Ok(Plan::Write(signed, Some(Box::new(Retry { who, op }))))
     }
 
     /// Whether a request is a transaction without writes, which never enters the queue of writes.
@@ -243,8 +266,9 @@ impl Service {
         };
         match (result, retry) {
             (Ok(reply), _) => call.end(self.write_answer_now(&reply)),
+            // The write had no effect, so it is safe to repeat.
             (Err(OpError::AuthRevisionOld), Some(retry)) => call.run(async move {
-                let (who, op) = *retry;
+                let Retry { who, op } = *retry;
                 self.read_barrier_if_any().await?;
                 self.write(&who, op).await
             }),
@@ -258,6 +282,7 @@ impl Service {
         if let Some(answer) = self.read_narrow(&who, &range).transpose() {
             return call.end(answer);
         }
+        // The read may take long, and its keys must not keep the whole buffer in memory.
         range.key = Bytes::copy_from_slice(&range.key);
         range.range_end = Bytes::copy_from_slice(&range.range_end);
         call.run(async move {

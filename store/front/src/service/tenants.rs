@@ -1,4 +1,4 @@
-//! The Tenants service: quotas by key prefix, and the busiest clients.
+//! The Tenants service, which etcd does not have: quotas by key prefix, and the busiest clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,20 +28,19 @@ impl Service {
             );
             return Err(Status::new(Code::InvalidArgument, why));
         }
-        if max_bytes.min(max_keys) < 0 || max_bytes.max(max_keys) == 0 {
+        // A limit of 0 means none, and a quota without any limit is how a removal is encoded.
+        let has_limit = max_bytes > 0 || max_keys > 0;
+        if max_bytes < 0 || max_keys < 0 || !has_limit {
             let why =
                 "synod: a quota needs max_bytes or max_keys above 0, and neither may be negative";
             return Err(Status::new(Code::InvalidArgument, why));
         }
-        self.change_quota(
-            who,
-            &prefix,
-            QuotaLimits { bytes: max_bytes as u64, keys: max_keys as u64 },
-        )
-        .await?;
+        let limits = QuotaLimits { bytes: max_bytes as u64, keys: max_keys as u64 };
+        self.change_quota(who, &prefix, limits).await?;
         Ok(Payload::encode(&self.quotas(|quota| quota.prefix == prefix)))
     }
 
+    /// Removes a quota, and returns it as it was before.
     pub(super) async fn quota_remove(
         &self,
         who: &Requester,
@@ -92,8 +91,9 @@ impl Service {
         self.backend.has_store() && self.backend.store().read().would_raise_alarm(op)
     }
 
-    /// Keeps such a write out of the log if it would fail anyway, for example at the quota of its
-    /// prefix.
+    /// Keeps a write that would raise the NOSPACE alarm out of the log if it would fail anyway, for
+    /// example at the quota of its prefix. Otherwise one tenant's refused write would stop the puts
+    /// of all.
     pub(super) async fn refuse_without_alarm(&self, op: &Op) -> Result<(), Status> {
         self.read_barrier_if_any().await?;
         Ok(self.backend.store().write().refuse_without_alarm(op)?)
@@ -101,14 +101,8 @@ impl Service {
 
     fn quotas(&self, is_wanted: impl Fn(&&Quota) -> bool) -> pb::QuotaResponse {
         let header = Some(self.header_now().message());
-        let quotas = self
-            .backend
-            .store()
-            .read()
-            .prefix_quotas()
-            .filter(is_wanted)
-            .map(quota_message)
-            .collect();
+        let store = self.backend.store().read();
+        let quotas = store.prefix_quotas().filter(is_wanted).map(quota_message).collect();
         pb::QuotaResponse { header, quotas }
     }
 
@@ -132,7 +126,7 @@ impl Service {
     }
 
     /// Forgets the clients' older load and logs full quotas, as long as the service lives.
-    pub(super) fn observe_tenants(self: &Arc<Self>) {
+    pub(super) fn spawn_tenant_monitor(self: &Arc<Self>) {
         let service = Arc::downgrade(self);
         tokio::spawn(async move {
             let mut refusals = BTreeMap::new();
@@ -146,8 +140,8 @@ impl Service {
     }
 }
 
-/// Names the quotas with more refusals than `known`: the client's error must be etcd's, which names
-/// none.
+/// Logs the quotas that have refused writes since the last call, whose counts are in `known`. The
+/// client's error cannot name the quota, because it must be etcd's.
 fn log_full_quotas(store: &Store, known: &mut BTreeMap<Bytes, u64>) {
     let before = std::mem::take(known);
     for Quota { prefix, limits, bytes, keys, refusals } in store.prefix_quotas() {
@@ -176,26 +170,28 @@ pub(super) fn quota_message(quota: &Quota) -> pb::Quota {
     }
 }
 
-/// A limit that is not set has no sample, so that the ratio of usage and limit has none either.
+/// Writes the usage and the limits of each quota. A limit that is not set has no sample, so that
+/// the ratio of usage and limit has none either.
 pub(super) fn write_quota_metrics(store: &Store, page: &mut Page) {
     let mut family = |name, kind, help, value: fn(&Quota) -> Option<u64>| {
         page.family(name, kind, help);
-        for (quota, value) in store.prefix_quotas().filter_map(|quota| Some((quota, value(quota)?)))
-        {
-            page.sample(name, &[("prefix", &printable(&quota.prefix))], value);
+        for quota in store.prefix_quotas() {
+            if let Some(value) = value(quota) {
+                page.sample(name, &[("prefix", &printable(&quota.prefix))], value);
+            }
         }
     };
-    family("synod_quota_used_bytes", Kind::Gauge, "Live data and history of a prefix.", |it| {
-        Some(it.bytes)
+    family("synod_quota_used_bytes", Kind::Gauge, "Live data and history of a prefix.", |quota| {
+        Some(quota.bytes)
     });
-    family("synod_quota_used_keys", Kind::Gauge, "Keys with a prefix.", |it| Some(it.keys));
-    family("synod_quota_max_bytes", Kind::Gauge, "The quota of a prefix in bytes.", |it| {
-        Some(it.limits.bytes).filter(|max| *max > 0)
+    family("synod_quota_used_keys", Kind::Gauge, "Keys with a prefix.", |quota| Some(quota.keys));
+    family("synod_quota_max_bytes", Kind::Gauge, "The quota of a prefix in bytes.", |quota| {
+        Some(quota.limits.bytes).filter(|max| *max > 0)
     });
-    family("synod_quota_max_keys", Kind::Gauge, "The quota of a prefix in keys.", |it| {
-        Some(it.limits.keys).filter(|max| *max > 0)
+    family("synod_quota_max_keys", Kind::Gauge, "The quota of a prefix in keys.", |quota| {
+        Some(quota.limits.keys).filter(|max| *max > 0)
     });
-    family("synod_quota_refusals_total", Kind::Counter, "Writes that a quota refused.", |it| {
-        Some(it.refusals)
+    family("synod_quota_refusals_total", Kind::Counter, "Writes that a quota refused.", |quota| {
+        Some(quota.refusals)
     });
 }

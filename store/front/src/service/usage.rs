@@ -31,6 +31,7 @@ pub const USAGE_ROWS: u32 = 20;
 pub const USAGE_RECENT: u64 = 10_000;
 
 impl Service {
+    /// Scans the keys below a prefix on a background thread, as far as the user may read them.
     pub(super) async fn usage(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         self.check_size(&body)?;
         let request: pb::UsageRequest = super::decode(body)?;
@@ -47,10 +48,11 @@ impl Service {
             (store.freeze_view(), visible_quotas(&store, who, &request.prefix))
         };
         let header = Some(self.header(view.revision()).message());
-        // A call that is canceled releases its permit, so its scan must stop too.
-        let (caller, _waiting) = oneshot::channel::<()>();
+        // A cancelled call releases its permit, so its scan must stop too. Nothing is sent on this
+        // channel: it closes when the call is dropped.
+        let (call, _waiting) = oneshot::channel::<()>();
         let scan = move || {
-            let report = view.usage(&scope, options, || caller.is_closed())?;
+            let report = view.usage(&scope, options, || call.is_closed())?;
             Some(Payload::encode(&pb::UsageResponse {
                 header,
                 total: Some(row(report.total)),
@@ -65,15 +67,13 @@ impl Service {
     }
 }
 
-/// The quotas within or around a prefix. Their usage tells of all their keys, so the caller must be
-/// able to read those.
+/// Returns the quotas within or around a prefix. A quota's usage reveals something about all its
+/// keys, so the user must be allowed to read all of them.
 fn visible_quotas(store: &Store, who: &Requester, prefix: &[u8]) -> Vec<pb::Quota> {
     let may_read = |prefix: &Bytes| {
         who.check(store, |auth, caller| {
-            match auth.usage_scope(caller, prefix.clone())?.is_partial() {
-                true => Err(OpError::PermissionDenied),
-                false => Ok(()),
-            }
+            let scope = auth.usage_scope(caller, prefix.clone())?;
+            if scope.is_partial() { Err(OpError::PermissionDenied) } else { Ok(()) }
         })
     };
     let related = store
@@ -82,6 +82,7 @@ fn visible_quotas(store: &Store, who: &Requester, prefix: &[u8]) -> Vec<pb::Quot
     related.filter(|quota| may_read(&quota.prefix).is_ok()).map(quota_message).collect()
 }
 
+/// Validates a request's options. A field that is 0 or empty gets its default.
 fn options(request: &pb::UsageRequest) -> Result<UsageOptions, Status> {
     let invalid = |why: String| Status::new(Code::InvalidArgument, format!("synod: {why}"));
     let bounded = |name: &str, value: u32, default: u32, max: u32| match value {

@@ -5,6 +5,9 @@
 //! the hub only what its client can receive; the hub limits the rest, and a watcher that falls
 //! behind catches up from the history. A client that does not read the replies to its requests is
 //! not read from either.
+//!
+//! Over gRPC, the handler only passes requests to the hub, and the HTTP/2 connection fetches the
+//! responses itself ([`Service::drain_watch`]). At the JSON gateway, the handler does both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +22,7 @@ use synod_kv::watch::{
 use super::caller::Requester;
 use super::{Service, decode};
 use crate::backend::{HubStream, awaits_values};
+use crate::call::completions::ConnectionCall;
 use crate::call::metadata::Metadata;
 use crate::call::payload::{Framed, Payload};
 use crate::call::stream::{Inbox, Outbox, poll_once};
@@ -32,16 +36,16 @@ const TAKEN_MAX: usize = 16;
 /// Bytes of events after which no more are read from the hub at a time.
 const TAKEN_BYTES: usize = 64 * 1024;
 
-/// Headroom of a response over the largest request; with fragments enabled, a larger response is
-/// split.
+/// The bytes by which a response may exceed the largest request, as in etcd. A larger response is
+/// split if its watch asked for fragments.
 const FRAGMENT_OVERHEAD: usize = 512 * 1024;
 
 /// A cache of the last encoded message: ten thousand watchers of one key get the same bytes.
 #[derive(Default)]
-pub(crate) struct LastMessage(Option<Message>);
+pub(crate) struct LastMessage(Option<CachedMessage>);
 
 /// A message and the events it was encoded from.
-struct Message {
+struct CachedMessage {
     header: Header,
     watch_id: i64,
     batches: Vec<Arc<EventBatch>>,
@@ -49,15 +53,11 @@ struct Message {
 }
 
 impl LastMessage {
-    /// The cached message if the content is the same, otherwise a newly encoded one.
-    fn again_or_encoded(
-        &mut self,
-        header: Header,
-        watch_id: i64,
-        batches: Vec<Arc<EventBatch>>,
-    ) -> Payload {
+    /// Encodes a response with events, or returns the cached one if its content is the same.
+    fn encode(&mut self, header: Header, watch_id: i64, batches: Vec<Arc<EventBatch>>) -> Payload {
         if let Some(last) = &self.0
-            && (last.header, last.watch_id) == (header, watch_id)
+            && last.header == header
+            && last.watch_id == watch_id
             && last.batches.len() == batches.len()
             && last.batches.iter().zip(&batches).all(|(one, other)| Arc::ptr_eq(one, other))
         {
@@ -66,65 +66,87 @@ impl LastMessage {
         let events = batches.iter().map(|batch| batch.bytes.clone()).collect();
         let payload = reply::watch(&header, &Watched { watch_id, ..Watched::default() }, events);
         if let Payload::Whole(framed) = &payload {
-            self.0 = Some(Message { header, watch_id, batches, framed: framed.clone() });
+            self.0 = Some(CachedMessage { header, watch_id, batches, framed: framed.clone() });
         }
         payload
     }
 }
 
 impl Service {
+    /// Serves a watch stream until the client cancels it. As in etcd, a client that has only closed
+    /// its sending side still gets events.
     pub(super) async fn watch(
         &self,
         metadata: &Metadata,
+        inbox: Inbox,
+        outbox: Outbox,
+    ) -> Result<(), Status> {
+        let stream = HubStream::open(self.backend.store());
+        match outbox.connection.clone() {
+            Some(call) => self.watch_through_connection(metadata, stream.id, inbox, call).await,
+            None => self.watch_through_outbox(metadata, stream.id, inbox, outbox).await,
+        }
+    }
+
+    /// Handles the requests of a stream whose connection sends the responses.
+    async fn watch_through_connection(
+        &self,
+        metadata: &Metadata,
+        stream: StreamId,
+        mut inbox: Inbox,
+        call: ConnectionCall,
+    ) -> Result<(), Status> {
+        let waker = self.backend.wakers().register_connection(stream, call);
+        while let Some(body) = inbox.next().await? {
+            self.handle_watch_request(metadata, stream, decode(body)?).await?;
+            // The node wakes streams only for events, but the request may have queued a reply.
+            self.backend.wakers().wake([stream]);
+            while !self.has_room_for_replies(stream) {
+                waker.woken().await;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Alternates between sending the responses of a stream and handling its requests.
+    async fn watch_through_outbox(
+        &self,
+        metadata: &Metadata,
+        stream: StreamId,
         mut inbox: Inbox,
         outbox: Outbox,
     ) -> Result<(), Status> {
-        let opened = HubStream::open(self.backend.store());
-        let stream = opened.id;
-        if let Some(place) = outbox.lane.clone() {
-            let waker = self.backend.wakers().register_connection(stream, place);
-            while let Some(body) = inbox.next().await? {
-                self.obey(metadata, stream, decode(body)?).await?;
-                self.backend.wakers().wake([stream]);
-                while !self.has_room_for_replies(stream) {
-                    waker.woken().await;
-                }
-            }
-            // A client that has closed its side still gets events.
-            return std::future::pending().await;
-        }
         let waker = self.backend.wakers().register(stream);
         // Whether the client may send further requests.
-        let mut asking = true;
+        let mut is_inbox_open = true;
         loop {
             let mut payloads = Vec::new();
-            let more =
-                self.carry(stream, &mut LastMessage::default(), |payload| payloads.push(payload));
+            let has_more = self
+                .drain_watch(stream, &mut LastMessage::default(), |payload| payloads.push(payload));
             for payload in payloads {
                 outbox.send(payload).await;
             }
-            let asked = match (asking, more) {
-                (false, true) => continue,
-                (false, false) => {
+            if !is_inbox_open {
+                if !has_more {
                     waker.woken().await;
-                    continue;
                 }
-                // The client's requests are polled even while events keep coming.
-                (true, true) => match poll_once(inbox.next()).await {
-                    Some(asked) => asked,
-                    None => continue,
-                },
-                (true, false) => {
-                    tokio::select! {
-                        biased;
-                        asked = inbox.next() => asked,
-                        () = waker.woken() => continue,
-                    }
+                continue;
+            }
+            let request = if has_more {
+                // The client's requests are polled even while events keep coming, or it could never
+                // cancel a busy watch.
+                let Some(request) = poll_once(inbox.next()).await else { continue };
+                request
+            } else {
+                tokio::select! {
+                    biased;
+                    request = inbox.next() => request,
+                    () = waker.woken() => continue,
                 }
             };
-            match asked? {
-                Some(body) => self.obey(metadata, stream, decode(body)?).await?,
-                None => asking = false,
+            match request? {
+                Some(body) => self.handle_watch_request(metadata, stream, decode(body)?).await?,
+                None => is_inbox_open = false,
             }
         }
     }
@@ -133,22 +155,24 @@ impl Service {
         self.backend.store().write().hub().has_room_for_replies(stream)
     }
 
-    /// Passes some outputs of a stream to `put`; whether the hub has more.
-    pub(crate) fn carry(
+    /// Encodes the next responses of a stream, outside the store's lock, and passes them to `put`.
+    /// Returns whether the hub has more.
+    pub(crate) fn drain_watch(
         &self,
         stream: StreamId,
-        told: &mut LastMessage,
+        cache: &mut LastMessage,
         mut put: impl FnMut(Payload),
     ) -> bool {
-        let (taken, more) = self.take(stream);
+        let (taken, has_more) = self.take_outputs(stream);
         for output in taken {
-            self.say(output, told, &mut put);
+            self.encode_output(output, cache, &mut put);
         }
-        more
+        has_more
     }
 
-    /// Some outputs of a stream, and whether the hub has more.
-    fn take(&self, stream: StreamId) -> (Vec<WatchOutput>, bool) {
+    /// Takes the next outputs of a stream from the hub. Also returns whether more can be taken at
+    /// once.
+    fn take_outputs(&self, stream: StreamId) -> (Vec<WatchOutput>, bool) {
         let mut taken = Vec::new();
         let mut bytes = 0;
         let mut store = self.backend.store().write();
@@ -166,7 +190,9 @@ impl Service {
             }
             taken.push(output);
         }
-        let (more, lagging) = (!waits && hub.has_more(stream), hub.is_lagging());
+        // A stream that waits for the disk is woken when its values are read.
+        let has_more = !waits && hub.has_more(stream);
+        let lagging = hub.is_lagging();
         drop(store);
         if was_full {
             self.backend.wakers().wake_for_room(stream);
@@ -174,10 +200,11 @@ impl Service {
         if lagging {
             self.backend.nudge();
         }
-        (taken, more)
+        (taken, has_more)
     }
 
-    async fn obey(
+    /// Passes a client's request to the hub. The hub queues the reply in order with the events.
+    async fn handle_watch_request(
         &self,
         metadata: &Metadata,
         stream: StreamId,
@@ -187,8 +214,8 @@ impl Service {
             let call = if create.start_revision > 0 { Call::WatchFrom } else { Call::Watch };
             self.allow(call, Level::Linearizable)?;
         }
-        // The token counts as used, and may belong to a member that is ahead.
-        let who = if self.is_guarded() {
+        // Each request identifies the user again, which also keeps a simple token alive.
+        let who = if self.is_auth_enabled() {
             Box::pin(self.identify(metadata)).await
         } else {
             Ok(Requester::default())
@@ -202,6 +229,7 @@ impl Service {
                 });
                 match checked {
                     Ok(who) => store.hub().create_for(who.owner().as_ref(), stream, &request),
+                    // As in etcd, only this watch is refused, and the stream stays open.
                     Err(reason) => store.hub().refuse(stream, reason),
                 }
             }
@@ -216,11 +244,16 @@ impl Service {
     }
 
     /// Encodes one response, in fragments if it is large and the client supports them.
-    fn say(&self, output: WatchOutput, told: &mut LastMessage, put: &mut impl FnMut(Payload)) {
-        let header = |revision| self.header(revision);
-        let (header, watched) = match output {
+    fn encode_output(
+        &self,
+        output: WatchOutput,
+        cache: &mut LastMessage,
+        put: &mut impl FnMut(Payload),
+    ) {
+        let canceled = |watch_id| Watched { watch_id, canceled: true, ..Watched::default() };
+        let (revision, watched) = match output {
             WatchOutput::Created { watch_id, revision } => {
-                (header(revision), Watched { watch_id, created: true, ..Watched::default() })
+                (revision, Watched { watch_id, created: true, ..Watched::default() })
             }
             WatchOutput::Refused { revision, reason } => {
                 let reason = match reason {
@@ -228,62 +261,49 @@ impl Service {
                     WatchRefusal::Denied(error) => Status::from(error).to_string(),
                     reason => reason.to_string(),
                 };
-                let refused = Watched {
-                    watch_id: -1,
-                    created: true,
-                    canceled: true,
-                    reason,
-                    ..Watched::default()
-                };
-                (header(revision), refused)
+                // etcd reports a refused watch as both created and canceled, with the ID -1.
+                (revision, Watched { created: true, reason, ..canceled(-1) })
             }
-            WatchOutput::Canceled { watch_id, revision } => {
-                (header(revision), Watched { watch_id, canceled: true, ..Watched::default() })
-            }
+            WatchOutput::Canceled { watch_id, revision } => (revision, canceled(watch_id)),
             WatchOutput::TakenBack { watch_id, revision } => {
-                let reason = TAKEN_BACK.to_owned();
-                (
-                    header(revision),
-                    Watched { watch_id, canceled: true, reason, ..Watched::default() },
-                )
+                (revision, Watched { reason: TAKEN_BACK.to_owned(), ..canceled(watch_id) })
             }
             WatchOutput::Revoked { watch_id, revision, reason } => {
                 let reason = Status::from(reason).to_string();
-                (
-                    header(revision),
-                    Watched { watch_id, canceled: true, reason, ..Watched::default() },
-                )
+                (revision, Watched { reason, ..canceled(watch_id) })
             }
+            // As in etcd, this response has neither a revision in its header nor a reason.
             WatchOutput::Compacted { watch_id, compact_revision } => {
-                let canceled =
-                    Watched { watch_id, canceled: true, compact_revision, ..Watched::default() };
-                (header(0), canceled)
+                (0, Watched { compact_revision, ..canceled(watch_id) })
             }
             WatchOutput::Progress { watch_id, revision } => {
-                (header(revision), Watched { watch_id, ..Watched::default() })
+                (revision, Watched { watch_id, ..Watched::default() })
             }
             WatchOutput::Events { watch_id, revision, batches, fragment } => {
-                let header = header(revision);
+                let header = self.header(revision);
                 let bytes_max = self.options.request_bytes_max + FRAGMENT_OVERHEAD;
                 let bytes: usize = batches.iter().map(|batch| batch.bytes.len()).sum();
                 if !fragment || bytes < bytes_max {
-                    return put(told.again_or_encoded(header, watch_id, batches));
+                    put(cache.encode(header, watch_id, batches));
+                    return;
                 }
+                // etcd's client merges consecutive messages up to the first that is not marked as a
+                // fragment, so nothing may come between them.
                 let pieces = EventBatch::fragments(&batches, bytes_max);
                 let last = pieces.len() - 1;
-                for (place, piece) in pieces.into_iter().enumerate() {
+                for (index, piece) in pieces.into_iter().enumerate() {
                     let watched =
-                        Watched { watch_id, fragment: place < last, ..Watched::default() };
+                        Watched { watch_id, fragment: index < last, ..Watched::default() };
                     put(reply::watch(&header, &watched, vec![piece]));
                 }
                 return;
             }
         };
-        put(reply::watch(&header, &watched, Vec::new()));
+        put(reply::watch(&self.header(revision), &watched, Vec::new()));
     }
 
     /// Sends progress notifications to idle watches at this interval, as long as the service lives.
-    pub(super) fn notify_progress(self: &Arc<Self>, interval: Duration) {
+    pub(super) fn spawn_progress_notifier(self: &Arc<Self>, interval: Duration) {
         let service = Arc::downgrade(self);
         tokio::spawn(async move {
             loop {
@@ -346,23 +366,22 @@ mod tests {
     fn the_same_is_encoded_once() {
         let header = Header { cluster: 1, member: 2, revision: 7, term: 3 };
         let (one, other) = (batch(b"one"), batch(b"one"));
-        let mut told = LastMessage::default();
-        let mut say = |header, watch_id, batches: &[&Arc<EventBatch>]| {
-            whole(told.again_or_encoded(
-                header,
-                watch_id,
-                batches.iter().map(|it| Arc::clone(it)).collect(),
-            ))
+        let mut cache = LastMessage::default();
+        let mut encode_output = |header, watch_id, batches: &[&Arc<EventBatch>]| {
+            whole(cache.encode(header, watch_id, batches.iter().map(|it| Arc::clone(it)).collect()))
         };
-        let first = say(header, 0, &[&one]);
-        assert_eq!(say(header, 0, &[&one]).as_ref().as_ptr(), first.as_ref().as_ptr());
+        let first = encode_output(header, 0, &[&one]);
+        assert_eq!(encode_output(header, 0, &[&one]).as_ref().as_ptr(), first.as_ref().as_ptr());
         let later = Header { term: 4, ..header };
-        let others =
-            [say(header, 0, &[&one, &other]), say(header, 5, &[&one]), say(later, 0, &[&one])];
+        let others = [
+            encode_output(header, 0, &[&one, &other]),
+            encode_output(header, 5, &[&one]),
+            encode_output(later, 0, &[&one]),
+        ];
         for framed in &others {
             assert_ne!(framed, &first);
         }
-        let apart = say(header, 0, &[&other]);
+        let apart = encode_output(header, 0, &[&other]);
         assert_eq!(apart, first, "the same bytes");
         assert_ne!(apart.as_ref().as_ptr(), first.as_ref().as_ptr(), "and another message");
     }

@@ -9,7 +9,7 @@ use http::Request;
 use prost::Message;
 use synod_net::Throttle;
 use tokio::net::TcpStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ExporterMessage, FinishedSpan, TraceOptions, otlp};
@@ -22,37 +22,14 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Sends spans until all their senders are gone.
-pub(super) async fn run(options: TraceOptions, mut told: mpsc::Receiver<ExporterMessage>) {
+pub(super) async fn run(options: TraceOptions, mut messages: mpsc::Receiver<ExporterMessage>) {
     let mut collector = Collector { options, connection: None };
     let failed = Throttle::new();
-    let mut is_open = true;
-    while is_open {
-        let mut batch: Vec<FinishedSpan> = Vec::new();
-        let mut flushed = None;
-        let mut due = None;
-        while batch.len() < BATCH_MAX {
-            let next = match due {
-                None => Ok(told.recv().await),
-                Some(due) => timeout_at(due, told.recv()).await,
-            };
-            match next {
-                Ok(Some(ExporterMessage::Span(ended))) => {
-                    due.get_or_insert_with(|| Instant::now() + WAIT_MAX);
-                    batch.push(ended);
-                }
-                Ok(Some(ExporterMessage::Flush(done))) => {
-                    flushed = Some(done);
-                    break;
-                }
-                Ok(None) => {
-                    is_open = false;
-                    break;
-                }
-                Err(_) => break,
-            }
-        }
-        if !batch.is_empty()
-            && let Err(error) = collector.send(&batch).await
+    loop {
+        let mut batch = Vec::new();
+        let end = fill_batch(&mut messages, &mut batch).await;
+        let sent = if batch.is_empty() { Ok(()) } else { collector.send(&batch).await };
+        if let Err(error) = sent
             && let Some(others) = failed.event()
         {
             let collector = &collector.options.collector;
@@ -64,11 +41,47 @@ pub(super) async fn run(options: TraceOptions, mut told: mpsc::Receiver<Exporter
                 "traces could not be sent"
             );
         }
-        if let Some(done) = flushed {
-            // Who asked may have given up.
-            let _ = done.send(());
+        match end {
+            BatchEnd::Due => {}
+            BatchEnd::Flush(done) => {
+                // The caller may have stopped waiting.
+                let _ = done.send(());
+            }
+            BatchEnd::Closed => return,
         }
     }
+}
+
+/// Why a batch takes no more spans.
+enum BatchEnd {
+    /// It is full, or its first span has waited long enough.
+    Due,
+    Flush(oneshot::Sender<()>),
+    /// The tracer was dropped.
+    Closed,
+}
+
+async fn fill_batch(
+    messages: &mut mpsc::Receiver<ExporterMessage>,
+    batch: &mut Vec<FinishedSpan>,
+) -> BatchEnd {
+    let mut due = None;
+    while batch.len() < BATCH_MAX {
+        let next = match due {
+            None => Ok(messages.recv().await),
+            Some(due) => timeout_at(due, messages.recv()).await,
+        };
+        match next {
+            Ok(Some(ExporterMessage::Span(span))) => {
+                due.get_or_insert_with(|| Instant::now() + WAIT_MAX);
+                batch.push(span);
+            }
+            Ok(Some(ExporterMessage::Flush(done))) => return BatchEnd::Flush(done),
+            Ok(None) => return BatchEnd::Closed,
+            Err(_elapsed) => break,
+        }
+    }
+    BatchEnd::Due
 }
 
 struct Collector {
@@ -77,7 +90,7 @@ struct Collector {
 }
 
 impl Collector {
-    /// Sends a batch, over the last connection if it still stands.
+    /// Sends a batch. The connection is kept for the next batch unless this one fails.
     async fn send(&mut self, batch: &[FinishedSpan]) -> Result<(), String> {
         let message = otlp::request(&self.options, batch);
         let mut framed = BytesMut::with_capacity(5 + message.encoded_len());
@@ -85,22 +98,21 @@ impl Collector {
         framed.put_u32(message.encoded_len() as u32);
         message.encode(&mut framed).map_err(|error| error.to_string())?;
         let framed = framed.freeze();
-        let stood = self.connection.is_some();
-        match timeout(ANSWER_MAX, self.export(framed.clone())).await {
-            Ok(Ok(())) => Ok(()),
-            // An idle connection may have been closed.
-            Ok(Err(_)) if stood => {
-                self.connection = None;
-                let again = timeout(ANSWER_MAX, self.export(framed)).await;
-                again.unwrap_or_else(|_| Err(late())).inspect_err(|_| self.connection = None)
-            }
-            sent => {
-                self.connection = None;
-                sent.unwrap_or_else(|_| Err(late()))
-            }
+        let was_connected = self.connection.is_some();
+        let mut attempt = timeout(ANSWER_MAX, self.export(framed.clone())).await;
+        // The collector may have closed the idle connection, so a new one gets a second attempt.
+        if was_connected && matches!(attempt, Ok(Err(_))) {
+            self.connection = None;
+            attempt = timeout(ANSWER_MAX, self.export(framed)).await;
         }
+        let result = attempt.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_MAX:?}")));
+        if result.is_err() {
+            self.connection = None;
+        }
+        result
     }
 
+    /// Makes one gRPC call with this message, and connects first if necessary.
     async fn export(&mut self, framed: Bytes) -> Result<(), String> {
         let connection = match self.connection.take() {
             Some(connection) => connection,
@@ -124,6 +136,7 @@ impl Collector {
             let read = data.map_err(broken)?.len();
             answer.flow_control().release_capacity(read).map_err(broken)?;
         }
+        // A call that fails at once has its status in the headers (Trailers-Only).
         let trailers = answer.trailers().await.map_err(broken)?.unwrap_or(head.headers);
         match trailers.get("grpc-status") {
             Some(status) if status != "0" => {
@@ -139,17 +152,13 @@ impl Collector {
     }
 }
 
-fn late() -> String {
-    format!("no answer within {ANSWER_MAX:?}")
-}
-
 async fn connect(
     collector: &str,
 ) -> Result<SendRequest<Bytes>, Box<dyn std::error::Error + Send + Sync>> {
     let stream = TcpStream::connect(collector).await?;
     stream.set_nodelay(true)?;
     let (requests, connection) = h2::client::handshake(stream).await?;
-    // Ends with the last request; its errors are seen by them.
+    // This task drives the connection until it is no longer used. The requests report its errors.
     tokio::spawn(connection);
     Ok(requests)
 }

@@ -45,7 +45,8 @@ pub(crate) struct Parent {
 }
 
 impl Parent {
-    /// Parses `VERSION-TRACE-SPAN-FLAGS`; nothing if it is invalid, which callers must ignore.
+    /// Parses `VERSION-TRACE-SPAN-FLAGS`. An invalid header gives `None`, and must not fail the
+    /// call.
     pub(crate) fn parse(text: &[u8]) -> Option<Parent> {
         let text = std::str::from_utf8(text).ok()?;
         let mut parts = text.split('-');
@@ -54,11 +55,20 @@ impl Parent {
             let is_hex = part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
             if part.len() == digits && is_hex { u128::from_str_radix(part, 16).ok() } else { None }
         };
-        let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)? as u64, hex(2)?);
-        // Later versions may append something.
-        let is_valid =
-            version != 0xff && (version != 0 || parts.next().is_none()) && trace != 0 && span != 0;
-        is_valid.then_some(Parent { trace, span, is_recorded: flags & 1 == 1 })
+        let version = hex(2)?;
+        let trace = hex(32)?;
+        let span = hex(16)? as u64;
+        let flags = hex(2)?;
+        // Only later versions may append further parts.
+        let has_more_parts = parts.next().is_some();
+        if version == 0 && has_more_parts {
+            return None;
+        }
+        // The standard declares these values invalid.
+        if version == 0xff || trace == 0 || span == 0 {
+            return None;
+        }
+        Some(Parent { trace, span, is_recorded: flags & 1 == 1 })
     }
 }
 
@@ -68,9 +78,11 @@ pub(crate) struct Span {
     method: Method,
     trace: u128,
     id: u64,
-    /// Zero: it has none.
+    /// The ID of the client's span, or 0 if there is none.
     parent: u64,
     begun: SystemTime,
+    /// The start on the monotonic clock, so that a change of the system clock does not falsify the
+    /// duration.
     clock: Instant,
 }
 
@@ -82,10 +94,10 @@ struct FinishedSpan {
     code: Code,
 }
 
-/// What the exporter is told.
+/// A message to the exporter's thread.
 enum ExporterMessage {
     Span(FinishedSpan),
-    /// Send what there is, and answer.
+    /// Asks it to send the current batch at once, and to confirm that.
     Flush(oneshot::Sender<()>),
 }
 
@@ -100,15 +112,15 @@ pub struct Tracer {
 }
 
 impl Tracer {
-    /// Starts the thread that sends spans. The collector need not be there.
+    /// Starts the thread that sends spans. The collector need not be reachable yet.
     ///
     /// # Errors
-    /// If there is no thread to be had.
+    /// If the thread or its runtime cannot be created.
     pub fn start(options: TraceOptions) -> io::Result<Tracer> {
-        let (queue, told) = mpsc::channel(QUEUE_MAX);
+        let (queue, messages) = mpsc::channel(QUEUE_MAX);
         let bound = ((u128::from(options.per_million) << 63) / 1_000_000) as u64;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let work = move || runtime.block_on(export::run(options, told));
+        let work = move || runtime.block_on(export::run(options, messages));
         std::thread::Builder::new().name("traces".to_owned()).spawn(work)?;
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
         let random = AtomicU64::new(RandomState::new().hash_one(now));
@@ -137,21 +149,23 @@ impl Tracer {
                 (u128::from(self.number()) << 64 | u128::from(low), 0)
             }
         };
-        let (begun, clock) = (SystemTime::now(), Instant::now());
+        let begun = SystemTime::now();
+        let clock = Instant::now();
         Some(Box::new(Span { method, trace, id: self.number(), parent, begun, clock }))
     }
 
     /// Ends a span. It is lost if too many wait already.
     pub(crate) fn end(&self, span: Span, code: Code) {
         let took = span.clock.elapsed();
-        if self.queue.try_send(ExporterMessage::Span(FinishedSpan { span, took, code })).is_err()
+        let queued = self.queue.try_send(ExporterMessage::Span(FinishedSpan { span, took, code }));
+        if queued.is_err()
             && let Some(others) = self.lost.event()
         {
             tracing::warn!(others, "dropped a trace: the collector is too slow or unreachable");
         }
     }
 
-    /// Sends what waits, as far as `within` allows.
+    /// Sends the queued spans, and waits for that at most for the duration `within`.
     pub async fn flush(&self, within: Duration) {
         let flushing = async {
             let (done, is_done) = oneshot::channel();

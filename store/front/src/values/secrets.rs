@@ -1,6 +1,7 @@
 //! The flags whose values must not be shown.
 
-/// `--discovery-user` may have the form NAME:PASSWORD.
+/// The names of the secret flags. `--discovery-user` is one, because it may have the form
+/// NAME:PASSWORD.
 const SECRET_FLAGS: [&str; 3] = ["discovery-password", "discovery-user", "discovery-token"];
 const HIDDEN: &str = "[redacted]";
 
@@ -9,13 +10,20 @@ pub fn without_secrets(words: impl Iterator<Item = String>) -> Vec<String> {
     let is_secret =
         |flag: &str| flag.starts_with('-') && SECRET_FLAGS.contains(&flag.trim_start_matches('-'));
     let mut hides_next = false;
-    let hide = |word: String| match (std::mem::take(&mut hides_next), word.split_once('=')) {
-        (true, _) => HIDDEN.to_owned(),
-        (false, Some((flag, _))) if is_secret(flag) => format!("{flag}={HIDDEN}"),
-        (false, _) => {
+    let mut shown = Vec::new();
+    for word in words {
+        if hides_next {
+            hides_next = false;
+            shown.push(HIDDEN.to_owned());
+        } else if let Some((flag, _)) = word.split_once('=')
+            && is_secret(flag)
+        {
+            shown.push(format!("{flag}={HIDDEN}"));
+        } else {
+            // Without `=`, a flag's value is the next word.
             hides_next = is_secret(&word);
-            word
+            shown.push(word);
         }
-    };
-    words.map(hide).collect()
+    }
+    shown
 }

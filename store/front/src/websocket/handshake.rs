@@ -36,8 +36,8 @@ pub(crate) fn requested_method<T>(front: &Front, request: &Request<T>) -> Option
     (method.shape() != Shape::Unary).then_some(method)
 }
 
-/// The response to such a request. If its status is 101, `request` has become the call to
-/// [`serve`](super::serve).
+/// Answers a request for a WebSocket. If the status is 101, `request` has been rewritten to the
+/// POST that [`serve`](super::serve) passes to the gateway.
 pub(crate) fn handshake(front: &Front, request: &mut Request<()>) -> Response<Body> {
     if let Some(refusal) =
         front.access.refuse_websocket(request).or_else(|| refuse_invalid(request))

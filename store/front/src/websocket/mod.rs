@@ -58,7 +58,7 @@ pub(crate) async fn serve(
     let outcome = relay(&mut socket, method, requests, responses).await;
 
     let is_stopping = *stopping.borrow();
-    let farewell = match &outcome {
+    let close_frame = match &outcome {
         Ok(()) if is_stopping => {
             Message::close(Some(CloseCode::GOING_AWAY), "the server is stopping")
         }
@@ -66,7 +66,7 @@ pub(crate) async fn serve(
         Err(error) => Message::close(Some(close_code(error)), ""),
     };
     // The client may be gone, or may never answer.
-    let _ = tokio::time::timeout(CLOSING, close(socket, farewell)).await;
+    let _ = tokio::time::timeout(CLOSING, close(socket, close_frame)).await;
     outcome
 }
 
@@ -150,8 +150,8 @@ fn close_code(error: &Error) -> CloseCode {
 }
 
 /// Runs the closing handshake, and waits until the client has closed the connection.
-async fn close(mut socket: Socket, farewell: Message) -> Result<(), Error> {
-    match socket.send(farewell).await {
+async fn close(mut socket: Socket, close_frame: Message) -> Result<(), Error> {
+    match socket.send(close_frame).await {
         // The parser has queued its own close frame: the echo of the client's, or the code of a
         // protocol error.
         Ok(()) | Err(Error::AlreadyClosed) => {}
