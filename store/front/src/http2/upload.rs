@@ -25,7 +25,11 @@ pub(crate) struct ClientGone;
 pub(super) type BytesRead = Arc<Mutex<Vec<(u32, usize)>>>;
 
 /// The connection's end of a request body.
-pub(super) struct Upload(Mutex<State>);
+pub(super) struct Upload {
+    state: Mutex<State>,
+    stream: u32,
+    bytes_read: BytesRead,
+}
 
 struct State {
     /// The data that the reader has not taken.
@@ -40,6 +44,8 @@ struct State {
     ended: bool,
     /// Whether the stream was reset.
     gone: bool,
+    /// Whether the handler has dropped its end, so that further data is discarded.
+    is_abandoned: bool,
     reader: Option<Waker>,
 }
 
@@ -59,10 +65,12 @@ impl Upload {
             received: 0,
             ended: false,
             gone: false,
+            is_abandoned: false,
             reader: None,
         };
-        let upload = Arc::new(Upload(Mutex::new(state)));
-        let body = UploadBody { upload: upload.clone(), stream, bytes_read: bytes_read.clone() };
+        let upload =
+            Arc::new(Upload { state: Mutex::new(state), stream, bytes_read: bytes_read.clone() });
+        let body = UploadBody { upload: upload.clone() };
         (upload, body)
     }
 
@@ -72,7 +80,7 @@ impl Upload {
     /// # Errors
     /// The code to reset the stream with.
     pub(super) fn push(&self, piece: &[u8], is_last: bool) -> Result<(), u32> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if state.ended {
             return Err(reason::STREAM_CLOSED);
         }
@@ -86,6 +94,11 @@ impl Upload {
         if piece.is_empty() {
             return Ok(());
         }
+        // Nobody would take this data, and the connection's window would shrink permanently.
+        if state.is_abandoned {
+            self.return_to_windows(piece.len());
+            return Ok(());
+        }
         let waiting = state.waiting.len() + piece.len();
         state.share.set(waiting).map_err(|_| reason::ENHANCE_YOUR_CALM)?;
         state.waiting.extend_from_slice(piece);
@@ -95,7 +108,7 @@ impl Upload {
 
     /// Whether all announced bytes have arrived.
     pub(super) fn is_complete(&self) -> bool {
-        let state = self.0.lock();
+        let state = self.state.lock();
         state.content_length.is_none_or(|length| length == state.received)
     }
 
@@ -111,11 +124,16 @@ impl Upload {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.0.lock().ended
+        self.state.lock().ended
+    }
+
+    /// Lets the client send this many bytes again.
+    fn return_to_windows(&self, bytes: usize) {
+        self.bytes_read.lock().push((self.stream, bytes));
     }
 
     fn change(&self, how: impl FnOnce(&mut State)) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         how(&mut state);
         wake(state);
     }
@@ -133,8 +151,6 @@ fn wake(mut state: MutexGuard<'_, State>) {
 /// The reader's end of a request body.
 pub(crate) struct UploadBody {
     upload: Arc<Upload>,
-    stream: u32,
-    bytes_read: BytesRead,
 }
 
 impl Body for UploadBody {
@@ -145,12 +161,12 @@ impl Body for UploadBody {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, ClientGone>>> {
-        let mut state = self.upload.0.lock();
+        let mut state = self.upload.state.lock();
         if !state.waiting.is_empty() {
             let piece = std::mem::take(&mut state.waiting).freeze();
             // Shrinking a share cannot fail.
             let _ = state.share.set(0);
-            self.bytes_read.lock().push((self.stream, piece.len()));
+            self.upload.return_to_windows(piece.len());
             return Poll::Ready(Some(Ok(Frame::data(piece))));
         }
         if state.gone {
@@ -164,7 +180,7 @@ impl Body for UploadBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        match self.upload.0.lock().content_length {
+        match self.upload.state.lock().content_length {
             Some(bytes) => SizeHint::with_exact(bytes),
             None => SizeHint::default(),
         }
@@ -175,12 +191,13 @@ impl Drop for UploadBody {
     /// Unread data is returned to the windows, too.
     fn drop(&mut self) {
         let left = {
-            let mut state = self.upload.0.lock();
+            let mut state = self.upload.state.lock();
             let _ = state.share.set(0);
+            state.is_abandoned = true;
             std::mem::take(&mut state.waiting).len()
         };
         if left > 0 {
-            self.bytes_read.lock().push((self.stream, left));
+            self.upload.return_to_windows(left);
         }
     }
 }

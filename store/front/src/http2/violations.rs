@@ -8,8 +8,9 @@ use synod_http2::frame::reason::{FRAME_SIZE_ERROR, PROTOCOL_ERROR, STREAM_CLOSED
 use synod_http2::frame::{self, FrameHeader, HEAD, flag, kind};
 use synod_http2::hpack;
 
-use super::connection::Connection;
+use super::connection::{CONNECTION_WINDOW, Connection};
 use super::request::ResponseHeaders;
+use crate::body::Body;
 use crate::call::budget::MemoryBudget;
 use crate::http::Scope;
 use crate::status;
@@ -173,5 +174,22 @@ fn malformed_requests() {
             &malformed,
         );
         expect(&[put(1, 0, &[]), data(1, 0), headers(1, 0, &[("x", "y")])], &malformed);
+    }
+}
+
+/// A handler may refuse a request without reading its body. Data that arrives between that and the
+/// end of the response must not use up the connection's window.
+#[test]
+fn data_after_an_early_refusal_returns_to_the_window() {
+    let mut connection = connection();
+    let requests = 2 * CONNECTION_WINDOW as usize / frame::PAYLOAD_MAX;
+    for stream in (1..).step_by(2).take(requests) {
+        connection.receive(&put(stream, 0, GENERAL));
+        connection.jobs.clear();
+        let late = raw(kind::DATA, END_STREAM, stream, &[0; frame::PAYLOAD_MAX]);
+        assert_eq!(react(&mut connection, &[late]), [], "stream {stream}");
+        connection.respond(stream, http::Response::new(Body::empty()));
+        connection.pump();
+        connection.replenish_windows();
     }
 }
