@@ -22,7 +22,11 @@ impl Compacting for PrimaryBackup {
     compacts!(decided, log);
 
     fn covered(&self, at: Index) -> Option<Position> {
-        let view = self.log.term_at(at).filter(|_| at <= self.decided)?;
+        // An undecided entry may still be replaced, so its view need not be the snapshot's.
+        if at > self.decided {
+            return None;
+        }
+        let view = self.log.term_at(at)?;
         Some(Position { index: at, view })
     }
 }
@@ -39,14 +43,16 @@ impl PrimaryBackup {
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         let base = self.log.base();
         self.snapshots.check_base(base.index);
-        // While the log does not reach the snapshot's end, its own base serves: more records, the
-        // same replica.
+        // Until the log reaches the snapshot's end, start at the log's base. That takes more
+        // records, but rebuilds the same replica.
         self.write_above(self.snapshots.saved().copied().unwrap_or(base), records);
     }
 
     /// Appends the records that rebuild this replica above that position.
     pub(super) fn write_above(&self, last: Position, records: &mut Vec<Record>) {
         records.push(Record::Life(self.clients.life.number));
+        // The order matters: on replay, a view clears the register, and an accepted ballot
+        // overwrites the promised one.
         if self.view.number > ViewNumber(0) {
             records.push(Record::View(self.view.clone()));
         }

@@ -9,10 +9,10 @@
 
 use std::sync::Arc;
 
-use synod_core::{Index, NodeId, Output};
+use synod_core::{Index, NodeId, Output, mutant};
 
-use super::PrimaryBackup;
-use super::message::{Entry, Message, NUMBER_MAX, Position, Record, View, ViewNumber};
+use super::message::{Ballot, Entry, Message, NUMBER_MAX, Position, Record, View, ViewNumber};
+use super::{Mutant, PrimaryBackup};
 use crate::flow::{Compacting as _, Heartbeat, Sent};
 use crate::opening::Installed;
 
@@ -21,18 +21,21 @@ use crate::opening::Installed;
 const CROWDED_ENTRIES: u64 = 16;
 
 impl PrimaryBackup {
-    /// Whether the sender is the primary of the present view; if so, it is alive.
+    /// Returns whether the sender is the primary of the current view. If so, also notes that it is
+    /// alive, which postpones the next election.
     fn follow(&mut self, from: NodeId, view: ViewNumber, out: &mut Output<Self>) -> bool {
-        if !self.is_of_this_view(from, view, out) || self.view.primary != Some(from) {
+        if !self.check_view(from, view, out) || self.view.primary != Some(from) {
             return false;
         }
         self.leader = Some(from);
         self.heard = Some(self.now);
         self.suspicions.follow(from, view.0);
-        self.wait_for_primary();
+        self.reset_election_timer();
         true
     }
 
+    /// Appends the primary's entries, if this log matches the primary's at the position before
+    /// them.
     pub(super) fn on_replicate(
         &mut self,
         from: NodeId,
@@ -43,43 +46,67 @@ impl PrimaryBackup {
         if !sent.could_be_of(view) {
             return;
         }
+        // This fences a synchronous primary that was replaced: it can decide nothing without the
+        // acknowledgements of all its backups.
         if !self.follow(from, view, out) {
-            return self.ignore_old_primary(from, view, sent.end(), out);
+            mutant!(self, AcksOldViews => self.ack_old_view(from, view, sent.end(), out));
+            return;
         }
         if self.is_crowded(self.options.backlog_bytes_max) {
             // The rest is sent again when there is room. A few more entries must be accepted, or
             // nothing would ever be decided.
-            let end = Index(self.log.last().index.0 + self.entries_when_full(CROWDED_ENTRIES));
+            let room = CROWDED_ENTRIES;
+            mutant!(self, FullBackupTakesOne => let room = 1);
+            let end = Index(self.log.last().index.0 + room);
             sent.truncate(sent.decided.max(end));
         }
-        let (end, base) = (sent.end(), self.log.base());
+        let end = sent.end();
+        let base = self.log.base();
         let Sent { mut previous, mut entries, decided } = sent;
+
+        // Entries up to the base have been compacted here, so compare the logs at the base instead.
         if previous.index < base.index {
             let skipped = usize::try_from(base.index.0 - previous.index.0).unwrap_or(usize::MAX);
-            match entries.get(skipped - 1) {
-                Some(entry) if entry.view == base.view => {
-                    entries.drain(..skipped);
-                    previous = base;
-                }
-                Some(_) => return self.stray(from, base.index, out),
-                None if end <= self.verified => {
+            let Some(entry_at_base) = entries.get(skipped - 1) else {
+                // The message ends before the base. Either it is a late duplicate, or the primary
+                // must try again from the base.
+                if end <= self.verified {
                     self.owes_replicated = true;
-                    return self.decide_up_to(decided);
+                    self.decide_up_to(decided);
+                } else {
+                    self.reject(from, previous.index, base, out);
                 }
-                None => return self.reject(from, previous.index, base, out),
+                return;
+            };
+            if entry_at_base.view != base.view {
+                self.report_divergence(from, base.index, out);
+                return;
             }
+            entries.drain(..skipped);
+            previous = base;
         }
+
+        // Two logs that share an entry are equal up to it, so this one comparison checks the whole
+        // prefix.
         if self.log.term_at(previous.index) != Some(previous.view) {
             let hint = self.log.last_of_term(previous.index, previous.view);
-            return self.reject(from, previous.index, hint, out);
+            self.reject(from, previous.index, hint, out);
+            return;
         }
+
         for (index, entry) in (previous.index.0 + 1..).map(Index).zip(entries) {
+            let is_applied = index <= self.delivered;
+            mutant!(self, KeepsLostWrites => let is_applied = false);
             match self.log.term_at(index) {
+                // A duplicate must not truncate the log: later entries may be acknowledged already.
                 Some(view) if view == entry.view => continue,
-                Some(_) if self.is_final(index) => {
-                    return self.stray(from, index, out);
+                // The state machine cannot undo a single entry.
+                Some(_) if is_applied => {
+                    self.report_divergence(from, index, out);
+                    return;
                 }
-                Some(_) => self.cut(index),
+                // An earlier primary left this entry, and the current primary's log overrides it.
+                Some(_) => self.truncate_log(index),
                 None => {}
             }
             let at = self.append(entry, out);
@@ -92,12 +119,13 @@ impl PrimaryBackup {
     }
 
     /// Truncates entries that differ from the primary's.
-    fn cut(&mut self, from: Index) {
+    fn truncate_log(&mut self, from: Index) {
         self.log.truncate(from);
         self.disk.truncated(from);
         self.verified = self.verified.min(from.previous());
     }
 
+    /// Reports that the logs cannot be matched at `probe`, and that the primary should try `hint`.
     fn reject(&self, to: NodeId, probe: Index, hint: Position, out: &mut Output<Self>) {
         // A missing entry promises nothing.
         out.send_early(
@@ -106,10 +134,11 @@ impl PrimaryBackup {
         );
     }
 
-    /// This replica has applied another entry at `index` than the primary has there.
-    fn stray(&mut self, primary: NodeId, index: Index, out: &mut Output<Self>) {
-        if self.may_stray() {
-            self.strays_at = Some(self.strays_at.map_or(index, |known| known.min(index)));
+    /// Reports that this replica has applied another entry at `index` than the primary has there.
+    /// After a loss that is expected, and a snapshot repairs it. Otherwise an invariant is broken.
+    fn report_divergence(&mut self, primary: NodeId, index: Index, out: &mut Output<Self>) {
+        if self.may_diverge() {
+            self.diverged_at = Some(self.diverged_at.map_or(index, |known| known.min(index)));
             self.ask_for_later_state(primary, out);
         } else {
             self.contradictions.report(primary, index, out);
@@ -127,15 +156,21 @@ impl PrimaryBackup {
 
     /// Acknowledges the entries of all messages since the last flush.
     pub(super) fn answer_replicate(&mut self, out: &mut Output<Self>) {
-        if !std::mem::take(&mut self.owes_replicated) {
+        if !self.owes_replicated {
             return;
         }
-        if let Some(primary) = self.view.primary.filter(|primary| *primary != self.id) {
+        self.owes_replicated = false;
+        if let Some(primary) = self.view.primary
+            && primary != self.id
+        {
             let replicated = Message::Replicated { view: self.view.number, matched: self.verified };
-            self.acknowledge(primary, replicated, out);
+            // The primary counts this as a copy that survives a crash, so it waits for the disk.
+            mutant!(self, AckBeforeDisk => return out.send_early(primary, replicated));
+            out.send(primary, replicated);
         }
     }
 
+    /// Answers a heartbeat with this replica's progress. The answer renews the primary's lease.
     pub(super) fn on_heartbeat(
         &mut self,
         from: NodeId,
@@ -144,6 +179,7 @@ impl PrimaryBackup {
         out: &mut Output<Self>,
     ) {
         let number = view.number;
+        // The NewView may have been lost.
         if view.primary == Some(from) {
             self.learn(view, out);
         }
@@ -157,17 +193,27 @@ impl PrimaryBackup {
             out.send_early(from, reach);
         }
         // Durable entries of this view are confirmed again, in case the acknowledgement was lost.
-        let durable = match self.disk.holds(self.view_lsn) {
-            true => self.verified.min(self.disk.durable_index()),
-            false => Index::ZERO,
+        let durable = if self.disk.holds(self.view_lsn) {
+            self.verified.min(self.disk.durable_index())
+        } else {
+            Index::ZERO
         };
-        let (received, rival) = (self.verified, self.rival_of(from));
+        let received = self.verified;
+        let rival = self.rival_of(from);
         // Early: it reports the state when the heartbeat arrived. This replica makes no conflicting
         // promise within its lease, which it keeps across a crash by waiting.
         out.send_early(
             from,
             Message::HeartbeatAck { view: number, round, sent, rival, received, durable },
         );
+    }
+
+    /// The promised ballot, if this replica may have helped to replace `primary`. It must not
+    /// confirm that primary then, which could serve stale reads while its successor decides writes.
+    fn rival_of(&self, primary: NodeId) -> Option<Ballot> {
+        let ballot = self.register.rival_of(primary)?;
+        mutant!(self, ConfirmsReplacedPrimary => if ballot.node == primary { return None });
+        Some(ballot)
     }
 
     pub(super) fn on_decided(
@@ -182,8 +228,8 @@ impl PrimaryBackup {
         }
     }
 
-    /// The primary has decided everything up to `decided`, which this replica has if its log is
-    /// known to match.
+    /// Adopts the primary's decided position, as far as the logs are known to match. Beyond that,
+    /// this log may still hold other entries, from an earlier primary.
     fn decide_up_to(&mut self, decided: Index) {
         debug_assert!(
             self.verified <= self.log.last().index,
@@ -192,7 +238,7 @@ impl PrimaryBackup {
         self.decided = self.decided.max(decided.min(self.verified));
     }
 
-    /// The primary's snapshot is here, complete and verified.
+    /// Installs a complete snapshot from the primary, if this replica needs it.
     pub(super) fn on_installed(&mut self, installed: Installed<Message>, out: &mut Output<Self>) {
         let Installed { from, message, snapshot } = installed;
         let Message::InstallSnapshot { view, last } = message else { return };
@@ -202,43 +248,39 @@ impl PrimaryBackup {
         }
         self.owes_replicated = true;
         let agrees = self.log.term_at(last.index) == Some(last.view);
-        // Its history may differ from the primary's, so it must accept the primary's snapshot even
-        // if that goes back.
-        let strays = self.may_stray() && self.verified < self.delivered;
-        if strays {
-            if last.index <= self.delivered {
-                // Positions never go back. Without a word the primary would send the same snapshot
-                // for ever.
-                match agrees {
-                    _ if !self.replaces_older_snapshot() => {}
-                    true => self.verified = self.verified.max(last.index),
-                    false => self.ask_for_later_state(from, out),
-                }
-                return;
+        // After a loss, applied entries that were not compared with the primary's may be lost ones.
+        // Then the snapshot replaces this replica's history, instead of continuing it.
+        let replaces_history = self.may_diverge() && self.verified < self.delivered;
+        if replaces_history && last.index <= self.delivered {
+            // The applied position must never decrease, so this snapshot is too old. Without an
+            // answer the primary would send the same one for ever.
+            mutant!(self, IgnoresOlderSnapshot => return);
+            if agrees {
+                self.verified = self.verified.max(last.index);
+            } else {
+                self.ask_for_later_state(from, out);
             }
-        } else {
+            return;
+        }
+        if !replaces_history {
             let needed =
                 if self.lacks_snapshot() { self.log.base().index } else { self.decided.next() };
-            if last.index < needed || last.index <= self.decided && !agrees {
-                return; // The log has all of it, or more.
+            let conflicts_with_decided = last.index <= self.decided && !agrees;
+            if last.index < needed || conflicts_with_decided {
+                return;
             }
         }
+
+        // A log that does not hold the snapshot's last entry is discarded as a whole.
         if !agrees {
             self.disk.reset_to(Index::ZERO);
         }
         self.log.rebase(last);
         out.record(Record::Base(last));
-        if strays {
-            let common = self.strays_at.take().map_or(self.delivered, Index::previous);
-            let lost = self.delivered.0.saturating_sub(common.0);
-            if lost > 0 {
-                self.lost += lost;
-                out.note(format!(
-                    "a failover lost {lost} decided entries that were applied here; entries up to \
-                     {common:?} remain, and the state is replaced by that of the primary of {view:?}"
-                ));
-            }
-            (self.decided, self.verified) = (last.index, last.index);
+        if replaces_history {
+            self.report_lost_entries(view, out);
+            self.decided = last.index;
+            self.verified = last.index;
         } else {
             self.decided = self.decided.max(last.index);
             self.verified = self.verified.min(self.log.last().index).max(self.decided);
@@ -248,7 +290,20 @@ impl PrimaryBackup {
             self.delivered = last.index;
             self.clients.proposals.covered(last.view, out);
             self.snapshot_installed(last);
-            if strays { out.replace(snapshot) } else { out.restore(snapshot) }
+            if replaces_history { out.replace(snapshot) } else { out.restore(snapshot) }
+        }
+    }
+
+    /// Logs how many applied entries the snapshot from the primary of `view` undoes.
+    fn report_lost_entries(&mut self, view: ViewNumber, out: &mut Output<Self>) {
+        let common = self.diverged_at.take().map_or(self.delivered, Index::previous);
+        let lost = self.delivered.0.saturating_sub(common.0);
+        if lost > 0 {
+            self.lost += lost;
+            out.note(format!(
+                "a failover lost {lost} decided entries that were applied here; entries up to \
+                 {common:?} remain, and the state is replaced by that of the primary of {view:?}"
+            ));
         }
     }
 }

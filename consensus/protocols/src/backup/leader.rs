@@ -7,11 +7,11 @@
 //! proposer, no other view can have begun. A backup asks its primary for the index, and serves the
 //! read itself.
 
-use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
+use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time, mutant};
 
-use super::message::{Body, Message, Position, ViewNumber};
+use super::message::{Body, Message, Position, Replication, ViewNumber};
 use super::primary::BackupProgress;
-use super::{Options, Part, PrimaryBackup};
+use super::{Mutant, Options, Part, PrimaryBackup};
 use crate::flow::{
     InstallsSnapshots, LeaderBased, Requests, TakesHints, leader_based, request_messages,
 };
@@ -34,7 +34,8 @@ impl LeaderBased for PrimaryBackup {
     /// What a member said in an earlier view of this reign still holds, because it has followed no
     /// other primary since.
     fn leads_in(&self, view: ViewNumber) -> bool {
-        matches!(&self.part, Part::Primary(leading) if (leading.reign..=self.view.number).contains(&view))
+        let Part::Primary(leading) = &self.part else { return false };
+        (leading.reign..=self.view.number).contains(&view)
     }
 
     fn configuration(&self) -> &Members {
@@ -45,13 +46,14 @@ impl LeaderBased for PrimaryBackup {
         self.log.last().index
     }
 
-    /// An entry of a new primary proves that none follows from an earlier one, unless a failover
-    /// has lost writes. A view with the same primary proves nothing, because it still takes
-    /// proposals for its earlier views.
+    /// Returns the delivery at `at`. If the current primary created the entry, also returns the
+    /// view in which it took over: proposals to earlier primaries that were not delivered by now
+    /// never will be. That conclusion is wrong if a failover can lose writes. It is also wrong for
+    /// earlier views of the same primary, which still takes their proposals.
     fn decision(&self, at: Index) -> Option<(Delivery, Option<ViewNumber>)> {
         let entry = self.log.entry(at)?;
         let is_proof =
-            entry.view >= self.succeeded_in && !self.may_stray() && !self.is_asynchronous();
+            entry.view >= self.succeeded_in && !self.may_diverge() && !self.is_asynchronous();
         Some((entry.body.decided(at), is_proof.then_some(self.succeeded_in)))
     }
 
@@ -59,12 +61,22 @@ impl LeaderBased for PrimaryBackup {
         self.is_voter()
     }
 
+    /// A new primary has all decided entries, but does not know which they are until it has decided
+    /// the first entry of its reign. An earlier read could miss an acknowledged write.
     fn knows_what_is_decided(&self) -> bool {
-        self.has_decided_in_its_reign()
+        let Part::Primary(leading) = &self.part else { return false };
+        mutant!(self, ReadTooEarly => return true);
+        self.decided >= leading.begins_at
     }
 
+    /// A replaced primary would serve stale reads. So a read waits for a round of heartbeats,
+    /// unless the primary knows that no successor can exist.
     fn needs_no_round(&self) -> bool {
-        self.may_read_at_once()
+        mutant!(self, ReadUnfenced => return true);
+        // An asynchronous primary already relies on a lease for its writes.
+        let trusts_leases = self.options.lease_reads || self.view.replication == Replication::Async;
+        let holds_lease = trusts_leases && self.has_lease();
+        holds_lease || self.is_irreplaceable()
     }
 
     fn is_busy(&self) -> bool {

@@ -38,7 +38,7 @@ pub enum Replication {
 /// views.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct View {
-    /// Its number.
+    /// The view's number, one above that of the view before it.
     pub number: ViewNumber,
     /// The primary, which orders the writes; `None` in view 0.
     pub primary: Option<NodeId>,
@@ -94,12 +94,13 @@ impl View {
     /// that comes from a peer or a disk.
     pub(super) fn is_sound(&self) -> bool {
         let members = &self.members;
-        let voters = self.all().all(|node| members.voters.contains(&node));
-        let primary =
+        let all_are_voters = self.all().all(|node| members.voters.contains(&node));
+        let has_primary =
             self.primary.is_some_and(|node| node != NodeId(0) && !self.backups.contains(&node));
-        let plain =
+        let roles_are_sound = has_primary || self.number == ViewNumber(0);
+        let members_are_sound =
             members.is_sound() && !members.is_joint() && !members.voters.contains(&NodeId(0));
-        (primary || self.number == ViewNumber(0)) && voters && plain && self.loss <= self.number
+        roles_are_sound && all_are_voters && members_are_sound && self.loss <= self.number
     }
 }
 
@@ -115,7 +116,7 @@ impl fmt::Debug for View {
             write!(f, " {backup:?}")?;
         }
         let outside: Vec<NodeId> =
-            self.members.voters.iter().copied().filter(|it| !self.contains(*it)).collect();
+            self.members.voters.iter().copied().filter(|node| !self.contains(*node)).collect();
         if !outside.is_empty() {
             write!(f, "; outside {outside:?}")?;
         }
@@ -241,7 +242,7 @@ messages! {
             /// cannot lead.
             last: Option<Position>,
         },
-        /// Phase 2.
+        /// Phase 2: the proposer asks the voters to accept a view.
         10 Accept {
             /// The view before the one that is being decided.
             view: ViewNumber,

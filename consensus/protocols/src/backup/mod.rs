@@ -3,52 +3,62 @@
 //! (1993), define it; with views after Oki and Liskov, "Viewstamped Replication" (1988), and their
 //! reconfiguration after Lin, Yang, Zhang and Zhou, "PacificA" (2008).
 //!
-//! One replica is the primary: it orders all writes of clients and replicates them to its backups.
-//! *Synchronous*: a write is decided once it is durable at every backup of the view; so a failed
-//! backup blocks all writes until a new view excludes it, and every replica of the view can become
-//! the next primary without losing a decided write. *Asynchronous*: a write is decided once it is
-//! durable at the primary; the backups follow with a delay, and a failure of the primary loses the
-//! writes in this window.
+//! # The problem
 //!
-//! The files:
+//! Several replicas must apply the same writes in the same order, although some of them crash. The
+//! oldest answer is to let one replica, the *primary*, choose the order and copy each write to its
+//! *backups*. There are two moments at which it can call a write decided:
 //!
-//! | file | contents | paper |
-//! |---|---|---|
-//! | `message`, `wire` | views, messages and records, and their encoding | Oki-Liskov 3; PacificA 2.2 |
-//! | `agreement` | agreement on the next view by a majority, without an external service | Paxos, one instance for each view |
-//! | `succession` | the choice of the next view: takeover, added and removed backups | Oki-Liskov 4; PacificA 2.2.2, 2.2.3 |
-//! | `primary` | replication, decisions, leases | Alsberg-Day; PacificA 2.1, 2.2.1 |
-//! | `following` | the backup, repair, and recovery after a loss | PacificA 2.2.2 (reconciliation) |
-//! | `leader`, `crate::flow` | the in-memory log, linearizable reads, proposals | PacificA 2.3 |
-//! | `reads` | linearizable reads after a loss | |
-//! | `compaction` | snapshots, and the entries kept in memory | |
-//! | `recovery` | restart from records and a snapshot | Oki-Liskov 4.3 |
-//! | `inspect` | read access for oracles | |
-//! | `repair` | its part in the repair of damaged files | |
-//! | `mutants` | the rules that tests leave out one at a time | |
+//! - *Synchronous*: once the write is durable at every backup. Then any backup can take over
+//!   without a loss, but a failed backup blocks all writes until it is excluded.
+//! - *Asynchronous*: once the write is durable at the primary. Then no backup delays a write, but a
+//!   takeover loses the writes that the backups have not received yet.
 //!
-//! Why it is safe, in five rules that the mutants leave out one at a time:
+//! Copying is the easy part. The hard part is that a silent primary may be dead, or only cut off
+//! and still serving clients. So the replicas agree on a numbered *view*, which names the primary
+//! and the backups, and they *fence* the primary of an older view: they keep it from deciding
+//! anything more. A primary's *reign* is the series of views that it leads without interruption.
+//!
+//! # The messages
+//!
+//! ```text
+//! a write                             a change of view (Paxos)
+//!
+//! primary         backups             proposer        voters
+//!    |-- Replicate -->|                  |--- Prepare --->|
+//!    |<- Replicated --|  from all        |<-- Promise ----|  from a majority
+//!    |--- Decided --->|                  |--- Accept ---->|
+//!                                        |<-- Accepted ---|  from a majority
+//!                                        |--- NewView --->|
+//! ```
+//!
+//! `Heartbeat` and `HeartbeatAck` detect failures and renew the lease. `Rejected`, `Diverged`,
+//! `NeedSnapshot` and `InstallSnapshot` bring a backup's log in line with the primary's.
+//! [`Message`] describes each one.
+//!
+//! # The invariants
 //!
 //! 1. *The view after view n is decided once*: by Paxos among the members of view n. It names the
 //!    next members, so the chain of views is also the chain of configurations.
-//! 2. *A view has one primary, in one life*: one that restarts, or steps down, leads again only in
-//!    a later view. So an index and a view name one entry, and a log that holds it holds what its
-//!    primary had before it.
+//! 2. *A view has one primary, in one incarnation*: a primary that restarts or steps down leads
+//!    again only in a later view. So an index and a view identify one entry, and two logs that
+//!    share an entry are equal up to it.
 //! 3. *Every replica of a view has everything decided before it*: a takeover chooses from the last
 //!    view; a primary adds only replicas that have all that it took over, and from then on decides
 //!    nothing without them.
-//! 4. *Synchronous fencing needs no clock*: a decision needs all of the view, and who has gone on
-//!    to the next view confirms nothing in the last one. A read needs a majority without a promise
-//!    to another proposer.
+//! 4. *Synchronous fencing needs no clock*: a decision needs every replica of the view, and a
+//!    replica that has entered the next view acknowledges nothing in the last one. A read needs a
+//!    majority that has made no promise to another proposer.
 //! 5. *Asynchronous fencing needs a lease*: a member that confirms a heartbeat supports no other
 //!    proposer for an election timeout; the primary decides only while a majority's confirmations
 //!    are younger than that, less what clocks may drift apart.
 //!
-//! Choices that the papers leave open:
+//! # Where this departs from the papers
 //!
+//! - No external service decides the views: the members run Paxos themselves.
 //! - A view has at least a majority of copies, so that any minority may be lost. (Alsberg and Day:
 //!   "two-host resiliency".)
-//! - The five-node rule of thumb "f+1 replicas tolerate f failures" holds for the copies; deciding
+//! - The rule of thumb "f + 1 replicas tolerate f failures" holds for the copies only; deciding
 //!   a new view takes a majority of the members, of whom some may be outside the view.
 //! - A takeover whose promises lack the last asynchronous primary *may* have lost decided writes:
 //!   the view and all later ones record that, and linearizable reads are refused until the operator
@@ -59,6 +69,23 @@
 //!
 //! Left out: backups that answer clients' writes, chain and hierarchical backups, and Byzantine
 //! faults: messages are only checked for their form, so that a malformed one never panics.
+//!
+//! # Reading order
+//!
+//! The first five files are the protocol. A line `mutant!(...)` plants a bug for tests: skip it, or
+//! read it as the mistake that the code around it avoids.
+//!
+//! | file | contents | paper |
+//! |---|---|---|
+//! | `message` | views, messages and records | Oki-Liskov 3; PacificA 2.2 |
+//! | `primary` | replication, and when a write is decided | Alsberg-Day; PacificA 2.1, 2.2.1 |
+//! | `following` | the backup, and how its log is made to match | PacificA 2.2.2 |
+//! | `succession` | choosing and entering a view | Oki-Liskov 4; PacificA 2.2.2, 2.2.3 |
+//! | `agreement` | how a proposed view is decided | Paxos |
+//! | `leader`, `reads` | linearizable reads, on top of `crate::flow` | PacificA 2.3 |
+//! | `recovery`, `compaction` | restarts, snapshots and checkpoints | Oki-Liskov 4.3 |
+//! | `repair` | what replaces the contents of damaged files | |
+//! | `options`, `wire`, `inspect`, `mutants` | settings, encoding, and support for tests | |
 
 mod agreement;
 mod compaction;
@@ -91,7 +118,7 @@ pub use message::{
 };
 pub use mutants::Mutant;
 pub use options::{AfterLoss, Options};
-use primary::LeaderState;
+use primary::{HeartbeatAck, LeaderState};
 
 /// A primary-backup replica.
 ///
@@ -110,29 +137,33 @@ pub struct PrimaryBackup {
     /// The latest time seen.
     now: Time,
 
-    /// The newest decided view, and its record.
+    /// The newest view that this replica knows to be decided.
     view: Arc<View>,
+    /// The log record of `view`.
     view_lsn: Lsn,
     /// The last view in which the primary changed.
     succeeded_in: ViewNumber,
     reinstated: succession::Reinstatements,
-    /// This replica's promises and accepted value for the next one.
+    /// This replica's state as an acceptor of the next view.
     register: Register,
-    /// Its own attempt at it.
+    /// This replica's state as a proposer of the next view.
     proposal: Option<Proposal>,
-    /// The highest round seen in attempts at it.
+    /// The highest round that peers have reported for the next view. A new ballot must exceed it.
     seen_round: u64,
     part: Part,
     /// The primary, if it is known to be alive; itself when it leads.
     leader: Option<NodeId>,
     /// The time of the primary's last message, or the start of this incarnation.
     heard: Option<Time>,
+    /// When a backup gives up on its primary, and attempts a takeover.
     election_due: Time,
     suspicions: Suspicions,
 
     log: Log<Entry>,
     disk: Disk,
+    /// The last position that is known to be decided.
     decided: Index,
+    /// The last position that was handed to the state machine.
     delivered: Index,
     /// The log is known to match this view's primary up to here.
     verified: Index,
@@ -140,7 +171,7 @@ pub struct PrimaryBackup {
     owes_replicated: bool,
     contradictions: crate::flow::Contradictions,
     /// Where this replica's applied history was seen to differ from the primary's.
-    strays_at: Option<Index>,
+    diverged_at: Option<Index>,
     /// The number of deliveries in this incarnation that a failover lost and undid.
     lost: u64,
 
@@ -191,7 +222,7 @@ impl PrimaryBackup {
         self.trim_memory();
         self.continue_handover(out);
         if matches!(self.part, Part::Primary(_)) {
-            self.outgrow_strays(out);
+            self.overtake_diverged(out);
             self.decide();
             self.serve_reads(out);
             self.replicate(out);
@@ -220,7 +251,7 @@ impl PrimaryBackup {
                 self.on_heartbeat(from, view, Heartbeat { decided, round, sent }, out);
             }
             Message::Decided { view, decided } => self.on_decided(from, view, decided, out),
-            Message::NewView { view } => self.on_new_view(view, out),
+            Message::NewView { view } => self.learn(view, out),
             Message::Prepare { view, ballot } => self.on_prepare(from, view, ballot, out),
             Message::Accept { view, ballot, next } => self.on_accept(from, view, ballot, next, out),
             Message::ReadIndex { view, life, number, index } => {
@@ -241,7 +272,8 @@ impl PrimaryBackup {
             }
             Message::Diverged { view, delivered } => self.on_diverged(from, view, delivered),
             Message::HeartbeatAck { view, round, sent, rival, received, durable } => {
-                self.on_heartbeat_ack(from, view, round, sent, rival, (received, durable), out);
+                let ack = HeartbeatAck { round, sent, rival, received, durable };
+                self.on_heartbeat_ack(from, view, ack, out);
             }
             Message::NeedSnapshot { view, from: reach } => {
                 self.on_need_snapshot(from, view, reach, out)
@@ -257,7 +289,7 @@ impl PrimaryBackup {
 
     fn on_durable(&mut self, lsn: Lsn, out: &mut Output<Self>) {
         self.disk.synced(lsn, self.now);
-        self.count_own(out);
+        self.count_own_vote(out);
     }
 
     fn is_voter(&self) -> bool {

@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_core::{Index, Members, NodeId, Output, Time, empty_batch};
+use synod_core::{Index, Members, NodeId, Output, Time, empty_batch, mutant};
 
-use super::message::{Ballot, Body, Entry, Message, Position, Record, ViewNumber};
-use super::{Part, PrimaryBackup};
+use super::message::{Ballot, Body, Entry, Message, Position, Record, Replication, ViewNumber};
+use super::{Mutant, Part, PrimaryBackup};
 use crate::flow::{
     Contact, Flow, InstallsSnapshots, LeaderBased as _, Leadership, Peer, Progress, Requests as _,
     extends,
@@ -49,14 +49,23 @@ pub(super) struct LeaderState {
 
 extends!(LeaderState, leadership: Leadership<BackupProgress>);
 
-/// A primary's view of one other member.
+/// The contents of a [`Message::HeartbeatAck`], which describes the fields.
+pub(super) struct HeartbeatAck {
+    pub(super) round: u64,
+    pub(super) sent: Time,
+    pub(super) rival: Option<Ballot>,
+    pub(super) received: Index,
+    pub(super) durable: Index,
+}
+
+/// What the primary knows about one other member.
 pub(crate) struct BackupProgress {
     pub(super) progress: Progress,
-    /// When it last had everything, or made progress.
-    moved: Time,
-    /// It has applied entries that this primary's history lacks, and waits for a snapshot at or
-    /// after this position.
-    strays: Option<Index>,
+    /// When the member last made progress, or had the whole log.
+    progressed_at: Time,
+    /// Set if the member has applied entries that this primary's history lacks. It then needs a
+    /// snapshot at or after this position.
+    replacement_at: Option<Index>,
 }
 
 extends!(BackupProgress, progress: Contact);
@@ -84,37 +93,48 @@ impl LeaderState {
         }
     }
 
-    /// The same primary continues in another view: earlier requests are done, or are made again.
-    pub(super) fn go_on(&mut self) {
+    /// Prepares for another view of the same reign. Requested changes are either part of that view,
+    /// or must be requested again.
+    pub(super) fn continue_reign(&mut self) {
         self.joining.clear();
-        (self.contested, self.change, self.transfer) = (false, None, None);
+        self.contested = false;
+        self.change = None;
+        self.transfer = None;
         for peer in self.peers.values_mut() {
             // A lease and a round of reads belong to one view.
-            (peer.presence.confirmed, peer.presence.round) = (None, 0);
+            peer.presence.confirmed = None;
+            peer.presence.round = 0;
         }
     }
 }
 
 impl BackupProgress {
     fn new(next: Index, now: Time) -> BackupProgress {
-        BackupProgress { progress: Progress::new(next, now), moved: now, strays: None }
+        BackupProgress {
+            progress: Progress::new(next, now),
+            progressed_at: now,
+            replacement_at: None,
+        }
     }
 
     /// Whether the member keeps up, so that decisions need not wait for it in vain.
-    pub(super) fn is_lively(&self, now: Time, patience: Duration) -> bool {
-        now.since(self.moved) < patience && now.since(self.presence.heard) < patience
+    pub(super) fn keeps_up(&self, now: Time, patience: Duration) -> bool {
+        now.since(self.progressed_at) < patience && now.since(self.presence.heard) < patience
     }
 
-    /// The member has applied entries up to `delivered` that this primary's history lacks.
-    fn stray(&mut self, delivered: Index) {
+    /// Notes that the member has applied a lost history up to `delivered`. None of its log counts
+    /// until a snapshot has replaced it.
+    fn mark_diverged(&mut self, delivered: Index) {
         self.matched = Index::ZERO;
-        self.strays = Some(delivered.next());
+        self.replacement_at = Some(delivered.next());
         self.progress.probe(Index(1));
     }
 
+    /// Notes that the member's disk matches up to `matched`. The primary's log spans
+    /// `first..=last`.
     fn matches(&mut self, matched: Index, first: Index, last: Index, now: Time) {
         if matched > self.matched || matched == last {
-            self.moved = now;
+            self.progressed_at = now;
         }
         self.progress.matches(matched, first);
     }
@@ -126,35 +146,46 @@ impl PrimaryBackup {
         self.append(Entry { view: self.view.number, body }, out)
     }
 
+    /// Appends an entry in memory, and starts to write it to disk.
     pub(super) fn append(&mut self, entry: Entry, out: &mut Output<Self>) -> Index {
         let at = self.log.append(entry.clone());
         out.record(Record::Entry { at, entry });
         at
     }
 
-    /// Updates the tracked members.
-    pub(super) fn meet_members(&mut self) {
+    /// Tracks exactly the members of the current view, and makes a heartbeat to them due at once.
+    pub(super) fn track_members(&mut self) {
         let Part::Primary(leading) = &mut self.part else { return };
-        let (members, id, now) = (&self.view.members, self.id, self.now);
+        let members = &self.view.members;
+        let now = self.now;
         let next = self.log.last().index.next();
         leading.peers.retain(|node, _| members.contains(*node));
-        for node in members.all().filter(|node| *node != id) {
+        for node in members.all().filter(|node| *node != self.id) {
             leading.peers.entry(node).or_insert_with(|| BackupProgress::new(next, now));
         }
         leading.heartbeat_due = now;
     }
 
+    /// Whether the primary's messages may leave without waiting for its disk. The view's record
+    /// must be durable first: a primary that forgot the view in a crash could learn it again, and
+    /// put other entries at the same positions.
+    fn may_send_early(&self) -> bool {
+        mutant!(self, ViewBeforeDisk => return true);
+        self.disk.holds(self.view_lsn)
+    }
+
     /// Sends every member the entries that it lacks, within its window.
     pub(super) fn replicate(&mut self, out: &mut Output<Self>) {
-        let may_speak = self.may_speak();
+        let may_send_early = self.may_send_early();
         let Part::Primary(leading) = &mut self.part else { return };
         let view = self.view.number;
-        let mut snapshots = Vec::new();
+        let mut need_snapshot = Vec::new();
         for (&id, peer) in &mut leading.peers {
             let progress = &mut peer.progress;
             while progress.may_send(self.options.inflight_max) {
-                if peer.strays.is_some() || progress.next < self.log.first() {
-                    snapshots.push(id);
+                // Entries cannot help a member that has diverged, or that needs compacted ones.
+                if peer.replacement_at.is_some() || progress.next < self.log.first() {
+                    need_snapshot.push(id);
                     break;
                 }
                 let append =
@@ -163,39 +194,71 @@ impl PrimaryBackup {
                 progress.told = self.decided;
                 // Early: the primary's own disk works in parallel, and counts only when it is done.
                 let message = Message::Replicate { view, previous, entries, decided: self.decided };
-                if may_speak { out.send_early(id, message) } else { out.send(id, message) }
+                if may_send_early { out.send_early(id, message) } else { out.send(id, message) }
             }
             if progress.flow == Flow::Replicate && progress.told < self.decided {
                 progress.told = self.decided;
                 // A decision is a fact, and the next entries repeat it.
                 let message = Message::Decided { view, decided: self.decided };
-                if may_speak { out.send_low_priority(id, message) } else { out.send(id, message) }
+                if may_send_early {
+                    out.send_low_priority(id, message)
+                } else {
+                    out.send(id, message)
+                }
             }
         }
-        for id in snapshots {
-            let Part::Primary(leading) = &mut self.part else { return };
+        for id in need_snapshot {
             let Some(peer) = leading.peers.get_mut(&id) else { continue };
-            let (base, now) = (self.log.base().index, self.now);
-            let needed = peer.strays.map_or(base, |reach| reach.max(base));
+            let base = self.log.base().index;
+            let needed = peer.replacement_at.map_or(base, |reach| reach.max(base));
             let install = |last: &_| PrimaryBackup::installing(view, last);
-            self.snapshots.send((id, peer), needed, now, out, install);
+            self.snapshots.send((id, peer), needed, self.now, out, install);
             if peer.snapshot.is_some() {
-                peer.strays = None;
+                peer.replacement_at = None;
             }
         }
     }
 
-    /// Advances the decided position.
+    /// Advances the decided position. This is where the two replication modes differ.
     pub(super) fn decide(&mut self) {
         let Part::Primary(leading) = &self.part else { return };
-        let held = |node: &NodeId| leading.peers.get(node).map_or(Index::ZERO, |peer| peer.matched);
-        let others = self.view.backups.iter().chain(&leading.joining).map(held).min();
-        if let Some(reached) = self.reached(self.own_match(), others)
-            && reached > self.decided
-        {
+        // The primary's own copy counts like any other: only once it would survive a crash.
+        let own = self.disk.durable_index();
+        mutant!(self, CountsItselfEarly => let own = self.log.last().index);
+        let reached = match self.view.replication {
+            // Any replica of this view or of the proposed next one may become the primary, so all
+            // of them must have the entry.
+            Replication::Sync => {
+                let matched =
+                    |node| leading.peers.get(node).map_or(Index::ZERO, |peer| peer.matched);
+                let backups = self.view.backups.iter().chain(&leading.joining);
+                let held_by_all = backups.map(matched).fold(own, Index::min);
+                mutant!(self, AckBeforeBackup => let held_by_all = own);
+                held_by_all
+            }
+            // No backup is asked, so none can stop a primary that was replaced. It must stop by
+            // itself, before a successor can exist.
+            Replication::Async => {
+                let is_only_primary = self.has_lease() || self.is_irreplaceable();
+                mutant!(self, NoFencing => let is_only_primary = true);
+                if !is_only_primary {
+                    return;
+                }
+                own
+            }
+        };
+        if reached > self.decided {
             assert!(reached <= self.log.last().index, "nobody holds more than the primary");
             self.decided = reached;
         }
+    }
+
+    /// Whether this replica is the asynchronous primary of at most two voters. It needs no lease: a
+    /// takeover needs its promise, which it never gives while it leads.
+    pub(super) fn is_irreplaceable(&self) -> bool {
+        self.leads()
+            && self.view.replication == Replication::Async
+            && self.view.members.voters.len() <= 2
     }
 
     /// The primary's periodic work: heartbeats and checks of its members.
@@ -205,16 +268,18 @@ impl PrimaryBackup {
             return;
         }
         leading.heartbeat_due = self.now + self.options.heartbeat;
+        // A member with the whole log cannot make progress, and must not be excluded for that.
         let last = self.log.last().index;
         for peer in leading.peers.values_mut().filter(|peer| peer.matched == last) {
-            peer.moved = self.now;
+            peer.progressed_at = self.now;
         }
-        if !(self.quorum_is_near() || self.is_irreplaceable())
-            || self
-                .disk
-                .is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
-        {
-            return self.resign();
+        // A primary that cannot work steps down. Otherwise its heartbeats would keep the members
+        // that still hear it from choosing another.
+        let is_cut_off = !self.quorum_is_near() && !self.is_irreplaceable();
+        let disk_patience = self.suspicions.disk_patience(self.options.disk_stuck_after);
+        if is_cut_off || self.disk.is_stuck(self.now, disk_patience) {
+            self.resign();
+            return;
         }
         self.resend_snapshots();
         self.improve_view(out);
@@ -225,27 +290,36 @@ impl PrimaryBackup {
     }
 
     pub(super) fn send_heartbeats(&mut self, out: &mut Output<Self>) {
-        let may_speak = self.may_speak();
+        let may_send_early = self.may_send_early();
         let Part::Primary(leading) = &mut self.part else { return };
         let round = leading.round;
         for (&id, peer) in &mut leading.peers {
             peer.told = self.decided;
-            let (view, decided, sent) = (self.view.clone(), self.decided, self.now);
-            let heartbeat = Message::Heartbeat { view, decided, round, sent };
+            let heartbeat = Message::Heartbeat {
+                view: self.view.clone(),
+                decided: self.decided,
+                round,
+                sent: self.now,
+            };
             // Early, once the view's record is durable: the rest promises nothing.
-            if may_speak { out.send_early(id, heartbeat) } else { out.send(id, heartbeat) }
+            if may_send_early { out.send_early(id, heartbeat) } else { out.send(id, heartbeat) }
         }
     }
 
+    /// Notes a member's acknowledgement. The next flush decides what follows from it.
     pub(super) fn on_replicated(&mut self, from: NodeId, view: ViewNumber, matched: Index) {
-        let (first, last, now) = (self.log.first(), self.log.last().index, self.now);
-        if let Some(peer) = self.heard_in(from, view)
-            && matched <= last
-        {
+        let first = self.log.first();
+        let last = self.log.last().index;
+        let now = self.now;
+        let Some(peer) = self.heard_in(from, view) else { return };
+        // No correct member acknowledges more than it was sent.
+        if matched <= last {
             peer.matches(matched, first, last, now);
         }
     }
 
+    /// Continues the search for a position at which a member's log matches, after a failure at
+    /// `probe`.
     pub(super) fn on_rejected(
         &mut self,
         from: NodeId,
@@ -254,47 +328,53 @@ impl PrimaryBackup {
         hint: Position,
         delivered: Index,
     ) {
-        let may_stray = self.may_stray();
-        if self.heard_in(from, view).is_none_or(|peer| peer.progress.is_past(probe)) {
+        let may_diverge = self.may_diverge();
+        let Some(peer) = self.heard_in(from, view) else { return };
+        // A late answer to an earlier probe must not set the search back.
+        if peer.progress.is_past(probe) {
             return;
         }
-        let here = self.log.term_at(hint.index);
-        let (base, last) = (self.log.base().index, self.log.last().index);
         let agreed = self.log.agreement(probe, hint);
         let Part::Primary(leading) = &mut self.part else { return };
         let Some(peer) = leading.peers.get_mut(&from) else { return };
-        if hint.index > probe {
-            // Its log begins after the probed position: the logs match there, or nowhere.
-            if here == Some(hint.view) {
-                peer.progress.probe(hint.index.next());
-            } else if may_stray && (hint.index >= base || hint.index > last) {
-                peer.stray(delivered);
-            } else {
-                peer.progress.probe(Index(1));
-            }
+        if hint.index <= probe {
+            peer.progress.disagrees_after(agreed);
             return;
         }
-        peer.progress.disagrees_after(agreed);
+        // The member's log begins at the hint, after the probed position. The logs match there, or
+        // nowhere.
+        if self.log.term_at(hint.index) == Some(hint.view) {
+            peer.progress.probe(hint.index.next());
+        } else if may_diverge && hint.index >= self.log.base().index {
+            // The member has compacted an entry that this history lacks.
+            peer.mark_diverged(delivered);
+        } else {
+            // Start from the beginning. If that is compacted here, the member gets a snapshot.
+            peer.progress.probe(Index(1));
+        }
     }
 
     /// A member has applied entries that this history lacks: it gets this replica's snapshot.
     pub(super) fn on_diverged(&mut self, from: NodeId, view: ViewNumber, delivered: Index) {
-        if view != self.view.number || !self.may_stray() {
+        if view != self.view.number || !self.may_diverge() {
             return;
         }
         // A snapshot on its way is the answer, if it reaches far enough.
-        let reaches = self.snapshots.newest() > delivered || !self.replaces_older_snapshot();
-        if let Some(peer) = self.heard_in(from, view)
-            && !(peer.snapshot.is_some() && reaches)
-        {
-            peer.stray(delivered);
+        let reaches = self.snapshots.newest() > delivered;
+        mutant!(self, IgnoresOlderSnapshot => let reaches = true);
+        let Some(peer) = self.heard_in(from, view) else { return };
+        let is_answered = peer.snapshot.is_some() && reaches;
+        if !is_answered {
+            peer.mark_diverged(delivered);
         }
     }
 
     /// A member under repair needs a state at `reach`. Its protocol does not run, so it cannot
     /// report that it has diverged.
     pub(super) fn extend_for_repair(&mut self, reach: Index) {
-        if self.overtakes_damaged()
+        mutant!(self, RepairAwaitsWrites => return);
+        // Only after a loss can a member's state be ahead of the primary's log.
+        if self.may_diverge()
             && reach.0 <= self.log.last().index.0 + AHEAD_MAX
             && let Part::Primary(leading) = &mut self.part
         {
@@ -304,13 +384,16 @@ impl PrimaryBackup {
 
     /// Extends the log beyond the lost history that a member has applied, so that a snapshot can
     /// replace it without its positions going back.
-    pub(super) fn outgrow_strays(&mut self, out: &mut Output<Self>) {
+    pub(super) fn overtake_diverged(&mut self, out: &mut Output<Self>) {
         let Part::Primary(leading) = &self.part else { return };
         let last = self.log.last().index;
         let in_reach = |reach: &Index| reach.0 <= last.0 + AHEAD_MAX;
-        let strays =
-            leading.peers.values().filter_map(|peer| peer.strays).chain([leading.repair_reach]);
-        let Some(reach) = strays.filter(in_reach).max() else { return };
+        let wanted = leading
+            .peers
+            .values()
+            .filter_map(|peer| peer.replacement_at)
+            .chain([leading.repair_reach]);
+        let Some(reach) = wanted.filter(in_reach).max() else { return };
         for _ in 0..FILLERS_MAX {
             if self.log.last().index >= reach || self.is_busy() {
                 break;
@@ -319,31 +402,35 @@ impl PrimaryBackup {
         }
     }
 
-    #[allow(clippy::too_many_arguments)]
+    /// Notes a member's progress, and counts its confirmation for the lease and for reads.
     pub(super) fn on_heartbeat_ack(
         &mut self,
         from: NodeId,
         view: ViewNumber,
-        round: u64,
-        sent: Time,
-        rival: Option<Ballot>,
-        (received, durable): (Index, Index),
+        ack: HeartbeatAck,
         out: &mut Output<Self>,
     ) {
-        let (first, last, now) = (self.log.first(), self.log.last().index, self.now);
+        let HeartbeatAck { round, sent, rival, received, durable } = ack;
+        let first = self.log.first();
+        let last = self.log.last().index;
+        let now = self.now;
         let is_current = view == self.view.number;
         let Some(peer) = self.heard_in(from, view) else { return };
+        // This makes up for a lost acknowledgement.
         if durable > peer.matched && durable <= last {
             peer.matches(durable, first, last, now);
         }
         peer.progress.heartbeat_answered(sent, received.min(last));
+        // Progress holds throughout a reign. A confirmation holds only for its view, because it
+        // says nothing about promises in later views.
         if !is_current {
             return;
         }
         match rival {
             None => peer.presence.confirm(round, sent, now),
             Some(ballot) => {
-                // It confirms nothing before the next view: so there must be one.
+                // The member cannot take its promise back, and confirms nothing more in this view.
+                // The primary regains its support by proposing the next view, with a higher ballot.
                 self.seen_round = self.seen_round.max(ballot.round);
                 if let Part::Primary(leading) = &mut self.part {
                     leading.contested = true;

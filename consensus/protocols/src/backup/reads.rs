@@ -18,18 +18,19 @@ pub(super) const LOSS: &str = "asynchronous primary-backup: a failover may have 
 impl PrimaryBackup {
     /// Starts a read of this replica's client; refused if the client may have seen a lost write.
     pub(super) fn read(&mut self, read: ReadId, out: &mut Output<Self>) {
-        if self.has_lost() && !self.clients.reads.is_full() {
-            return out.refuse_read(read, Refusal::Unsupported(LOSS));
+        if self.refuses_reads() && !self.clients.reads.is_full() {
+            out.refuse_read(read, Refusal::Unsupported(LOSS));
+            return;
         }
         Requests::read(self, read, out);
     }
 
     /// Whether writes that clients saw may be lost, and the options do not acknowledge it.
-    fn has_lost(&self) -> bool {
-        self.may_stray() && self.options.after_loss == AfterLoss::Refuse
+    fn refuses_reads(&self) -> bool {
+        self.may_diverge() && self.options.after_loss == AfterLoss::Refuse
     }
 
-    /// A backup requests a read index in this view.
+    /// Handles a backup's request for a read index, unless reads are refused.
     pub(super) fn on_request_in_view(
         &mut self,
         from: NodeId,
@@ -37,7 +38,7 @@ impl PrimaryBackup {
         life: u64,
         number: u64,
     ) {
-        if view == self.view.number && !self.has_lost() {
+        if view == self.view.number && !self.refuses_reads() {
             self.on_request_index(from, life, number);
         }
     }
@@ -45,7 +46,7 @@ impl PrimaryBackup {
     /// Refuses waiting reads if a failover may have lost writes; otherwise the primary starts a
     /// round for them, and a backup requests an index.
     pub(super) fn serve_reads(&mut self, out: &mut Output<Self>) {
-        if self.has_lost() && self.leader.is_some() {
+        if self.refuses_reads() && self.leader.is_some() {
             for read in self.clients.reads.take_own() {
                 out.refuse_read(read, Refusal::Unsupported(LOSS));
             }
@@ -56,7 +57,7 @@ impl PrimaryBackup {
         }
     }
 
-    /// A reply counts only in the view of its request, and from its primary.
+    /// Handles a read index, which counts only from the primary of the current view.
     pub(super) fn on_index_in_view(
         &mut self,
         from: NodeId,

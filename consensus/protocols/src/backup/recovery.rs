@@ -10,11 +10,11 @@
 
 use std::sync::Arc;
 
-use synod_core::{Index, Lsn, NodeId, Output};
+use synod_core::{Index, Lsn, Output, mutant};
 
 use super::agreement::Register;
 use super::message::{Entry, Position, Record, View};
-use super::{Part, PrimaryBackup};
+use super::{Mutant, Part, PrimaryBackup};
 use crate::flow::{Clients, Compacting as _, Disk, Log, Snapshots};
 use crate::opening::{Life, Start};
 
@@ -27,6 +27,7 @@ struct RecoveredState {
 }
 
 impl RecoveredState {
+    /// Repeats the change that a record was written for.
     fn replay(&mut self, record: Record) {
         match record {
             Record::Life(life) => self.life = life,
@@ -51,6 +52,7 @@ impl RecoveredState {
 }
 
 impl PrimaryBackup {
+    /// Opens a replica as a backup, from what its disk holds.
     pub(super) fn recover(start: Start<Self>, out: &mut Output<Self>) -> PrimaryBackup {
         let Start { config, now, state, .. } = start;
         let mut found = RecoveredState {
@@ -59,7 +61,9 @@ impl PrimaryBackup {
             log: Log::new(Position::default()),
             life: 0,
         };
-        start.records.into_iter().for_each(|record| found.replay(record));
+        for record in start.records {
+            found.replay(record);
+        }
         // Applied entries were decided.
         let decided = found.log.base().index.max(start.applied.min(found.log.last().index));
         let (life, rng) = Life::begin(found.life, config, out, Record::Life);
@@ -75,6 +79,7 @@ impl PrimaryBackup {
             seen_round: 0,
             part: Part::Backup,
             leader: None,
+            // The replica may have renewed a lease just before it crashed.
             heard: start.is_restart.then_some(now),
             election_due: now,
             succeeded_in: Default::default(),
@@ -86,29 +91,31 @@ impl PrimaryBackup {
             verified: decided,
             owes_replicated: false,
             contradictions: Default::default(),
-            strays_at: None,
+            diverged_at: None,
             lost: 0,
             snapshots: Snapshots::new(state),
             clients: Clients::new(life),
             log: found.log,
         };
-        if replica.may_stray() {
+        // After a loss, even decided entries may differ from the primary's.
+        if replica.may_diverge() {
             replica.verified = Index::ZERO;
         }
-        replica.wait_for_primary();
-        if replica.hurries() {
+        replica.reset_election_timer();
+        if replica.campaigns_at_once() {
             replica.election_due = now + replica.options.heartbeat;
         }
         replica.settle_snapshot();
-        replica.stay_backup();
+        mutant!(replica, LeadsAfterRestart => replica.lead_in_old_view());
         replica
     }
 
     /// Whether to start an election at once: this replica was the primary, or there never was one
     /// and it has the lowest ID.
-    fn hurries(&self) -> bool {
-        let view = &self.view;
-        let first: Option<NodeId> = view.members.voters.first().copied();
-        view.primary == Some(self.id) || view.primary.is_none() && first == Some(self.id)
+    fn campaigns_at_once(&self) -> bool {
+        match self.view.primary {
+            Some(primary) => primary == self.id,
+            None => self.view.members.voters.first() == Some(&self.id),
+        }
     }
 }

@@ -27,6 +27,7 @@ pub(super) const REPAIR: Repairable<PrimaryBackup> = Repairable {
     },
 };
 
+/// What a replica must never contradict: its view, and its votes on the next view.
 #[derive(Default)]
 struct Promises {
     /// `None` in view 0.
@@ -55,6 +56,7 @@ fn position(base: &Base) -> Position {
     Position { index: base.at, view: ViewNumber(base.epoch.number) }
 }
 
+/// Translates a record for the repair. `before` holds the encoded promises before that record.
 fn fact(record: &Record, before: &Bytes) -> Fact {
     let promises = match record.clone() {
         Record::Life(life) => return Fact::Life(life),
@@ -75,17 +77,19 @@ fn fact(record: &Record, before: &Bytes) -> Fact {
     Fact::Promises(promises.to_bytes())
 }
 
+/// Translates a fact back into records: the inverse of [`fact`].
 fn records(fact: Fact) -> Vec<Record> {
     match fact {
         Fact::Life(life) => vec![Record::Life(life)],
         Fact::Promises(promises) => {
             let Promises { view, promised, accepted } = Promises::read(&promises);
-            let accepted = accepted.map(|(ballot, next)| Record::Accepted { ballot, next });
-            view.map(Record::View)
-                .into_iter()
-                .chain(accepted)
-                .chain([Record::Promised(promised)])
-                .collect()
+            // On replay a view clears the votes, and an accepted ballot overwrites the promised
+            // one.
+            let mut records = Vec::new();
+            records.extend(view.map(Record::View));
+            records.extend(accepted.map(|(ballot, next)| Record::Accepted { ballot, next }));
+            records.push(Record::Promised(promised));
+            records
         }
         Fact::Base(base) => vec![Record::Base(position(&base))],
         Fact::Entry(outline::Entry { at, epoch, value }) => {
@@ -95,6 +99,7 @@ fn records(fact: Fact) -> Vec<Record> {
     }
 }
 
+/// Returns what a running replica can offer to the damaged `peer`.
 fn holdings(replica: &PrimaryBackup, peer: NodeId) -> Holdings<Record> {
     let mut records = Vec::new();
     replica.write_above(replica.log.base(), &mut records);
@@ -114,6 +119,7 @@ fn holdings(replica: &PrimaryBackup, peer: NodeId) -> Holdings<Record> {
     }
 }
 
+/// Describes a replica's view in the terms that the repair uses for all protocols.
 fn terms(outline: &Outline) -> Terms {
     Promises::read(&outline.promises).view.map_or_else(Terms::default, |view| Terms {
         current: view.number.0.into(),
@@ -123,42 +129,51 @@ fn terms(outline: &Outline) -> Terms {
     })
 }
 
+/// Returns a replica's promises after it has seen a peer's: it adopts a newer view, but no votes.
 fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
     let peer = Promises::read(peer);
-    match peer.number() > Promises::read(own).number() {
-        true => Promises { view: peer.view, ..Promises::default() }.to_bytes(),
-        false => own.clone(),
+    if peer.number() > Promises::read(own).number() {
+        Promises { view: peer.view, ..Promises::default() }.to_bytes()
+    } else {
+        own.clone()
     }
 }
 
-/// The newest view, with the highest promise and vote that any peer has given on the next. Every
-/// replica of that view that has entered it has all its decisions.
+/// Replaces the lost promises of the replica `me`: with the newest view, and the highest promise
+/// and vote that any peer has given on the next view. The error says what the repair waits for.
 fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {
-    let mut own =
-        Promises::read(&peers.iter().fold(own.clone(), |own, (_, peer)| learn(&own, peer)));
+    let newest = peers.iter().fold(own.clone(), |own, (_, peer)| learn(&own, peer));
+    let mut own = Promises::read(&newest);
     let mut sources = Vec::new();
-    for (id, peer) in peers.iter().map(|(id, promises)| (*id, Promises::read(promises))) {
-        if peer.number() == own.number() {
-            own.promised = own.promised.max(peer.promised);
-            own.accepted =
-                own.accepted.into_iter().chain(peer.accepted).max_by_key(|(ballot, _)| *ballot);
-            sources.extend(own.view.as_ref().is_none_or(|view| view.contains(id)).then_some(id));
+    for (id, promises) in peers {
+        let peer = Promises::read(promises);
+        // The votes of a peer in an older view are about a view that is decided already.
+        if peer.number() != own.number() {
+            continue;
+        }
+        own.promised = own.promised.max(peer.promised);
+        own.accepted =
+            own.accepted.into_iter().chain(peer.accepted).max_by_key(|(ballot, _)| *ballot);
+        // Members outside the view may lack its decisions.
+        if own.view.as_ref().is_none_or(|view| view.contains(*id)) {
+            sources.push(*id);
         }
     }
-    // It alone may have had decided writes, and only a takeover without it reports their loss.
-    if own
-        .view
-        .as_ref()
-        .is_some_and(|view| view.primary == Some(me) && view.replication == Replication::Async)
+    // An asynchronous primary may have had the only copy of decided writes, and only a takeover
+    // without it reports their loss.
+    if let Some(view) = &own.view
+        && view.primary == Some(me)
+        && view.replication == Replication::Async
     {
         return Err("it was the asynchronous primary, and the others have not replaced it yet");
     }
-    // It may have led in that view, or voted in it with members that it does not know.
-    if let Some((_, next)) = &own.accepted
-        && (next.primary == Some(me)
-            || own.view.as_ref().is_some_and(|view| view.members != next.members))
-    {
-        return Err("the others have not completed a view change");
+    // An accepted view may be decided. The damaged replica may have led in it, or voted in it with
+    // members that it no longer knows.
+    if let Some((_, next)) = &own.accepted {
+        let changes_members = own.view.as_ref().is_some_and(|view| view.members != next.members);
+        if next.primary == Some(me) || changes_members {
+            return Err("the others have not completed a view change");
+        }
     }
     if sources.is_empty() {
         return Err("no other member of the newest view knows its whole log");

@@ -11,15 +11,15 @@
 //! over and all that it decided since, and from the moment that it is proposed nothing is decided
 //! without it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use synod_core::{Change, Index, Members, NodeId, Output, Refusal};
+use synod_core::{Change, Index, Members, NodeId, Output, Refusal, mutant};
 
-use super::agreement::Promise;
-use super::message::{Body, Position, Replication, View, ViewNumber};
+use super::agreement::PromisesByVoter;
+use super::message::{Body, Replication, View, ViewNumber};
 use super::primary::LeaderState;
-use super::{Part, PrimaryBackup};
+use super::{Mutant, Part, PrimaryBackup};
 use crate::flow::{Compacting as _, LeaderBased as _, Transfer, begin_transfer};
 
 /// How often a member chooses the same asynchronous primary again while nothing is decided.
@@ -28,6 +28,7 @@ const REINSTATEMENTS_MAX: u32 = 2;
 /// The takeovers in which this replica has chosen the old primary again, since the last decision.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reinstatements {
+    /// The decided position at those takeovers. The count restarts when it advances.
     decided: Index,
     count: u32,
 }
@@ -43,21 +44,40 @@ impl Reinstatements {
     }
 }
 
+/// How well a replica is suited as the next primary. The greatest wins; earlier fields weigh more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SuccessorRank {
+    /// Every replica of a synchronous view has all decided entries, unless an older copy of its
+    /// volume was put back. Such a replica must not be preferred to the old primary.
+    has_decisions: bool,
+    /// See [`PrimaryBackup::prefers_backups`].
+    is_preferred_backup: bool,
+    /// The most advanced log loses the fewest writes.
+    log_end: (ViewNumber, Index),
+    is_old_primary: bool,
+    is_proposer: bool,
+}
+
 impl PrimaryBackup {
-    /// The view after a failed primary, given these promises; `None` if none comes from the last
-    /// view.
-    pub(super) fn takeover(&self, promises: &BTreeMap<NodeId, Promise>) -> Option<View> {
-        let (view, members) = (&self.view, &self.view.members);
+    /// Returns the view to propose after a failed primary; `None` if no replica of the last view
+    /// that can lead has promised.
+    pub(super) fn takeover(&self, promises: &PromisesByVoter) -> Option<View> {
+        let view = &self.view;
+        let members = &view.members;
         let primary = self.successor(promises)?;
         let mut backups: BTreeSet<NodeId> =
             view.all().filter(|node| *node != primary && promises.contains_key(node)).collect();
-        self.pad(&mut backups, primary, members);
+        self.pad_backups(&mut backups, primary, members);
+
+        // An asynchronous primary decides alone. Unless it has reported a log that the new primary
+        // has too, acknowledged writes may be lost, and the view must say so.
         let end = |node: NodeId| promises.get(&node)?.last.map(|last| (last.view, last.index));
         let may_have_more = |old: NodeId| end(old).is_none() || end(old) > end(primary);
         let may_lose =
             view.replication == Replication::Async && view.primary.is_some_and(may_have_more);
+        mutant!(self, HidesLoss => let may_lose = false);
         let number = view.number.next();
-        let loss = self.loss(number, may_lose);
+        let loss = if may_lose { number } else { view.loss };
         let replication = self.options.replication;
         Some(View {
             number,
@@ -69,35 +89,48 @@ impl PrimaryBackup {
         })
     }
 
-    /// The replica of the last view with the longest log, which loses the fewest writes and has the
-    /// least to resend. But the old primary has just failed to decide more, perhaps because it can
-    /// only reach this proposer.
-    pub(super) fn furthest(&self, promises: &BTreeMap<NodeId, Promise>) -> Option<NodeId> {
+    /// Chooses the next primary among the replicas that have promised.
+    fn successor(&self, promises: &PromisesByVoter) -> Option<NodeId> {
         let view = &self.view;
+        // No decision waited for members outside the view, so they may lack decided writes.
+        mutant!(self, PrimaryFromOutside => return self.any_successor(promises));
         let eligible = promises.iter().filter(|(node, _)| view.contains(**node));
         let ends = eligible.filter_map(|(node, promise)| Some((*node, promise.last?)));
-        // Every replica of a synchronous view has all decided entries, unless older copies of the
-        // volumes were put back. Then a replica that lacks some must not be preferred to the old
-        // primary.
         let is_lossless = view.replication == Replication::Sync && view.loss == ViewNumber(0);
-        let rank = |(node, Position { index, view: made_in }): &(NodeId, Position)| {
-            let is_old = view.primary == Some(*node);
-            let lacks_decisions = is_lossless && *index < self.decided;
-            (
-                !lacks_decisions,
-                self.prefers_backups() && !is_old,
-                *made_in,
-                *index,
-                is_old,
-                *node == self.id,
-            )
-        };
-        ends.max_by_key(rank).map(|(node, _)| node)
+        let (best, _) = ends.max_by_key(|&(node, last)| {
+            let is_old_primary = view.primary == Some(node);
+            SuccessorRank {
+                has_decisions: !is_lossless || last.index >= self.decided,
+                is_preferred_backup: self.prefers_backups() && !is_old_primary,
+                log_end: (last.view, last.index),
+                is_old_primary,
+                is_proposer: node == self.id,
+            }
+        })?;
+        Some(best)
+    }
+
+    /// Whether a takeover passes over the old primary, although its log is the longest. It has just
+    /// failed, perhaps because it reaches only this proposer, and would then fail again in every
+    /// view.
+    fn prefers_backups(&self) -> bool {
+        match self.view.replication {
+            // Every backup has all decisions, so nothing is lost.
+            Replication::Sync => {
+                mutant!(self, PrimarySucceedsItself => return false);
+                true
+            }
+            // A backup may lack decisions, so the old primary first gets further tries.
+            Replication::Async => {
+                mutant!(self, ReinstatesForEver => return false);
+                self.reinstated.are_exhausted(self.decided)
+            }
+        }
     }
 
     /// Adds silent members of the last view if there are too few copies, until others have caught
     /// up. Writes block meanwhile.
-    fn pad(&self, backups: &mut BTreeSet<NodeId>, primary: NodeId, members: &Members) {
+    fn pad_backups(&self, backups: &mut BTreeSet<NodeId>, primary: NodeId, members: &Members) {
         for node in self.view.all() {
             if backups.len() + 1 >= self.view.copies_min(members) {
                 break;
@@ -109,30 +142,22 @@ impl PrimaryBackup {
     }
 
     /// A better view than the present one, if the primary can propose one now.
-    pub(super) fn wished_view(&self) -> Option<View> {
+    pub(super) fn better_view(&self) -> Option<View> {
         let Part::Primary(leading) = &self.part else { return None };
         let members = leading.change.clone().unwrap_or_else(|| self.view.members.clone());
-        let stays = |node: NodeId| match leading.peers.get(&node) {
-            _ if self.suspicions.is_unreachable(node) => false,
-            Some(peer) if self.view.contains(node) => {
-                peer.is_lively(self.now, self.backup_patience())
-            }
-            Some(peer) => {
-                peer.is_lively(self.now, self.backup_patience()) && self.may_join(leading, node)
-            }
-            None => false,
-        };
+        let voters = members.voters.iter().copied();
         let mut backups: BTreeSet<NodeId> =
-            members.voters.iter().copied().filter(|node| stays(*node)).collect();
+            voters.filter(|node| self.qualifies_as_backup(leading, *node)).collect();
         let mut primary = self.id;
         if leading.transfer.is_some() {
-            primary = self.heir(leading, &members)?;
+            primary = self.transfer_target(leading, &members)?;
             backups.remove(&primary);
             if members.voters.contains(&self.id) {
                 backups.insert(self.id);
             }
         }
-        self.pad(&mut backups, primary, &members);
+        self.pad_backups(&mut backups, primary, &members);
+        // With fewer copies, the loss of a minority could lose decided writes.
         if backups.len() + 1 < self.view.copies_min(&members) {
             return None;
         }
@@ -140,51 +165,82 @@ impl PrimaryBackup {
         let same = primary == self.id
             && backups == self.view.backups
             && replication == self.view.replication;
+        // A contested primary needs a new view even with the same roles: only that releases the
+        // members from their promises to a rival.
         if same && leading.change.is_none() && !leading.contested {
             return None;
         }
-        let (number, loss) = (self.view.number.next(), self.view.loss);
+        let number = self.view.number.next();
+        let loss = self.view.loss;
         Some(View { number, primary: Some(primary), backups, members, replication, loss })
     }
 
-    /// A backup is excluded only if it is slower than a quorum.
+    /// Whether the primary wants this voter as a backup in its next view.
+    fn qualifies_as_backup(&self, leading: &LeaderState, node: NodeId) -> bool {
+        let Some(peer) = leading.peers.get(&node) else { return false };
+        // A backup that does not keep up blocks every synchronous write.
+        if self.suspicions.is_unreachable(node) || !peer.keeps_up(self.now, self.backup_patience())
+        {
+            return false;
+        }
+        if self.view.contains(node) {
+            return true;
+        }
+        // A new backup may be the next primary, so it must first have all that this primary took
+        // over, and all that it decided since.
+        mutant!(self, JoinsEarly => return true);
+        let needed = match self.view.replication {
+            Replication::Sync => self.decided,
+            // No decision waits for a backup, so under load it is always a little behind.
+            Replication::Async => leading.decided_before,
+        };
+        peer.matched >= needed.max(leading.begins_at)
+    }
+
+    /// How long a backup may make no progress. The slack keeps it in the view if a quorum's disks
+    /// are slow too.
     fn backup_patience(&self) -> std::time::Duration {
         self.options.backup_timeout + self.suspicions.slack()
     }
 
-    /// The successor of this primary: a replica of its view with its whole log.
-    fn heir(&self, leading: &LeaderState, members: &Members) -> Option<NodeId> {
+    /// Chooses the backup to transfer leadership to. It must have the whole log, so that nothing is
+    /// lost.
+    fn transfer_target(&self, leading: &LeaderState, members: &Members) -> Option<NodeId> {
         let wanted = leading.transfer.as_ref().and_then(|transfer| transfer.to);
         let last = self.log.last().index;
         let fits = |node: &NodeId| {
-            let peer = leading.peers.get(node);
+            let Some(peer) = leading.peers.get(node) else { return false };
             members.voters.contains(node)
                 && wanted.is_none_or(|wanted| wanted == *node)
-                && peer.is_some_and(|peer| {
-                    peer.matched == last && peer.is_lively(self.now, self.backup_patience())
-                })
+                && peer.matched == last
+                && peer.keeps_up(self.now, self.backup_patience())
         };
         self.view.backups.iter().copied().find(fits)
     }
 
     /// Proposes a better view, if there is one.
     pub(super) fn improve_view(&mut self, out: &mut Output<Self>) {
-        if self.proposal.is_none() && self.wished_view().is_some() {
+        if self.proposal.is_none() && self.better_view().is_some() {
             self.campaign(out);
         }
     }
 
-    /// Enters a view that was just decided, as far as this replica knows.
+    /// Takes up this replica's role in a view that it has just learned.
     pub(super) fn enter(&mut self, view: Arc<View>, out: &mut Output<Self>) {
         if view.primary != self.view.primary {
             self.succeeded_in = view.number;
             self.reinstated = Reinstatements::default();
         }
         self.suspicions.follow(view.primary.unwrap_or_default(), view.number.0);
-        self.revoke_reads_before(&view, out);
+        // After a loss the log may never reach a read index of an earlier view.
+        let is_new_loss = view.loss > self.view.loss;
+        mutant!(self, ReadAwaitsLostEntries => let is_new_loss = false);
+        if is_new_loss {
+            out.revoke_reads();
+        }
         self.view = view;
         self.owes_replicated = false;
-        self.strays_at = None;
+        self.diverged_at = None;
         if self.view.loss == self.view.number {
             let number = self.view.number;
             out.note(format!(
@@ -192,36 +248,48 @@ impl PrimaryBackup {
                  acknowledged may be lost"
             ));
         }
-        let chosen = self.view.primary == Some(self.id);
-        if chosen && !self.lacks_snapshot() {
-            self.leader = Some(self.id);
-            if let Part::Primary(leading) = &mut self.part {
-                leading.go_on();
-            } else {
-                self.part = Part::Primary(LeaderState::new(self.view.number, self.now));
-                self.clients.reads.lead();
-            }
-            self.meet_members();
-            let at = self.append_own(Body::Members(self.view.members.clone()), out);
-            if let Part::Primary(leading) = &mut self.part
-                && leading.reign == self.view.number
-            {
-                leading.begins_at = at;
-            }
-            self.verified = at;
-            return;
+        if self.view.primary == Some(self.id) && !self.lacks_snapshot() {
+            self.enter_as_primary(out);
+        } else {
+            self.enter_as_backup();
         }
+    }
+
+    /// Begins a reign, or continues it in the new view.
+    fn enter_as_primary(&mut self, out: &mut Output<Self>) {
+        self.leader = Some(self.id);
+        if let Part::Primary(leading) = &mut self.part {
+            leading.continue_reign();
+        } else {
+            self.part = Part::Primary(LeaderState::new(self.view.number, self.now));
+            self.clients.reads.lead();
+        }
+        self.track_members();
+        // The first entry of a view delivers its members to the state machine. Once that entry is
+        // decided, so is everything that this primary took over.
+        let at = self.append_own(Body::Members(self.view.members.clone()), out);
+        if let Part::Primary(leading) = &mut self.part
+            && leading.reign == self.view.number
+        {
+            leading.begins_at = at;
+        }
+        self.verified = at;
+    }
+
+    /// Follows the primary of the new view.
+    fn enter_as_backup(&mut self) {
         if matches!(self.part, Part::Primary(_)) {
             self.clients.reads.stop_leading(self.now);
         }
         self.part = Part::Backup;
-        self.leader = self.view.primary.filter(|_| !chosen);
+        // If the view names this replica, which lacks the state to lead, nobody leads in it.
+        self.leader = self.view.primary.filter(|primary| *primary != self.id);
         // Decided entries are the same everywhere, except for those that a failover lost: that must
         // be checked first.
-        self.verified = if self.may_stray() { Index::ZERO } else { self.decided };
+        self.verified = if self.may_diverge() { Index::ZERO } else { self.decided };
         // Gives the new primary time for its first message.
         self.heard = Some(self.now);
-        self.wait_for_primary();
+        self.reset_election_timer();
     }
 
     /// Whether the present view, or one that this replica would propose, is asynchronous.
@@ -231,7 +299,7 @@ impl PrimaryBackup {
     }
 
     /// Whether this replica may have applied entries that the primary's history lacks.
-    pub(super) fn may_stray(&self) -> bool {
+    pub(super) fn may_diverge(&self) -> bool {
         self.view.loss > ViewNumber(0)
     }
 
@@ -241,51 +309,60 @@ impl PrimaryBackup {
         self.part = Part::Backup;
         self.leader = None;
         self.heard = None;
-        self.wait_for_primary();
+        self.reset_election_timer();
     }
 
-    // What a person may ask for.
+    // An operator's requests.
 
+    /// Starts a membership change, which is a view change like any other.
     pub(super) fn reconfigure(&mut self, changes: &[Change], out: &mut Output<Self>) {
-        let (leader, now) = (self.leader, self.now);
-        let members = &self.view.members;
         let Part::Primary(leading) = &mut self.part else {
-            return out.decline(Refusal::NotLeader { leader });
+            out.decline(Refusal::NotLeader { leader: self.leader });
+            return;
         };
         if self.proposal.is_some() || leading.change.is_some() || leading.transfer.is_some() {
-            return out.decline(Refusal::Busy);
+            out.decline(Refusal::Busy);
+            return;
         }
         // Any change is safe in one step: only the members of this view decide the next one.
-        let after = members.enter_joint(changes).and_then(|joint| joint.leave_joint());
+        let after = self.view.members.enter_joint(changes).and_then(|joint| joint.leave_joint());
         let after = match after {
             Ok(after) => after,
-            Err(error) => return out.decline(Refusal::Invalid(error.to_string())),
+            Err(error) => {
+                out.decline(Refusal::Invalid(error.to_string()));
+                return;
+            }
         };
         if !after.voters.contains(&self.id) {
-            // It leaves as soon as a backup has its whole log.
+            // The primary removes itself. It hands over as soon as a remaining backup has its whole
+            // log.
             if !self.view.backups.iter().any(|node| after.voters.contains(node)) {
-                return out.decline(Refusal::Busy);
+                out.decline(Refusal::Busy);
+                return;
             }
-            leading.transfer = Some(Transfer { to: None, since: now, asked: None });
+            leading.transfer = Some(Transfer { to: None, since: self.now, asked: None });
             leading.change = Some(Arc::new(after));
             return;
         }
         leading.change = Some(Arc::new(after));
-        if self.wished_view().is_none() {
+        if self.better_view().is_none() {
             // The view would have too few copies: another member has to catch up first.
             if let Part::Primary(leading) = &mut self.part {
                 leading.change = None;
             }
-            return out.decline(Refusal::Busy);
+            out.decline(Refusal::Busy);
+            return;
         }
         self.campaign(out);
     }
 
+    /// Starts to transfer leadership to a backup of the current view.
     pub(super) fn transfer(&mut self, to: NodeId, out: &mut Output<Self>) {
         if self.leads() && to != self.id && !self.view.backups.contains(&to) {
-            return out.decline(Refusal::Invalid(format!(
+            out.decline(Refusal::Invalid(format!(
                 "{to} is not a backup in this view and cannot become the primary"
             )));
+            return;
         }
         begin_transfer(self, to, out);
     }
@@ -295,7 +372,8 @@ impl PrimaryBackup {
         let Part::Primary(leading) = &mut self.part else { return };
         let Some(transfer) = &leading.transfer else { return };
         if self.now.since(transfer.since) >= self.options.election_timeout {
-            (leading.transfer, leading.change) = (None, None);
+            leading.transfer = None;
+            leading.change = None;
             return;
         }
         self.improve_view(out);
