@@ -11,18 +11,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_core::{Index, NodeId, Output, Peer, Time};
+use synod_core::{Index, NodeId, Output, Peer, Time, mutant};
 
 use super::keys::Digest;
 use super::liveness::TimerSubject;
-use super::message::{Content, Message, Progress, Proposal, Record, View};
-use super::{Pbft, Phase};
+use super::message::{Content, Message, Progress, Proposal, View};
+use super::quorum::with_votes;
+use super::{Mutant, Pbft, Phase};
 
 /// The number of sequence numbers resent at once.
 const RESEND_MAX: usize = 32;
 /// The number of decisions in one reply.
 const FETCH_MAX: u64 = 64;
-/// The size of their contents.
+/// The size in bytes at which a reply or a retransmission takes no further proposals.
 const FETCH_BYTES: usize = 1 << 20;
 /// The number of proposals kept from each sender while their digests are unconfirmed: one reply's
 /// worth.
@@ -39,21 +40,21 @@ const SETBACKS_MAX: u32 = 4;
 pub(super) struct CatchUp {
     peers: BTreeMap<NodeId, PeerState>,
     /// The decided digests that others have reported.
-    told: BTreeMap<Index, BTreeMap<NodeId, Digest>>,
+    reported: BTreeMap<Index, BTreeMap<NodeId, Digest>>,
     /// Proposals with unconfirmed digests, by sender, so that a liar's garbage does not displace
     /// those of others.
     contents: BTreeMap<NodeId, BTreeMap<(Index, Digest), Arc<Proposal>>>,
-    /// Proposals that the primary of the next view must propose and does not have: requested, and
-    /// received.
+    /// The proposals that this replica has requested, to begin the next view as its primary.
     missing: BTreeSet<(Index, Digest)>,
+    /// The requested proposals that have arrived.
     found: BTreeMap<(Index, Digest), Arc<Proposal>>,
     /// Whose turn it is to send contents.
     turn: usize,
     /// The sender of the last snapshot, who alone may still have the contents that follow it.
     source: Option<Source>,
-    /// The digests of the latest decisions whose contents were dropped, and the position after
-    /// them.
+    /// The digests of the latest decisions whose contents were dropped, without gaps.
     dropped: VecDeque<Digest>,
+    /// The sequence number after the last one in `dropped`.
     dropped_end: Index,
     /// This replica's position at the last heartbeat.
     was_at: Index,
@@ -62,6 +63,7 @@ pub(super) struct CatchUp {
     pub(super) watched: Option<TimerSubject>,
 }
 
+/// A peer's last `Status`, which may be a lie, and the time of its arrival.
 #[derive(Debug, Default)]
 struct PeerState {
     progress: Progress,
@@ -75,19 +77,21 @@ struct CatchUpRequest {
     at: Time,
     /// The wait before it is repeated.
     patience: Duration,
-    /// A reply may then belong to an earlier request, and measures nothing.
+    /// Whether the request was repeated. A reply may then belong to an earlier request, and does
+    /// not measure the round trip.
     is_repeated: bool,
 }
 
-/// It may lie, so it is asked only for as long as this replica advances at every check, and its lag
-/// shrinks.
+/// The peer that is asked for contents after it has sent a snapshot. It may lie, so it is asked
+/// only for as long as this replica advances at every check, and its lag shrinks.
 #[derive(Debug)]
 struct Source {
     id: NodeId,
     /// This replica's position at the last check.
     head: Index,
-    /// The smallest lag so far, and the number of checks since.
+    /// The smallest lag so far, in sequence numbers.
     lag: u64,
+    /// The number of checks since `lag` last shrank.
     setbacks: u32,
     check_at: Time,
 }
@@ -95,20 +99,23 @@ struct Source {
 impl CatchUp {
     /// Keeps the digest of a decision whose contents are dropped.
     pub(super) fn keep_digest(&mut self, at: Index, digest: Digest) {
-        if std::mem::replace(&mut self.dropped_end, at.next()) != at {
+        if at != self.dropped_end {
+            // A digest's sequence number follows from its place, so a gap voids the earlier ones.
             self.dropped.clear();
         } else if self.dropped.len() == DIGESTS_MAX {
             self.dropped.pop_front();
         }
         self.dropped.push_back(digest);
+        self.dropped_end = at.next();
     }
 
+    /// The digest of the decision at `at`, if it is among the dropped ones.
     fn kept_digest(&self, at: Index) -> Option<Digest> {
         let back = usize::try_from(self.dropped_end.0.checked_sub(at.0)?).ok()?;
         self.dropped.get(self.dropped.len().checked_sub(back)?).copied()
     }
 
-    /// A snapshot from this replica was adopted.
+    /// Makes the sender of an adopted snapshot the source of the decisions after it.
     pub(super) fn continue_with(&mut self, id: NodeId) {
         self.source = Some(Source {
             id,
@@ -148,9 +155,11 @@ impl CatchUp {
     ) -> Option<T> {
         let mut values: Vec<T> = self.peers.values().map(|peer| value(&peer.progress)).collect();
         values.sort_unstable();
-        values.len().checked_sub(others).and_then(|place| values.get(place)).copied()
+        let place = values.len().checked_sub(others)?;
+        values.get(place).copied()
     }
 
+    /// Makes the view timer start again, so that a new primary gets the full timeout.
     pub(super) fn begin_view(&mut self) {
         self.watched = None;
     }
@@ -161,24 +170,28 @@ impl CatchUp {
         self.found.clear();
     }
 
-    /// The next view needs these. They belong to a single selection, so they fit into a window.
+    /// Notes the proposals that the next view needs. They belong to a single selection, so they fit
+    /// into a window.
     pub(super) fn wait_for(&mut self, missing: BTreeSet<(Index, Digest)>) {
         self.missing = missing;
     }
 
     /// Drops everything up to here, which was executed.
     pub(super) fn executed(&mut self, at: Index) {
-        self.told = self.told.split_off(&at.next());
+        self.reported = self.reported.split_off(&at.next());
         for given in self.contents.values_mut() {
             *given = given.split_off(&(at.next(), Digest::default()));
         }
     }
 
+    /// The proposal with this digest, if a peer has sent it.
     pub(super) fn fetched(&self, at: Index, digest: Digest) -> Option<&Arc<Proposal>> {
         let name = (at, digest);
         self.found.get(&name).or_else(|| self.contents.values().find_map(|given| given.get(&name)))
     }
 
+    /// Keeps a proposal until its digest is confirmed. The lowest numbers stay: they are needed
+    /// first.
     fn keep(&mut self, from: NodeId, at: Index, proposal: Arc<Proposal>) {
         let given = self.contents.entry(from).or_default();
         given.insert((at, proposal.digest()), proposal);
@@ -189,9 +202,17 @@ impl CatchUp {
 }
 
 impl Pbft {
+    /// How many replicas must report the same before it is believed: one more than can lie.
+    fn witnesses_needed(&self) -> usize {
+        mutant!(self, BelievesFew => return self.quorums.f.max(1));
+        self.quorums.weak()
+    }
+
     /// A position that at least one correct other replica has reached.
     fn others_are_at(&self) -> Index {
-        self.catch_up.reached_by(self.weak(), |progress| progress.executed).unwrap_or_default()
+        self.catch_up
+            .reached_by(self.witnesses_needed(), |progress| progress.executed)
+            .unwrap_or_default()
     }
 
     /// Whether this replica is behind a correct one.
@@ -209,10 +230,12 @@ impl Pbft {
             stable: self.stable.point.at,
             proven: self.snapshots.proven(),
         };
-        // Executed requests are decided, even if this disk lacks them.
+        // Early: executed requests are decided, even if this disk lacks them.
         self.multicast_early(&Message::Status(progress), out);
         if self.phase == Phase::Changing {
-            if let Some(own) = self.view_changes.get(&self.id).filter(|it| it.view == self.view) {
+            if let Some(own) = self.view_changes.get(&self.id)
+                && own.view == self.view
+            {
                 self.multicast(&Message::ViewChange(own.clone()), out);
             }
             self.consider_new_view(out);
@@ -222,15 +245,18 @@ impl Pbft {
         self.fetch_missing(out);
         self.check_source();
         if self.state < head {
+            // The state machine is behind the log's base, and only a snapshot can close that gap.
             self.fetch(self.state.next(), Content::Snapshot, out);
         } else if !self.lags() {
             self.catch_up.asked = CatchUpRequest::default();
         } else if head == self.catch_up.was_at {
+            // A replica that lags but advances is merely slow. This one is stuck.
             self.fetch_again(out);
         }
         self.catch_up.was_at = head;
     }
 
+    /// Requests the missing decisions, unless the last request may still be answered.
     fn fetch_again(&mut self, out: &mut Output<Self>) {
         let CatchUpRequest { at, patience, .. } = self.catch_up.asked;
         if self.now.since(at) >= patience {
@@ -251,47 +277,59 @@ impl Pbft {
         self.fetch(from, Content::Proposals, out);
     }
 
+    /// Drops the source once this replica has caught up, or if the source does not help.
     fn check_source(&mut self) {
-        let Some(source) = self.catch_up.source.take_if(|source| source.check_at <= self.now)
-        else {
+        let Some(source) = &self.catch_up.source else { return };
+        if self.now < source.check_at {
             return;
-        };
+        }
         let head = self.head.point.at;
         let lag = self.others_are_at().0.saturating_sub(head.0);
         let setbacks = if lag < source.lag { 0 } else { source.setbacks + 1 };
-        if lag > 0 && head > source.head && setbacks <= SETBACKS_MAX {
-            let (lag, check_at) = (lag.min(source.lag), self.now + self.options.view_timeout);
-            self.catch_up.source = Some(Source { head, lag, setbacks, check_at, ..source });
+        let is_helping = head > source.head && setbacks <= SETBACKS_MAX;
+        if lag == 0 || !is_helping {
+            self.catch_up.source = None;
+            return;
         }
+        self.catch_up.source = Some(Source {
+            id: source.id,
+            head,
+            lag: lag.min(source.lag),
+            setbacks,
+            check_at: self.now + self.options.view_timeout,
+        });
     }
 
     /// Requests decided digests from all others from here on, and the contents from the source or
     /// the next in turn.
     fn fetch(&mut self, from: Index, content: Content, out: &mut Output<Self>) {
+        // Peers take turns, so that a silent or lying one costs only one attempt.
         self.catch_up.turn += 1;
-        let others: Vec<NodeId> = self.voters.iter().copied().filter(|it| *it != self.id).collect();
+        let others: Vec<NodeId> =
+            self.voters.iter().copied().filter(|node| *node != self.id).collect();
         let in_turn = others.get(self.catch_up.turn % others.len().max(1));
         let source = self.catch_up.source.as_ref().map(|source| source.id);
-        let Some(giver) = source.as_ref().or(in_turn) else { return };
+        let Some(sender) = source.as_ref().or(in_turn) else { return };
         for peer in &others {
-            let content = if peer == giver { content } else { Content::Digests };
+            let content = if peer == sender { content } else { Content::Digests };
             // A question promises nothing.
-            self.say_early(*peer, Message::Fetch { from, content }, out);
+            self.send_early(*peer, Message::Fetch { from, content }, out);
         }
     }
 
-    /// A backup requests a selected proposal that it lacks.
+    /// Whether this replica has accepted a proposal at this sequence number in the current view.
+    fn has_accepted(&self, at: Index) -> bool {
+        self.slots.get(&at).is_some_and(|slot| slot.accepted_in(self.view).is_some())
+    }
+
+    /// Accepts or requests the selected proposals that this backup lacked when the view began.
     fn fetch_missing(&mut self, out: &mut Output<Self>) {
         if self.phase != Phase::Active {
             return;
         }
-        let lacks = |(at, digest): (&Index, &Digest)| {
-            let accepted =
-                self.slots.get(at).is_some_and(|slot| slot.accepted_in(self.view).is_some());
-            (!accepted).then_some((*at, *digest))
-        };
+        let selected = self.selection.iter().map(|(at, digest)| (*at, *digest));
         let missing: Vec<(Index, Digest)> =
-            self.selection.iter().filter_map(lacks).take(RESEND_MAX).collect();
+            selected.filter(|(at, _)| !self.has_accepted(*at)).take(RESEND_MAX).collect();
         for (at, digest) in missing {
             match self.proposal_of(at, digest) {
                 Some(proposal) => self.accept(at, proposal, out),
@@ -310,37 +348,41 @@ impl Pbft {
         at
     }
 
+    /// Notes a peer's position, and resends what the peer seems to have missed.
     pub(super) fn on_status(&mut self, from: NodeId, progress: Progress, out: &mut Output<Self>) {
         let before = self.catch_up.peers.insert(from, PeerState { progress, at: self.now });
-        let stands_still = before.is_some_and(|it| it.progress.executed == progress.executed);
+        // Nothing is acknowledged, so a lack of progress is the sign of a lost message.
+        let stands_still =
+            before.is_some_and(|before| before.progress.executed == progress.executed);
+        // Without the checkpoint the peer's window does not move, and it refuses later proposals.
         if progress.stable < self.stable.point.at {
-            self.say(from, Message::Stable(self.stable.clone()), out);
+            self.send(from, Message::Stable(self.stable.clone()), out);
         }
-        if let Some(own) = self.own_checkpoint() {
-            let is_news =
-                matches!(&own, Message::Checkpoint { point, .. } if point.at > progress.stable);
-            if is_news && stands_still {
-                self.say(from, own, out);
+        if stands_still {
+            if let Some((point, signature)) = self.own_checkpoint()
+                && point.at > progress.stable
+            {
+                self.send(from, Message::Checkpoint { point, signature }, out);
+            }
+            if let Some(attestation) = self.own_attestation_above(progress.proven) {
+                self.send(from, attestation, out);
             }
         }
-        if stands_still
-            && let Some(Message::Saved { at, state, signature }) =
-                self.own_attestation_above(progress.proven)
+        if let Some(new_view) = &self.new_view
+            && progress.view < new_view.view
         {
-            self.say(from, Message::Saved { at, state, signature }, out);
-        }
-        if let Some(new_view) = self.new_view.as_ref().filter(|it| progress.view < it.view) {
-            self.say(from, Message::NewView(new_view.clone()), out);
+            self.send(from, Message::NewView(new_view.clone()), out);
         } else if progress.view == self.view
             && stands_still
             && progress.executed >= self.stable.point.at
         {
-            // Further behind it fetches decisions, and resent proposals would only take the link
-            // from those.
-            self.say_again(from, progress.executed, out);
+            // A peer that is further behind fetches decisions. Resent proposals would only compete
+            // with them for the link.
+            self.resend_votes(from, progress.executed, out);
         }
     }
 
+    /// This replica's `Saved` message, if its snapshot is newer than a peer's last `proven` one.
     fn own_attestation_above(&self, proven: Index) -> Option<Message> {
         let (at, _) = self.snapshots.covered()?;
         if at > proven { self.own_attestation() } else { None }
@@ -348,9 +390,10 @@ impl Pbft {
 
     /// Resends this replica's messages about sequence numbers after `executed`. Their records
     /// exist; `send` waits until they are durable.
-    fn say_again(&mut self, to: NodeId, executed: Index, out: &mut Output<Self>) {
+    fn resend_votes(&mut self, to: NodeId, executed: Index, out: &mut Output<Self>) {
         let view = self.view;
-        let (is_primary, mut bytes) = (self.is_primary(), 0);
+        let is_primary = self.is_primary();
+        let mut bytes = 0;
         for (at, slot) in self.slots.range(executed.next()..).take(RESEND_MAX) {
             // A replica whose disk hangs stands still at every heartbeat, so contents are limited.
             if is_primary
@@ -358,22 +401,25 @@ impl Pbft {
                 && let Some(proposal) = slot.accepted_in(view)
             {
                 bytes += proposal.bytes();
-                self.say(
+                self.send(
                     to,
                     Message::PrePrepare { view, at: *at, proposal: proposal.clone() },
                     out,
                 );
             }
-            let [prepare, commit] = slot.said_by(self.id);
-            if let Some((view, digest)) = prepare.filter(|said| said.0 == view) {
-                self.say(to, Message::Prepare { view, at: *at, digest }, out);
+            if let Some((voted_in, digest)) = slot.prepare_of(self.id)
+                && voted_in == view
+            {
+                self.send(to, Message::Prepare { view, at: *at, digest }, out);
             }
-            if let Some((view, digest)) = commit {
-                self.say(to, Message::Commit { view, at: *at, digest }, out);
+            // Unlike a prepare, a commit of an earlier view can still complete a quorum.
+            if let Some((view, digest)) = slot.commit_of(self.id) {
+                self.send(to, Message::Commit { view, at: *at, digest }, out);
             }
         }
     }
 
+    /// Sends a lagging replica the decisions from `first` on, or a snapshot if they were dropped.
     pub(super) fn on_fetch(
         &mut self,
         from: NodeId,
@@ -385,21 +431,21 @@ impl Pbft {
         if first == Index::ZERO || first > head {
             return;
         }
-        if content == Content::Snapshot
-            || content == Content::Proposals && !self.decided.contains_key(&first)
-        {
-            return self.offer_snapshot(from, first, out);
+        let wants_proposals = content == Content::Proposals;
+        let wants_dropped = wants_proposals && !self.decided.contains_key(&first);
+        if content == Content::Snapshot || wants_dropped {
+            self.offer_snapshot(from, first, out);
+            return;
         }
-        let (mut digests, mut proposals, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut digests = Vec::new();
+        let mut proposals = Vec::new();
+        let mut bytes = 0;
         for at in (first.0..=head.0.min(first.0 + FETCH_MAX - 1)).map(Index) {
-            let proposal = self.decided.get(&at);
-            let kept = || self.catch_up.kept_digest(at).filter(|_| self.confirms_dropped());
-            let Some(digest) = proposal.map(|it| it.digest()).or_else(kept) else {
-                break;
-            };
+            let Some(digest) = self.decided_digest(at) else { break };
             digests.push(digest);
-            if let Some(proposal) = proposal.filter(|_| content == Content::Proposals) {
+            if wants_proposals && let Some(proposal) = self.decided.get(&at) {
                 bytes += proposal.bytes();
+                // The first proposal is sent whatever its size, or it could never be fetched.
                 if bytes <= FETCH_BYTES || proposals.is_empty() {
                     proposals.push(proposal.clone());
                 }
@@ -408,10 +454,21 @@ impl Pbft {
         if digests.is_empty() {
             return;
         }
-        // Facts: executed requests are decided, even if this disk lacks them.
-        self.say_early(from, Message::Decided { from: first, digests, proposals }, out);
+        // Early: executed requests are decided, even if this disk lacks them.
+        self.send_early(from, Message::Decided { from: first, digests, proposals }, out);
     }
 
+    /// The digest of the decision at `at`, if this replica still knows it.
+    fn decided_digest(&self, at: Index) -> Option<Digest> {
+        if let Some(proposal) = self.decided.get(&at) {
+            return Some(proposal.digest());
+        }
+        // A decision needs f + 1 confirmations, even if only one peer still has its contents.
+        mutant!(self, ForgetsDigests => return None);
+        self.catch_up.kept_digest(at)
+    }
+
+    /// Notes the decisions that one peer reports, and adopts those that are now confirmed.
     pub(super) fn on_decided(
         &mut self,
         from: NodeId,
@@ -421,11 +478,12 @@ impl Pbft {
         out: &mut Output<Self>,
     ) {
         let head = self.head.point.at;
+        // The limit keeps a liar from filling memory with reports about distant sequence numbers.
         let far = Index(head.0 + FETCH_MAX * 4);
         for (place, digest) in digests.into_iter().enumerate().take(FETCH_MAX as usize) {
             let at = Index(first.0 + place as u64);
             if at > head && at <= far {
-                self.catch_up.told.entry(at).or_default().insert(from, digest);
+                self.catch_up.reported.entry(at).or_default().insert(from, digest);
             }
         }
         for (place, proposal) in proposals.into_iter().enumerate().take(FETCH_MAX as usize) {
@@ -435,40 +493,35 @@ impl Pbft {
             }
         }
         let before = self.first_unknown();
-        let told: Vec<Index> = self.catch_up.told.keys().copied().collect();
-        for at in told {
-            self.consider_told(at, out);
+        let reported: Vec<Index> = self.catch_up.reported.keys().copied().collect();
+        for at in reported {
+            self.consider_reported(at, out);
         }
+        // Only a reply that brings progress causes the next request. Every peer replies, so the
+        // requests would otherwise multiply.
         let after = self.first_unknown();
         if after > before && self.others_are_at() >= after {
             self.fetch_next(after, out);
         }
     }
 
-    /// Accepts digests that enough replicas have reported.
-    fn consider_told(&mut self, at: Index, out: &mut Output<Self>) {
-        if at <= self.head.point.at || self.decided.contains_key(&at) {
+    /// Decides the proposal at `at`, if enough replicas have reported its digest and its contents
+    /// are here.
+    fn consider_reported(&mut self, at: Index, out: &mut Output<Self>) {
+        if self.is_decided(at) {
             return;
         }
-        let Some(told) = self.catch_up.told.get(&at) else { return };
-        let mut counts: BTreeMap<Digest, usize> = BTreeMap::new();
-        for digest in told.values() {
-            *counts.entry(*digest).or_default() += 1;
-        }
-        let needed = self.weak();
-        let Some((digest, _)) = counts.into_iter().find(|(_, count)| *count >= needed) else {
+        let Some(reported) = self.catch_up.reported.get(&at) else { return };
+        let Some(digest) = with_votes(reported.values().copied(), self.witnesses_needed()) else {
             return;
         };
+        // The digest vouches for the contents, so they may come from anyone.
         let Some(proposal) = self.proposal_of(at, digest) else { return };
-        let held = self.slots.get(&at).is_some_and(|slot| slot.proposal(digest).is_some());
-        out.record(if held {
-            Record::Decided { at, digest }
-        } else {
-            Record::Learned { at, proposal: proposal.clone() }
-        });
+        out.record(self.decision_record(at, &proposal));
         self.decide(at, proposal);
     }
 
+    /// Sends a peer the contents of a proposal that a view change has selected.
     pub(super) fn on_fetch_proposal(
         &mut self,
         from: NodeId,
@@ -477,11 +530,12 @@ impl Pbft {
         out: &mut Output<Self>,
     ) {
         if let Some(proposal) = self.proposal_of(at, digest) {
-            // A content says nothing about its decision.
-            self.say_early(from, Message::Fetched { at, proposal }, out);
+            // Early: the contents are no vote for the proposal.
+            self.send_early(from, Message::Fetched { at, proposal }, out);
         }
     }
 
+    /// Uses a fetched proposal: a backup accepts it, and the next primary may now begin its view.
     pub(super) fn on_fetched(
         &mut self,
         at: Index,
@@ -491,15 +545,21 @@ impl Pbft {
         let digest = proposal.digest();
         let wanted = self.selection.get(&at) == Some(&digest);
         if wanted && self.phase == Phase::Active {
-            let view: View = self.view;
-            if self.slots.get(&at).is_none_or(|slot| slot.accepted_in(view).is_none()) {
+            if !self.has_accepted(at) {
                 self.accept(at, proposal, out);
             }
-        } else if self.catch_up.missing.remove(&(at, digest)) {
-            self.catch_up.found.insert((at, digest), proposal);
-            if self.catch_up.missing.is_empty() || self.requests_after_reply() {
-                self.consider_new_view(out);
-            }
+            return;
+        }
+        let was_requested = self.catch_up.missing.remove(&(at, digest));
+        if !was_requested {
+            return;
+        }
+        self.catch_up.found.insert((at, digest), proposal);
+        // Each attempt at the new view requests everything that is still missing. With an attempt
+        // after every reply, the messages would multiply.
+        mutant!(self, RepliesCauseRequests => return self.consider_new_view(out));
+        if self.catch_up.missing.is_empty() {
+            self.consider_new_view(out);
         }
     }
 }

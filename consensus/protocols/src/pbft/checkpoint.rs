@@ -5,13 +5,14 @@
 //! give equal states. It promises that the replica can provide the state, so it is sent once all
 //! earlier decisions are durable.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use synod_core::{Index, NodeId, Output};
+use synod_core::{Index, NodeId, Output, mutant};
 
-use super::Pbft;
-use super::keys::{Digest, Signature, Subject};
+use super::keys::{Signature, Subject};
 use super::message::{Certificate, Message, Point, Record};
+use super::{Mutant, Pbft};
 
 impl Pbft {
     /// Sends a checkpoint if one is due at this replica's position, reached by execution, by a
@@ -29,6 +30,7 @@ impl Pbft {
         self.multicast(&Message::Checkpoint { point, signature }, out);
     }
 
+    /// Counts another replica's checkpoint, if it is signed and at a possible position.
     pub(super) fn on_checkpoint(
         &mut self,
         from: NodeId,
@@ -36,17 +38,18 @@ impl Pbft {
         signature: Signature,
         out: &mut Output<Self>,
     ) {
-        let far = Index(self.high_watermark().0 + self.options.window);
-        if point.at <= self.stable.point.at
-            || point.at > far
-            || !point.at.0.is_multiple_of(self.options.checkpoint_every)
-            || !self.keys.verify(from, Subject::Checkpoint, point.digest(), &signature)
-        {
-            return;
+        // The limits keep a liar from filling memory with checkpoints at arbitrary positions.
+        let limit = Index(self.high_watermark().0 + self.options.window);
+        let is_expected = point.at > self.stable.point.at
+            && point.at <= limit
+            && point.at.0.is_multiple_of(self.options.checkpoint_every);
+        if is_expected && self.keys.verify(from, Subject::Checkpoint, point.digest(), &signature) {
+            self.note_checkpoint(from, point, signature, out);
         }
-        self.note_checkpoint(from, point, signature, out);
     }
 
+    /// Adds a signature. The checkpoint is stable once a quorum has signed the same history: then
+    /// f + 1 correct replicas have it, which is enough to convince a lagging one.
     fn note_checkpoint(
         &mut self,
         from: NodeId,
@@ -54,11 +57,13 @@ impl Pbft {
         signature: Signature,
         out: &mut Output<Self>,
     ) {
-        let said = self.checkpoints.entry(point.at).or_default();
-        said.insert(from, (point.history, signature));
-        let agree = |(_, (history, _)): &(&NodeId, &(Digest, Signature))| *history == point.history;
-        let signatures: Vec<(NodeId, Signature)> =
-            said.iter().filter(agree).map(|(node, (_, signature))| (*node, *signature)).collect();
+        let signed = self.checkpoints.entry(point.at).or_default();
+        signed.insert(from, (point.history, signature));
+        let signatures: Vec<(NodeId, Signature)> = signed
+            .iter()
+            .filter(|(_, (history, _))| *history == point.history)
+            .map(|(node, (_, signature))| (*node, *signature))
+            .collect();
         if signatures.len() >= self.quorums.strong() {
             self.stabilise(Arc::new(Certificate { point, signatures }), out);
         }
@@ -74,20 +79,32 @@ impl Pbft {
     /// Whether a quorum of distinct replicas has signed this.
     pub(super) fn proves(&self, certificate: &Certificate) -> bool {
         let point = certificate.point;
+        // All replicas start from the same empty history, so that needs no proof.
         if point.at == Index::ZERO {
             return point == Point::default() && certificate.signatures.is_empty();
         }
         // The number of signatures is limited before they are verified, which is expensive.
-        let signers = self.signers(certificate.signatures.iter().map(|(signer, _)| *signer));
-        signers
-            .is_some_and(|signers| (self.quorums.strong()..=self.voters.len()).contains(&signers))
-            && certificate.signatures.iter().all(|(signer, signature)| {
-                self.voters.contains(signer)
-                    && self.keys.verify(*signer, Subject::Checkpoint, point.digest(), signature)
-            })
+        let signatures = &certificate.signatures;
+        if !(self.quorums.strong()..=self.voters.len()).contains(&signatures.len()) {
+            return false;
+        }
+        if !self.are_distinct(signatures.iter().map(|(signer, _)| *signer)) {
+            return false;
+        }
+        signatures.iter().all(|(signer, signature)| {
+            self.voters.contains(signer)
+                && self.keys.verify(*signer, Subject::Checkpoint, point.digest(), signature)
+        })
     }
 
-    /// A checkpoint is stable: the low watermark rises.
+    /// Whether no signer of a proof appears twice. Otherwise one liar could be a whole quorum.
+    pub(super) fn are_distinct(&self, signers: impl ExactSizeIterator<Item = NodeId>) -> bool {
+        mutant!(self, RepeatedSigner => return true);
+        let count = signers.len();
+        signers.collect::<BTreeSet<_>>().len() == count
+    }
+
+    /// Records a stable checkpoint, and raises the low watermark to it.
     ///
     /// Everything up to here is dropped, executed or not: the signers can provide it, as decided
     /// proposals or as a snapshot.
@@ -100,6 +117,7 @@ impl Pbft {
         self.adopt_stable(certificate);
     }
 
+    /// Raises the low watermark in memory only, as is needed when records are replayed.
     pub(super) fn adopt_stable(&mut self, certificate: Arc<Certificate>) {
         let above = certificate.point.at.next();
         self.slots = self.slots.split_off(&above);
@@ -110,10 +128,10 @@ impl Pbft {
     }
 
     /// This replica's latest checkpoint that is not stable yet, to be sent again.
-    pub(super) fn own_checkpoint(&self) -> Option<Message> {
-        self.checkpoints.iter().rev().find_map(|(at, said)| {
-            let (history, signature) = *said.get(&self.id)?;
-            Some(Message::Checkpoint { point: Point { at: *at, history }, signature })
+    pub(super) fn own_checkpoint(&self) -> Option<(Point, Signature)> {
+        self.checkpoints.iter().rev().find_map(|(at, signed)| {
+            let (history, signature) = *signed.get(&self.id)?;
+            Some((Point { at: *at, history }, signature))
         })
     }
 }

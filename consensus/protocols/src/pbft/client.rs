@@ -26,20 +26,24 @@ pub(super) struct LocalRequests {
     /// Batches that wait to become a request.
     queue: VecDeque<Batch>,
     queue_bytes: usize,
+    /// When the queue last moved, or received its first batch.
     queued_since: Time,
     /// Reads without a read barrier.
     reads: Vec<ReadId>,
     /// The number of requests in this incarnation.
     made: u64,
-    outstanding: BTreeMap<u64, Outstanding>,
+    /// The requests that are not executed yet, by number.
+    outstanding: BTreeMap<u64, PendingRequest>,
 }
 
+/// A request of this replica that waits for its execution.
 #[derive(Debug)]
-struct Outstanding {
+struct PendingRequest {
     request: Arc<Request>,
     /// The reads that it is the barrier of.
     reads: Vec<ReadId>,
-    made: Time,
+    created: Time,
+    /// When the request was last sent.
     sent: Time,
 }
 
@@ -49,9 +53,14 @@ impl LocalRequests {
         self.reads.push(read);
     }
 
-    /// A request was executed: returns the reads that waited for it.
+    /// Removes an executed request, and returns the reads that waited for it.
     pub(super) fn executed(&mut self, number: u64) -> Vec<ReadId> {
-        self.outstanding.remove(&number).map(|it| it.reads).unwrap_or_default()
+        self.outstanding.remove(&number).map(|request| request.reads).unwrap_or_default()
+    }
+
+    /// Whether any batch or read waits for a request.
+    fn has_queued(&self) -> bool {
+        !self.queue.is_empty() || !self.reads.is_empty()
     }
 
     /// The numbers of unexecuted requests.
@@ -82,13 +91,16 @@ impl Pbft {
     /// Proposes a batch of this replica's clients.
     pub(super) fn propose(&mut self, batch: Batch, out: &mut Output<Self>) {
         let bytes = batch_bytes(&batch);
-        let full = self.own.queue_bytes + bytes > self.options.backlog_bytes_max;
+        // An empty queue takes a batch of any size, which could otherwise never be proposed.
+        let is_queue_full = !self.own.queue.is_empty()
+            && self.own.queue_bytes + bytes > self.options.backlog_bytes_max;
         // Decided proposals that no snapshot covers yet must stay bounded, too.
         let reserve = self.snapshots.retention.map_or(0, |retention| retention.bytes);
-        let swollen = self.decided_bytes.saturating_sub(reserve)
+        let is_log_full = self.decided_bytes.saturating_sub(reserve)
             > self.options.backlog_bytes_max.saturating_mul(4);
-        if full && !self.own.queue.is_empty() || swollen {
-            return out.refuse(batch, Refusal::Busy);
+        if is_queue_full || is_log_full {
+            out.refuse(batch, Refusal::Busy);
+            return;
         }
         if self.own.queue.is_empty() {
             self.own.queued_since = self.now;
@@ -97,37 +109,46 @@ impl Pbft {
         self.own.queue.push_back(batch);
     }
 
-    /// The primary wants this ordered in its own view or not at all: it keeps the time of leases
-    /// for all, and its decisions hold only in its view. No later primary may assign it a sequence
-    /// number, and it is the barrier of no reads, so nothing is lost if it is dropped with the
-    /// view.
+    /// Proposes a batch that must be ordered in this primary's view or not at all.
+    ///
+    /// The primary keeps the time of leases for all. If a later view ordered its revocation of a
+    /// lease, the next primary might have renewed that lease already. The request is the barrier of
+    /// no reads, so nothing is lost if it is dropped with the view.
     pub(super) fn propose_as_primary(&mut self, batch: Batch, out: &mut Output<Self>) {
         if !self.is_primary() {
-            return out.refuse(batch, Refusal::NotLeader { leader: self.known_primary() });
+            out.refuse(batch, Refusal::NotLeader { leader: self.known_primary() });
+            return;
         }
-        if self.pool.bound() >= BOUND_MAX {
-            return out.refuse(batch, Refusal::Busy);
+        if self.pool.view_bound_count() >= BOUND_MAX {
+            out.refuse(batch, Refusal::Busy);
+            return;
         }
-        self.own.made += 1;
-        let number = (self.life.number << LIFE_SHIFT) + self.own.made;
+        let number = self.next_request_number();
         let request = Request::within(Some(self.view), self.id, number, batch, &self.keys);
         self.pool.add(&Arc::new(request), &self.head.executed);
     }
 
-    /// Turns the batches since the last flush into one request, unless too many are in flight.
+    /// Takes an unused number. It includes the incarnation, or requests after a restart would be
+    /// skipped as duplicates.
+    fn next_request_number(&mut self) -> u64 {
+        self.own.made += 1;
+        (self.life.number << LIFE_SHIFT) + self.own.made
+    }
+
+    /// Turns queued batches and reads into requests, unless too many are in flight.
     pub(super) fn make_requests(&mut self, out: &mut Output<Self>) {
-        while self.own.outstanding.len() < self.options.requests_max
-            && !(self.own.queue.is_empty() && self.own.reads.is_empty())
-        {
+        while self.own.outstanding.len() < self.options.requests_max && self.own.has_queued() {
             let batch = self.own.next_batch(self.options.proposal_bytes_max);
             self.own.queued_since = self.now;
-            self.own.made += 1;
-            let number = (self.life.number << LIFE_SHIFT) + self.own.made;
+            let number = self.next_request_number();
             let request = Arc::new(Request::new(self.id, number, batch, &self.keys));
-            let (made, sent, reads) = (self.now, self.now, std::mem::take(&mut self.own.reads));
-            self.own
-                .outstanding
-                .insert(number, Outstanding { request: request.clone(), reads, made, sent });
+            let outstanding = PendingRequest {
+                request: request.clone(),
+                reads: std::mem::take(&mut self.own.reads),
+                created: self.now,
+                sent: self.now,
+            };
+            self.own.outstanding.insert(number, outstanding);
             self.pool.add(&request, &self.head.executed);
             if let Some(primary) = self.followed_primary().filter(|primary| *primary != self.id) {
                 self.send_in_this_life(primary, Message::Request(request), out);
@@ -140,9 +161,9 @@ impl Pbft {
     fn send_in_this_life(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
         if self.life.lsn <= self.durable {
             // A request promises nothing, and a crash cannot bring back this incarnation's numbers.
-            self.say_early(to, message, out);
+            self.send_early(to, message, out);
         } else {
-            self.say(to, message, out);
+            self.send(to, message, out);
         }
     }
 
@@ -160,10 +181,16 @@ impl Pbft {
         if request.only_in.is_some() {
             return; // Only its own primary may propose it.
         }
-        let is_pooled = self.pool.holds(name)
-            || self.is_authentic(&request) && self.pool.add(&request, &self.head.executed);
-        if !is_pooled {
-            return;
+        if !self.pool.holds(name) {
+            // A forged request would never be executed, and its timer would depose a correct
+            // primary.
+            if !self.is_authentic(&request) {
+                return;
+            }
+            let is_pooled = self.pool.add(&request, &self.head.executed);
+            if !is_pooled {
+                return;
+            }
         }
         let primary = self.primary_of(self.view);
         if from == request.origin
@@ -171,16 +198,17 @@ impl Pbft {
             && primary != self.id
             && primary != from
         {
-            // The origin got no reply from the primary, so this replica forwards it (4.4). The
-            // promise in it is the origin's.
-            self.say_early(primary, Message::Request(request), out);
+            // The origin's request may not have reached the primary, so this replica forwards it
+            // (4.1). Early: forwarding promises nothing.
+            self.send_early(primary, Message::Request(request), out);
         }
     }
 
     /// Sends overdue requests to all replicas; refuses reads that wait too long, and batches that
     /// were never sent.
     pub(super) fn retry_requests(&mut self, out: &mut Output<Self>) {
-        let (now, patience) = (self.now, self.options.view_timeout * 4);
+        let now = self.now;
+        let patience = self.options.view_timeout * 4;
         let retry = (self.options.view_timeout / 4).max(self.options.heartbeat);
         let mut again = Vec::new();
         for outstanding in self.own.outstanding.values_mut() {
@@ -188,19 +216,20 @@ impl Pbft {
                 outstanding.sent = now;
                 again.push(outstanding.request.clone());
             }
-            if now.since(outstanding.made) >= patience {
+            // Only the reads can be refused. The commands were sent, and may still be executed.
+            if now.since(outstanding.created) >= patience {
                 for read in outstanding.reads.drain(..) {
                     out.refuse_read(read, Refusal::NoLeader);
                 }
             }
         }
+        // Once all replicas time the request, a primary that ignores it is replaced.
         for request in again {
             for peer in self.voters.iter().filter(|peer| **peer != self.id) {
                 self.send_in_this_life(*peer, Message::Request(request.clone()), out);
             }
         }
-        let waits = !self.own.queue.is_empty() || !self.own.reads.is_empty();
-        if waits && now.since(self.own.queued_since) >= patience {
+        if self.own.has_queued() && now.since(self.own.queued_since) >= patience {
             for read in self.own.reads.drain(..) {
                 out.refuse_read(read, Refusal::NoLeader);
             }
@@ -213,8 +242,8 @@ impl Pbft {
     }
 
     /// Handles requests that were executed within an adopted snapshot: their results are unknown
-    /// here, but their read barriers hold. Not for a replica that was primary until now: its lease
-    /// state ended with that, and its reads may depend on it.
+    /// here, but their read barriers hold. A replica that was the primary refuses the reads
+    /// instead: they may depend on its timers of leases, which the snapshot has discarded.
     pub(super) fn settle_own(&mut self, at: Index, was_primary: bool, out: &mut Output<Self>) {
         for number in self.own.numbers() {
             if self.head.executed.holds((self.id, number)) {

@@ -6,13 +6,28 @@
 
 use std::sync::Arc;
 
-use synod_core::{Batch, Index, Output, Refusal, empty_batch};
+use synod_core::{Batch, Index, Output, Refusal, empty_batch, mutant};
 
-use super::Pbft;
-use super::message::{Proposal, Request};
+use super::message::{Proposal, Record, Request};
+use super::{Mutant, Pbft};
 
 impl Pbft {
-    /// A proposal is decided; it is executed after all earlier ones.
+    /// Whether this replica knows the decision at this sequence number, or has executed past it.
+    pub(super) fn is_decided(&self, at: Index) -> bool {
+        at <= self.head.point.at || self.decided.contains_key(&at)
+    }
+
+    /// The record of a decision. The digest is enough if the pre-prepare's record has the contents.
+    pub(super) fn decision_record(&self, at: Index, proposal: &Arc<Proposal>) -> Record {
+        let digest = proposal.digest();
+        if self.slots.get(&at).is_some_and(|slot| slot.proposal(digest).is_some()) {
+            Record::Decided { at, digest }
+        } else {
+            Record::Learned { at, proposal: proposal.clone() }
+        }
+    }
+
+    /// Keeps a decided proposal for execution. Decisions may arrive in any order.
     pub(super) fn decide(&mut self, at: Index, proposal: Arc<Proposal>) {
         debug_assert!(at > self.head.point.at, "what was executed is decided already");
         self.decided_bytes += proposal.bytes();
@@ -20,10 +35,10 @@ impl Pbft {
         assert!(before.is_none(), "two proposals are decided at {at:?}: more than f replicas lie");
     }
 
-    /// Executes decided proposals without a gap.
+    /// Executes decided proposals in order, up to the first gap.
     pub(super) fn execute_decided(&mut self, out: &mut Output<Self>) {
-        // The state machine is older than the history that this replica has: a snapshot must come
-        // first.
+        // After a restart from an older snapshot, the state machine may be behind `head`. Then
+        // nothing can be executed until a peer's snapshot has closed the gap.
         while self.state >= self.head.point.at {
             let at = self.head.point.at.next();
             let Some(proposal) = self.decided.get(&at).cloned() else { break };
@@ -31,15 +46,20 @@ impl Pbft {
         }
     }
 
+    /// Executes the next proposal, and takes the checkpoint and the snapshot that are due after it.
     fn execute(&mut self, at: Index, proposal: &Proposal, out: &mut Output<Self>) {
         let mut fresh: Vec<&Arc<Request>> = Vec::new();
         for request in &proposal.requests {
-            if self.is_due(request) {
+            // A request may be ordered twice: again after a view change, or by a faulty primary.
+            let is_new = self.head.executed.execute(request.name());
+            mutant!(self, ExecutesTwice => let is_new = true);
+            if is_new {
                 fresh.push(request);
             }
         }
         self.head.point = self.head.point.after(proposal.digest());
         self.snapshots.executed(proposal.bytes());
+        // After a restart the state machine may be ahead. Then only `head` has to catch up.
         let delivers = at > self.state;
         if delivers {
             self.state = at;
@@ -59,9 +79,7 @@ impl Pbft {
         }
     }
 
-    /// Serves the reads behind an executed request. A primary that learned of it in another way
-    /// than through its own view's commits may have been replaced, and must not keep its local
-    /// state (leases).
+    /// Serves the reads whose barrier was this replica's request `number`, executed at `at`.
     fn serve_reads_after(
         &mut self,
         at: Index,
@@ -73,6 +91,8 @@ impl Pbft {
         if reads.is_empty() {
             return;
         }
+        // A primary's reads may rely on its local timers of leases. Only a quorum of commits in its
+        // own view shows that it had not been replaced when the read began.
         let in_this_view = self.slots.get(&at).is_some_and(|slot| {
             slot.commits(self.view, proposal.digest()) >= self.quorums.strong()
         });
@@ -90,13 +110,16 @@ impl Pbft {
         let Some((covered, proven)) = self.snapshots.covered() else { return };
         // Until the snapshot has a proof and can be sent, more is kept.
         let budget = self.options.log_bytes_max.saturating_mul(if proven { 1 } else { 4 });
-        let needed = self.snapshots.retention.map(|kept| (kept.after, kept.bytes.max(budget)));
-        while self.decided_bytes > budget
-            && let Some(entry) = self.decided.first_entry()
-            && *entry.key() <= covered.min(self.head.point.at)
-            && needed
-                .is_none_or(|(after, bytes)| *entry.key() <= after || self.decided_bytes > bytes)
-        {
+        while self.decided_bytes > budget {
+            let Some(entry) = self.decided.first_entry() else { break };
+            let is_in_snapshot = *entry.key() <= covered.min(self.head.point.at);
+            // A peer that is receiving a snapshot needs the decisions after it next.
+            let is_retained = self.snapshots.retention.is_some_and(|retention| {
+                *entry.key() > retention.after && self.decided_bytes <= retention.bytes
+            });
+            if !is_in_snapshot || is_retained {
+                break;
+            }
             let (at, proposal) = entry.remove_entry();
             self.decided_bytes -= proposal.bytes();
             self.catch_up.keep_digest(at, proposal.digest());

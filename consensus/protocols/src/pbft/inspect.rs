@@ -9,7 +9,8 @@ impl Pbft {
     /// Role and view.
     #[must_use]
     pub fn role_and_term(&self) -> (Role, View) {
-        (if self.is_primary() { Role::Primary } else { Role::Backup }, self.view)
+        let role = if self.is_primary() { Role::Primary } else { Role::Backup };
+        (role, self.view)
     }
 
     /// The timer of the view change. It runs only while the replica waits for a request or for a

@@ -54,17 +54,19 @@ const PROVEN_MAX: usize = 4096;
 /// The keys of a cluster, as one replica has them. Clones share the cache of verified signatures.
 #[derive(Clone)]
 pub struct Keys {
-    shared: Arc<Shared>,
+    shared: Arc<ClusterKeys>,
     own: Option<(NodeId, SigningKey)>,
 }
 
-struct Shared {
+/// The part of [`Keys`] that its clones have in common.
+struct ClusterKeys {
     /// The cluster ID, which every signature covers.
     cluster: u64,
     source: Source,
-    proven: Mutex<Proven>,
+    cache: Mutex<Cache>,
 }
 
+/// Where public keys come from.
 enum Source {
     /// Keys derived from replica IDs: for simulations, where nothing is secret.
     Names,
@@ -72,10 +74,14 @@ enum Source {
     Known(BTreeMap<NodeId, VerifyingKey>),
 }
 
+/// Results of expensive operations on the curve. Losing them costs only time.
 #[derive(Default)]
-struct Proven {
+struct Cache {
+    /// For each valid signature, a hash of it with its signer and statement.
     known: BTreeSet<Digest>,
+    /// The elements of `known`, oldest first.
     order: VecDeque<Digest>,
+    /// The keys that were derived from replica IDs.
     derived: BTreeMap<NodeId, SigningKey>,
     /// The shared secrets of pairs, by the lower and the higher ID.
     pairs: BTreeMap<(NodeId, NodeId), [u8; 32]>,
@@ -126,7 +132,7 @@ impl Keys {
     /// other.
     #[must_use]
     pub fn from_names() -> Keys {
-        let shared = Shared { cluster: 0, source: Source::Names, proven: Mutex::default() };
+        let shared = ClusterKeys { cluster: 0, source: Source::Names, cache: Mutex::default() };
         Keys { shared: Arc::new(shared), own: None }
     }
 
@@ -144,6 +150,7 @@ impl Keys {
         let mut known = BTreeMap::new();
         for (node, bytes) in public {
             let key = VerifyingKey::from_bytes(bytes).map_err(|_| KeyError::NotAKey(*node))?;
+            // With a key of small order, anyone could guess the secrets of its pairs.
             if key.is_weak() {
                 return Err(KeyError::NotAKey(*node));
             }
@@ -154,7 +161,7 @@ impl Keys {
             Some(key) if *key != own.verifying_key() => return Err(KeyError::Mismatch(id)),
             Some(_) => {}
         }
-        let shared = Shared { cluster, source: Source::Known(known), proven: Mutex::default() };
+        let shared = ClusterKeys { cluster, source: Source::Known(known), cache: Mutex::default() };
         Ok(Keys { shared: Arc::new(shared), own: Some((id, own)) })
     }
 
@@ -173,7 +180,7 @@ impl Keys {
                 VerifyingKey::from_bytes(bytes).map_err(|_| KeyError::NotAKey(*node))?,
             );
         }
-        let shared = Shared { cluster, source: Source::Known(known), proven: Mutex::default() };
+        let shared = ClusterKeys { cluster, source: Source::Known(known), cache: Mutex::default() };
         Ok(Keys { shared: Arc::new(shared), own: None })
     }
 
@@ -230,12 +237,14 @@ impl Keys {
         what: Digest,
         signature: &Signature,
     ) -> bool {
+        // The cache key covers all arguments, so that a hit cannot vouch for another signer or
+        // statement.
         let mut hash = Sha256::new();
         hash.update(signer.0.to_le_bytes());
         hash.update(self.statement(subject, what));
         hash.update(signature.0);
         let name = Digest(hash.finalize().into());
-        if self.proven().known.contains(&name) {
+        if self.cache().known.contains(&name) {
             return true;
         }
         let key = match &self.shared.source {
@@ -249,7 +258,7 @@ impl Keys {
         // Strict, so that replicas never disagree about a signature.
         let holds = key.verify_strict(&self.statement(subject, what), &signature).is_ok();
         if holds {
-            self.proven().remember(name);
+            self.cache().remember(name);
         }
         holds
     }
@@ -276,18 +285,20 @@ impl Keys {
 
     /// Whether the MAC of a message from `from` to this replica is valid.
     #[must_use]
-    pub fn checks(&self, from: NodeId, what: Digest, said: Mac) -> bool {
+    pub fn checks(&self, from: NodeId, what: Digest, received: Mac) -> bool {
         let Some((own, _)) = &self.own else { return false };
         let Some(secret) = self.pair(from, *own) else { return false };
         let right = mac(&secret, from, *own, what);
-        // Compares in constant time.
-        right.0.iter().zip(said.0).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
+        // Compare in constant time, so that timing does not reveal how many bytes were right.
+        right.0.iter().zip(received.0).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
     }
 
     /// The shared secret of two replicas, one of them this.
     fn pair(&self, a: NodeId, b: NodeId) -> Option<[u8; 32]> {
-        let names = (a.min(b), a.max(b));
-        if let Some(secret) = self.proven().pairs.get(&names) {
+        // Both replicas must hash their IDs in the same order.
+        let low = a.min(b);
+        let high = a.max(b);
+        if let Some(secret) = self.cache().pairs.get(&(low, high)) {
             return Some(*secret);
         }
         let (own, key) = self.own.as_ref()?;
@@ -298,17 +309,24 @@ impl Keys {
                 (known.get(&other)?.to_montgomery() * key.to_scalar()).to_bytes()
             }
         };
-        let (low, high) = (names.0.0.to_le_bytes(), names.1.0.to_le_bytes());
         let cluster = self.shared.cluster.to_le_bytes();
-        let secret = digest(&[b"synod pbft pair", &cluster, &low, &high, &shared]).0;
-        self.proven().pairs.insert(names, secret);
+        let secret = digest(&[
+            b"synod pbft pair",
+            &cluster,
+            &low.0.to_le_bytes(),
+            &high.0.to_le_bytes(),
+            &shared,
+        ])
+        .0;
+        self.cache().pairs.insert((low, high), secret);
         Some(secret)
     }
 
-    fn proven(&self) -> std::sync::MutexGuard<'_, Proven> {
-        self.shared.proven.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> std::sync::MutexGuard<'_, Cache> {
+        self.shared.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// A replica's key in simulations, which anyone can compute.
     fn derived(&self, id: NodeId) -> SigningKey {
         let make = || {
             let mut hash = Sha256::new();
@@ -316,13 +334,15 @@ impl Keys {
             hash.update(id.0.to_le_bytes());
             SigningKey::from_bytes(&hash.finalize().into())
         };
-        self.proven().derived.entry(id).or_insert_with(make).clone()
+        self.cache().derived.entry(id).or_insert_with(make).clone()
     }
 }
 
-impl Proven {
+impl Cache {
+    /// Adds a valid signature, and evicts the oldest if the cache is full.
     fn remember(&mut self, name: Digest) {
-        if self.known.insert(name) {
+        let is_new = self.known.insert(name);
+        if is_new {
             self.order.push_back(name);
         }
         while self.order.len() > PROVEN_MAX
@@ -333,6 +353,7 @@ impl Proven {
     }
 }
 
+/// The byte that stands for a subject in a signed statement.
 fn number(subject: Subject) -> u8 {
     match subject {
         Subject::Request => 1,
@@ -344,7 +365,7 @@ fn number(subject: Subject) -> u8 {
     }
 }
 
-/// Includes the sender's ID, so that a message cannot be reflected to its sender.
+/// Computes a MAC. It covers the direction, so that a message cannot be reflected to its sender.
 fn mac(secret: &[u8; 32], from: NodeId, to: NodeId, what: Digest) -> Mac {
     let mut hmac = Hmac::<Sha256>::new_from_slice(secret).expect("any length is a key");
     hmac.update(&from.0.to_le_bytes());

@@ -25,32 +25,48 @@ pub(super) enum TimerSubject {
 }
 
 impl Pbft {
-    /// Chooses what to time.
+    /// Starts, restarts or stops the view timer, according to what this replica waits for.
     pub(super) fn watch_the_primary(&mut self) {
         if self.phase != Phase::Active {
             return;
         }
-        let head = self.head.point.at;
-        let open =
-            self.slots.range(head.next()..).any(|(_, slot)| slot.accepted_in(self.view).is_some())
-                || self.selection.range(head.next()..).next().is_some();
-        let request = self.pool.oldest().map(TimerSubject::Request);
-        let watched = request.or_else(|| open.then_some(TimerSubject::Slot(head.0)));
-        let watched = watched.map(|it| if self.lags() { TimerSubject::Behind(head.0) } else { it });
+        let watched = self.timer_subject();
         if watched.is_none() {
-            (self.catch_up.watched, self.view_due) = (None, None);
+            // An idle primary is not a faulty one.
+            self.view_due = None;
         } else if watched != self.catch_up.watched {
-            self.catch_up.watched = watched;
             self.view_due = Some(self.now + self.patience);
         }
+        self.catch_up.watched = watched;
     }
 
+    /// What the primary must get done next; `None` if it has no work.
+    fn timer_subject(&self) -> Option<TimerSubject> {
+        let head = self.head.point.at;
+        let has_open_slot =
+            self.slots.range(head.next()..).any(|(_, slot)| slot.accepted_in(self.view).is_some())
+                || self.selection.range(head.next()..).next().is_some();
+        let subject = match self.pool.oldest() {
+            Some(place) => TimerSubject::Request(place),
+            None if has_open_slot => TimerSubject::Slot(head.0),
+            None => return None,
+        };
+        // The others may have executed the request long ago. Then any progress restarts the timer.
+        if self.lags() {
+            return Some(TimerSubject::Behind(head.0));
+        }
+        Some(subject)
+    }
+
+    /// Sends the heartbeat, and leaves a view whose timer has expired.
     pub(super) fn on_timeout(&mut self, out: &mut Output<Self>) {
         if self.heartbeat_due <= self.now {
             self.heartbeat_due = self.now + self.options.heartbeat;
             self.heartbeat(out);
         }
         if self.view_due.is_some_and(|due| due + self.slack <= self.now) {
+            // A replica can never return to a view. If it left while it was cut off, it could not
+            // vote again until the others changed their view too.
             if self.hears_a_quorum() {
                 self.leave_for(self.view.next(), out);
             } else {
@@ -59,9 +75,9 @@ impl Pbft {
         }
     }
 
-    /// A campaign needs this replica's own suspicion and that of a quorum, so liars can neither
-    /// start a view change nor draw a single replica out of its view. Hints that the primary is
-    /// alive are ignored: it may lie.
+    /// Handles a hint of the failure detector. A campaign needs this replica's own suspicion and
+    /// that of a quorum, so liars can neither start a view change nor draw a single replica out of
+    /// its view. Hints that the primary is alive are ignored: it may lie.
     pub(super) fn on_hint(&mut self, hint: Hint, out: &mut Output<Self>) {
         match hint {
             Hint::Campaign { term }
@@ -72,6 +88,7 @@ impl Pbft {
             // Each of the three phases waits for a sync, after the one in progress. Liars cannot
             // slow the fastest quorum.
             Hint::Pace(pace) => self.slack = pace.quorum * 8,
+            // The primary is not to blame for time in which this process did not run.
             Hint::Paused(duration) => {
                 self.view_due = self.view_due.map(|due| due + duration.min(self.patience))
             }

@@ -95,8 +95,11 @@ impl Request {
     }
 }
 
+/// The digest of a request, which its origin signs.
 fn content(only_in: Option<View>, origin: NodeId, number: u64, batch: &Batch) -> Digest {
-    let (origin, number, batch) = (origin.0.to_le_bytes(), number.to_le_bytes(), batch.to_bytes());
+    let origin = origin.0.to_le_bytes();
+    let number = number.to_le_bytes();
+    let batch = batch.to_bytes();
     match only_in {
         None => digest(&[&origin, &number, &batch]),
         Some(view) => digest(&[&origin, &number, &batch, &view.0.to_le_bytes()]),
@@ -124,7 +127,7 @@ impl Proposal {
     /// These requests in this order.
     #[must_use]
     pub fn new(requests: Vec<Arc<Request>>) -> Proposal {
-        let mut parts = vec![0u8; 0];
+        let mut parts = Vec::new();
         for request in &requests {
             parts.extend_from_slice(&request.digest.0);
             parts.extend_from_slice(&request.signature.0);
@@ -144,7 +147,8 @@ impl Proposal {
         self.digest
     }
 
-    /// Its rough size in memory.
+    /// The proposal's rough size in memory, in bytes. It determines where snapshots are taken, so
+    /// all replicas must compute it alike.
     pub(super) fn bytes(&self) -> usize {
         self.requests
             .iter()
@@ -392,7 +396,7 @@ pub enum Message {
         /// The digest of the proposal.
         digest: Digest,
     },
-    /// The reply.
+    /// The reply to `FetchProposal`.
     Fetched {
         /// The sequence number.
         at: Index,

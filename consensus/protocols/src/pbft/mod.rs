@@ -1,33 +1,49 @@
 //! PBFT, after Castro and Liskov, "Practical Byzantine Fault Tolerance" (OSDI 1999), and their
 //! journal version of 2002 for what the first leaves to a technical report.
 //!
-//! Of n = 3f + 1 replicas, f may be Byzantine. In each *view* one replica is the *primary*, which
-//! assigns sequence numbers to requests with a pre-prepare. A backup that accepts it sends a
-//! prepare. With 2f + 1 of these, a replica knows that no other request can get this number in this
-//! view, and sends a commit. With 2f + 1 commits it knows that the request keeps its number in
-//! every later view, and executes it. A primary without progress is replaced: replicas leave for
-//! the next view, and the new primary proves its start with the view changes of 2f + 1 of them.
+//! # The problem
 //!
-//! The files, in the paper's order:
+//! Replicas must execute the same requests in the same order, although f of them are *Byzantine*:
+//! they may lie, collude, and say different things to different peers. That takes n = 3f + 1
+//! replicas. A replica can wait for only 2f + 1 answers, since f may never come, and any two such
+//! *quorums* must share a correct replica. Two numbers recur in every file:
 //!
-//! | file | contents | paper |
+//! - *2f + 1* (`strong`): what a quorum has promised, no other quorum can contradict.
+//! - *f + 1* (`weak`): what this many replicas report is true, because one of them is correct.
+//!
+//! # The messages
+//!
+//! In each *view* one replica is the *primary*, which assigns sequence numbers to requests. It may
+//! be one of the liars, so the *backups* compare what it sent them:
+//!
+//! | message | from, to | meaning |
 //! |---|---|---|
-//! | `message`, `wire` | the messages and the records, and their encoding | 4.1 to 4.4 |
-//! | `keys` | signatures and MACs | 3, 5.3 |
-//! | `quorum` | the size of quorums | 3 |
-//! | `client`, `pool`, `dedup` | requests: made, kept until executed, executed once | 4.1 |
-//! | `ordering`, `slot` | pre-prepare, prepare, commit | 4.2 |
-//! | `execution` | execution of decisions | 4.2 |
-//! | `checkpoint` | checkpoints, watermarks, garbage collection | 4.3 |
-//! | `snapshot` | comparison and transfer of states | 4.3, 5.1 (2002: 5.3) |
-//! | `view_change`, `selection` | view change and new view | 4.4 (2002: 4.5) |
-//! | `liveness` | timers | 4.5.2 |
-//! | `catch_up` | retransmission, and catching up | 5.2 |
-//! | `recovery` | restart from records and a snapshot | |
-//! | `inspect` | read access for oracles | |
-//! | `mutants` | one rule left out at a time, for tests | |
+//! | `Request` | origin, primary | Please order these commands. |
+//! | `PrePrepare` | primary, all | This proposal gets this number. |
+//! | `Prepare` | backup, all | I accept no other proposal for this number in this view. |
+//! | `Commit` | all, all | It is *prepared* here: I know that a quorum has accepted it. |
+//! | `Checkpoint` | all, all | I have executed up to here; a quorum of these frees memory. |
+//! | `ViewChange` | all, all | I have left the view, and this is what prepared here. |
+//! | `NewView` | next primary, all | These view changes determine what my view must repeat. |
 //!
-//! Choices that the paper leaves open, or where this departs from it:
+//! A proposal with a quorum of commits is decided, and is executed after all earlier ones. The
+//! other [`Message`]s make up for lost ones, and help lagging replicas.
+//!
+//! # The invariants
+//!
+//! 1. *In one view, at most one proposal prepares at a sequence number.* Two quorums share a
+//!    correct replica, which accepts only one. This is what the prepare phase is for.
+//! 2. *A decided proposal keeps its number in all later views.* A quorum has committed it, so every
+//!    quorum of view changes includes a correct replica that reports it as prepared. This is what
+//!    the commit phase is for.
+//! 3. *A view change stays true.* Its sender takes no more part in earlier views.
+//! 4. *No single replica is believed.* A request needs its origin's signature; a reported decision
+//!    or a snapshot needs f + 1 replicas; every backup recomputes the primary's `NewView`.
+//! 5. *A request is executed once*, however often it is ordered.
+//!
+//! None of these depends on time. Timers only decide when to replace a primary.
+//!
+//! # Where this departs from the paper
 //!
 //! - *Clients.* A replica takes the client's role: it signs its clients' requests, sends them to
 //!   the primary, and after a timeout to all. Its clients trust it. (`synod proxy` asks all
@@ -48,6 +64,25 @@
 //!
 //! Left out: proactive recovery (2002), tentative execution, digest replies (a client here has one
 //! reply).
+//!
+//! # Reading order
+//!
+//! The first four rows are the protocol. Section numbers refer to the paper of 1999, here and in
+//! the files. A line `mutant!(...)` plants a bug for tests: skip it, or read it as the mistake that
+//! the code around it avoids.
+//!
+//! | file | contents | paper |
+//! |---|---|---|
+//! | `quorum`, `message` | the size of quorums; messages and records | 3, 4.1 to 4.4 |
+//! | `slot`, `ordering`, `execution` | pre-prepare, prepare, commit, execute | 4.2 |
+//! | `checkpoint` | watermarks and garbage collection | 4.3 |
+//! | `view_change`, `selection` | how a primary is replaced | 4.4 (2002: 4.5) |
+//! | `liveness` | when a primary is replaced | 4.5.2 |
+//! | `client`, `pool`, `dedup` | requests: created, kept until executed, executed once | 4.1 |
+//! | `catch_up`, `snapshot` | retransmission, and transfer of decisions and states | 4.3 |
+//! | `recovery` | restart from records and a snapshot | |
+//! | `keys` | signatures and MACs | |
+//! | `options`, `wire`, `inspect`, `mutants` | settings, encoding, and support for tests | |
 
 mod catch_up;
 mod checkpoint;
@@ -76,7 +111,7 @@ use std::time::Duration;
 
 use synod_core::{
     Awaiting, Batch, Index, Input, Lsn, Members, NodeId, Output, Protocol, Refusal, Role,
-    SnapshotPlaces, Status, Time,
+    SnapshotPlaces, Status, Time, mutant,
 };
 
 use crate::opening::{Life, opens};
@@ -116,6 +151,7 @@ pub struct Pbft {
     now: Time,
     /// The number of this incarnation, and its record.
     life: Life,
+    /// The last log record that is on disk.
     durable: Lsn,
 
     view: View,
@@ -128,13 +164,15 @@ pub struct Pbft {
     /// The latest view change of each replica.
     view_changes: BTreeMap<NodeId, Arc<ViewChange>>,
 
+    /// The proposals and votes for each sequence number between the watermarks.
     slots: BTreeMap<Index, Slot>,
     /// The next sequence number to assign, if this replica is the primary.
     next: Index,
     /// This replica's commits that are not durable yet.
-    own_commits: Awaiting<(View, Index, Digest)>,
+    own_commits: Awaiting<Claim>,
     /// The last stable checkpoint: the low watermark.
     stable: Arc<Certificate>,
+    /// For each checkpoint that is not stable yet, the history that each replica has signed.
     checkpoints: BTreeMap<Index, BTreeMap<NodeId, (Digest, Signature)>>,
 
     /// The kept decisions, executed or not.
@@ -152,9 +190,9 @@ pub struct Pbft {
 
     /// When this replica leaves the view without progress.
     view_due: Option<Time>,
-    /// The present timeout.
+    /// The current view timeout, which grows while view changes fail.
     patience: Duration,
-    /// What slow disks add to it.
+    /// The time that slow disks add to the view timeout.
     slack: Duration,
     heartbeat_due: Time,
 }
@@ -162,9 +200,9 @@ pub struct Pbft {
 /// Whether the view has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// It has, and this replica takes part.
+    /// The view has begun, and this replica takes part.
     Active,
-    /// This replica has left for it, and waits for the NewView.
+    /// This replica has left the view before, and waits for the NewView.
     Changing,
 }
 
@@ -177,11 +215,14 @@ impl Protocol for Pbft {
     fn step(&mut self, now: Time, input: Input<Sealed>, out: &mut Output<Self>) {
         self.now = self.now.max(now);
         if !self.is_member() {
-            return refuse(input, out);
+            refuse(input, out);
+            return;
         }
         match input {
             Input::Message { from, message } => self.on_message(from, message, out),
-            Input::Installed { from, message, snapshot } => self.on_installed(from, message, snapshot, out),
+            Input::Installed { from, message, snapshot } => {
+                self.on_installed(from, message, snapshot, out);
+            }
             Input::Propose(batch) => self.propose(batch, out),
             Input::Read(read) => self.own.read(read),
             Input::Reconfigure(_) => out.decline(Refusal::Unsupported(
@@ -199,7 +240,8 @@ Input::Timeout => self.on_timeout(out),
 
     fn propose_as_leader(&mut self, now: Time, batch: Batch, out: &mut Output<Self>) {
         self.now = self.now.max(now);
-        self.propose_in_view(batch, out);
+        mutant!(self, RevocationOutlivesView => return self.propose(batch, out));
+        self.propose_as_primary(batch, out);
     }
 
     fn flush(&mut self, now: Time, out: &mut Output<Self>) {
@@ -247,14 +289,15 @@ Input::Timeout => self.on_timeout(out),
 }
 
 impl Pbft {
-    /// Whether a message is authentic.
-    fn believes(&self, from: NodeId, sealed: &Sealed) -> bool {
+    /// Whether a message has the valid MAC of another member. Without this check one liar could
+    /// vote in the names of a whole quorum.
+    fn is_from_peer(&self, from: NodeId, sealed: &Sealed) -> bool {
         // The configuration does not change: only members may send messages.
         from != self.id && self.voters.contains(&from) && sealed.is_from(from, &self.keys)
     }
 
     fn on_message(&mut self, from: NodeId, sealed: Sealed, out: &mut Output<Self>) {
-        if !self.believes(from, &sealed) {
+        if !self.is_from_peer(from, &sealed) {
             return;
         }
         match sealed.message {
@@ -299,19 +342,27 @@ impl Pbft {
 
     /// The primary, if its view has begun.
     fn known_primary(&self) -> Option<NodeId> {
-        (self.phase == Phase::Active && self.is_member()).then(|| self.primary_of(self.view))
+        if self.phase != Phase::Active || !self.is_member() {
+            return None;
+        }
+        Some(self.primary_of(self.view))
     }
 
     /// The primary that the cluster follows. If this replica alone has left their view, it is still
     /// theirs: it orders this replica's requests, too.
     fn followed_primary(&self) -> Option<NodeId> {
-        let theirs =
-            || self.catch_up.view_of(self.quorums.strong()).filter(|view| *view < self.view);
-        let left =
-            || theirs().map(|view| self.primary_of(view)).filter(|primary| *primary != self.id);
-        self.known_primary().or_else(left)
+        if let Some(primary) = self.known_primary() {
+            return Some(primary);
+        }
+        let their_view = self.catch_up.view_of(self.quorums.strong())?;
+        if their_view >= self.view {
+            return None;
+        }
+        let primary = self.primary_of(their_view);
+        (primary != self.id).then_some(primary)
     }
 
+    /// The primary of a view. The role rotates, so at most f views in a row have a faulty one.
     fn primary_of(&self, view: View) -> NodeId {
         self.voters[(view.0 % self.voters.len() as u64) as usize]
     }
@@ -322,12 +373,12 @@ impl Pbft {
     }
 
     /// Sends a message once every record so far is durable.
-    fn say(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
+    fn send(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
         out.send(to, Sealed::new(message, to, &self.keys));
     }
 
     /// Sends a message at once. The caller must explain in a comment why it promises nothing.
-    fn say_early(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
+    fn send_early(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
         out.send_early(to, Sealed::new(message, to, &self.keys));
     }
 

@@ -18,23 +18,25 @@ use super::message::{Request, View};
 const PER_ORIGIN_MAX: usize = 256;
 
 /// A request's ID: its origin and number.
-type Name = (NodeId, u64);
+type RequestId = (NodeId, u64);
 
 #[derive(Debug)]
 struct PooledRequest {
     request: Arc<Request>,
+    /// The request's number in the order of arrival.
     place: u64,
     /// Whether it has a sequence number in this view.
     proposed: bool,
 }
 
-/// The requests.
+/// The known requests that wait for their execution.
 ///
 /// Invariant: `order` contains the place of each request, and nothing else.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    requests: BTreeMap<Name, PooledRequest>,
-    order: BTreeMap<u64, Name>,
+    requests: BTreeMap<RequestId, PooledRequest>,
+    order: BTreeMap<u64, RequestId>,
+    /// The last place that was assigned.
     places: u64,
 }
 
@@ -48,8 +50,9 @@ impl Pool {
         if self.requests.contains_key(&name) {
             return true;
         }
-        let (low, high) = ((name.0, 0), (name.0, u64::MAX));
-        if self.requests.range(low..=high).count() >= PER_ORIGIN_MAX {
+        // The limit is for each origin, so that a liar's requests cannot crowd out those of others.
+        let of_origin = (request.origin, 0)..=(request.origin, u64::MAX);
+        if self.requests.range(of_origin).count() >= PER_ORIGIN_MAX {
             return false;
         }
         self.places += 1;
@@ -62,20 +65,21 @@ impl Pool {
 
     /// Marks a request as ordered in this view.
     pub(super) fn add_proposed(&mut self, request: &Arc<Request>, executed: &Executed) {
-        if self.add(request, executed)
-            && let Some(pooled) = self.requests.get_mut(&request.name())
-        {
+        let is_pooled = self.add(request, executed);
+        if is_pooled && let Some(pooled) = self.requests.get_mut(&request.name()) {
             pooled.proposed = true;
         }
     }
 
-    pub(super) fn holds(&self, name: Name) -> bool {
+    pub(super) fn holds(&self, name: RequestId) -> bool {
         self.requests.contains_key(&name)
     }
 
-    /// The oldest requests without a sequence number, up to this size; the first may exceed it.
+    /// Returns the oldest requests without a sequence number, up to this size; the first may exceed
+    /// it. They are marked as proposed but stay in the pool, because the view may fail.
     pub(super) fn take(&mut self, bytes_max: usize) -> Vec<Arc<Request>> {
-        let (mut taken, mut bytes) = (Vec::new(), 0);
+        let mut taken = Vec::new();
+        let mut bytes = 0;
         for name in self.order.values() {
             let Some(pooled) = self.requests.get_mut(name).filter(|pooled| !pooled.proposed) else {
                 continue;
@@ -92,7 +96,7 @@ impl Pool {
     }
 
     /// Removes an executed request.
-    pub(super) fn remove(&mut self, name: Name) {
+    pub(super) fn remove(&mut self, name: RequestId) {
         if let Some(pooled) = self.requests.remove(&name) {
             self.order.remove(&pooled.place);
         }
@@ -100,8 +104,13 @@ impl Pool {
 
     /// Removes requests that were executed, or never will be.
     pub(super) fn forget_executed(&mut self, executed: &Executed) {
-        self.requests.retain(|name, pooled| {
-            let keep = !executed.holds(*name);
+        self.retain(|request| !executed.holds(request.name()));
+    }
+
+    /// Keeps only the wanted requests, in both maps.
+    fn retain(&mut self, is_wanted: impl Fn(&Request) -> bool) {
+        self.requests.retain(|_, pooled| {
+            let keep = is_wanted(&pooled.request);
             if !keep {
                 self.order.remove(&pooled.place);
             }
@@ -110,26 +119,20 @@ impl Pool {
     }
 
     /// The number of requests for one view alone.
-    pub(super) fn bound(&self) -> usize {
+    pub(super) fn view_bound_count(&self) -> usize {
         self.requests.values().filter(|pooled| pooled.request.only_in.is_some()).count()
     }
 
     /// A view begins: no request has a sequence number in it yet, and those for another view are
     /// void.
     pub(super) fn begin_view(&mut self, view: View) {
-        self.requests.retain(|_, pooled| {
-            let keep = pooled.request.only_in.is_none_or(|only| only == view);
-            if !keep {
-                self.order.remove(&pooled.place);
-            }
-            keep
-        });
+        self.retain(|request| request.only_in.is_none_or(|only| only == view));
         for pooled in self.requests.values_mut() {
             pooled.proposed = false;
         }
     }
 
-    /// The number of the oldest request in the pool, which is never reused.
+    /// The place of the oldest request. Places are never reused, so it identifies the request.
     pub(super) fn oldest(&self) -> Option<u64> {
         self.order.keys().next().copied()
     }

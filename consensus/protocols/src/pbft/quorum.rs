@@ -5,6 +5,8 @@
 //! a quorum even if f replicas are silent, so q <= n - f. With f = (n - 1) / 3 the smallest such q
 //! is `(n + f) / 2 + 1`, which is 2f + 1 where n = 3f + 1.
 
+use std::collections::BTreeMap;
+
 /// The quorum sizes of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Quorums {
@@ -28,6 +30,15 @@ impl Quorums {
     pub(super) fn weak(self) -> usize {
         self.f + 1
     }
+}
+
+/// Returns the smallest value that has at least `needed` votes. Pass one vote for each replica.
+pub(super) fn with_votes<T: Ord>(votes: impl Iterator<Item = T>, needed: usize) -> Option<T> {
+    let mut counts: BTreeMap<T, usize> = BTreeMap::new();
+    for vote in votes {
+        *counts.entry(vote).or_default() += 1;
+    }
+    counts.into_iter().find(|(_, count)| *count >= needed).map(|(value, _)| value)
 }
 
 #[cfg(test)]

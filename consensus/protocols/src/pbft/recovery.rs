@@ -23,6 +23,7 @@ use super::{Pbft, Phase};
 use crate::opening::{Life, Start};
 
 impl Pbft {
+    /// Opens a replica from what its disk holds.
     pub(super) fn recover(start: Start<Self>, out: &mut Output<Self>) -> Pbft {
         let Start { config, now, state, .. } = start;
         let voters: Vec<NodeId> = config.members.voters.iter().copied().collect();
@@ -35,11 +36,11 @@ impl Pbft {
             // Without a snapshot the history must be learned again from its beginning.
             base = Base::default();
         }
-        let last = start.records.iter().fold(0, |last, record| match record {
-            Record::Life(life) => *life,
-            _ => last,
+        let last_life = start.records.iter().rev().find_map(|record| match record {
+            Record::Life(life) => Some(*life),
+            _ => None,
         });
-        let (life, _) = Life::begin(last, config, out, Record::Life);
+        let (life, _) = Life::begin(last_life.unwrap_or(0), config, out, Record::Life);
         let mut pbft = Pbft {
             id: config.id,
             keys: config.options.keys.of(config.id),
@@ -80,15 +81,19 @@ impl Pbft {
         pbft
     }
 
+    /// Repeats the change that a record was written for, without sending anything.
     fn replay(&mut self, record: Record) {
         match record {
             Record::Life(_) | Record::Base(_) => {}
             Record::View(view) => {
-                (self.view, self.phase, self.new_view) = (view, Phase::Changing, None);
+                self.view = view;
+                self.phase = Phase::Changing;
+                self.new_view = None;
                 self.selection.clear();
             }
             Record::NewView(new_view) => {
-                (self.view, self.phase) = (new_view.view, Phase::Active);
+                self.view = new_view.view;
+                self.phase = Phase::Active;
                 self.new_view = Some(new_view);
             }
             Record::PrePrepare { view, at, proposal } => {
@@ -97,16 +102,19 @@ impl Pbft {
             Record::Prepared { view, at, digest } => {
                 let slot = self.slots.entry(at).or_default();
                 slot.prepared = Some((view, digest));
+                // The record is durable, so this replica's own commit counts.
                 slot.commit(self.id, view, digest);
             }
             Record::Decided { at, digest } => {
                 let held = self.slots.get(&at).and_then(|slot| slot.proposal(digest)).cloned();
-                if let Some(proposal) = held.filter(|_| self.is_unknown(at)) {
+                if let Some(proposal) = held
+                    && !self.is_decided(at)
+                {
                     self.decide(at, proposal);
                 }
             }
             Record::Learned { at, proposal } => {
-                if self.is_unknown(at) {
+                if !self.is_decided(at) {
                     self.decide(at, proposal);
                 }
             }
@@ -118,10 +126,6 @@ impl Pbft {
         }
     }
 
-    fn is_unknown(&self, at: Index) -> bool {
-        at > self.head.point.at && !self.decided.contains_key(&at)
-    }
-
     /// Continues where the records end.
     fn resume(&mut self, out: &mut Output<Self>) {
         // The first view needs no NewView.
@@ -129,27 +133,32 @@ impl Pbft {
             self.phase = Phase::Active;
         }
         if let Some(new_view) = self.new_view.clone() {
-            self.recall_beginning(&new_view);
+            self.restore_selection(&new_view);
         }
         if !self.is_member() {
             return;
         }
-        let (id, view, primary) = (self.id, self.view, self.primary_of(self.view));
+        let leads_view = self.primary_of(self.view) == self.id;
         for (at, slot) in &mut self.slots {
-            let Some((accepted, proposal)) = slot.accepted() else { continue };
+            let Some((accepted_in, proposal)) = slot.accepted() else { continue };
             let digest = proposal.digest();
-            if primary != id || accepted != view {
-                slot.prepare(id, accepted, digest);
+            // A prepare has no record of its own: it follows from the accepted proposal.
+            let is_own_proposal = leads_view && accepted_in == self.view;
+            if !is_own_proposal {
+                slot.prepare(self.id, accepted_in, digest);
             }
-            if accepted == view {
+            // A primary that assigned a number twice would be taken for a liar.
+            if accepted_in == self.view {
                 self.next = self.next.max(at.next());
             }
         }
         let known = self.decided.keys().next_back().copied().unwrap_or_default();
         self.next = self.next.max(self.head.point.at.next()).max(known.next());
+        // The crash may have come before the messages below were sent, and others may wait for
+        // them.
         if self.phase == Phase::Changing {
             let own = Arc::new(self.own_view_change());
-            self.view_changes.insert(id, own.clone());
+            self.view_changes.insert(self.id, own.clone());
             self.multicast(&super::Message::ViewChange(own), out);
         }
         self.attest(out);

@@ -40,11 +40,11 @@ pub(super) struct ViewStart {
     pub(super) selection: Vec<Digest>,
 }
 
-/// The rules that apply: all, except for a mutant.
+/// The rules that apply. A correct replica uses all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rules {
     All,
-    /// Without A2.
+    /// For a mutant: without A2.
     AnyClaim,
 }
 
@@ -60,16 +60,20 @@ pub(super) fn choose(
     if view_changes.len() < quorums.strong() {
         return None;
     }
-    let stable = view_changes.iter().map(|it| &it.stable).max_by_key(|it| it.point.at)?.clone();
-    let low = stable.point.at;
-    let high = view_changes.iter().filter_map(|it| it.prepared.last()).map(|claim| claim.at).max();
+    // Everything up to a stable checkpoint is decided, and need not be repeated.
+    let checkpoints = view_changes.iter().map(|report| &report.stable);
+    let stable = checkpoints.max_by_key(|certificate| certificate.point.at)?.clone();
+    // Above the last claim a whole quorum has prepared nothing, so nothing is decided there.
+    let last_claims = view_changes.iter().filter_map(|report| report.prepared.last());
+    let last = last_claims.map(|claim| claim.at).max().unwrap_or(Index::ZERO);
     let mut selection = Vec::new();
-    for at in low.0 + 1..=high.map_or(0, |high| high.0) {
+    for at in stable.point.at.0 + 1..=last.0 {
         selection.push(choose_at(Index(at), view_changes, quorums, rules)?);
     }
     Some(ViewStart { stable, selection })
 }
 
+/// Chooses the proposal for one sequence number; `None` while neither A nor B holds.
 fn choose_at(
     at: Index,
     view_changes: &[&ViewChange],
@@ -79,36 +83,40 @@ fn choose_at(
     // Every view change counts here: none has a stable checkpoint beyond the one from which the new
     // view begins.
     let prepared: Vec<Option<&Claim>> =
-        view_changes.iter().map(|it| claim_at(&it.prepared, at)).collect();
+        view_changes.iter().map(|report| claims_at(&report.prepared, at).next()).collect();
     let candidates: BTreeSet<(View, Digest)> =
         prepared.iter().flatten().map(|claim| (claim.view, claim.digest)).collect();
-    for (view, digest) in candidates.iter().rev() {
-        let allows = |claim: &Option<&Claim>| {
-            claim.is_none_or(|it| it.view < *view || it.view == *view && it.digest == *digest)
-        };
-        let a1 = prepared.iter().filter(|claim| allows(claim)).count() >= quorums.strong();
-        let saw = |it: &&&ViewChange| {
-            claims_at(&it.pre_prepared, at)
-                .any(|claim| claim.view >= *view && claim.digest == *digest)
-        };
-        let a2 =
-            rules == Rules::AnyClaim || view_changes.iter().filter(saw).count() >= quorums.weak();
-        if a1 && a2 {
-            return Some(*digest);
+    // The order is fixed, latest view first, so that the backups make the primary's choice.
+    for &(view, digest) in candidates.iter().rev() {
+        // A1: had another proposal been decided in this view or a later one, every quorum would
+        // include a correct replica that objects.
+        let objects =
+            |claim: &Claim| claim.view >= view && (claim.view, claim.digest) != (view, digest);
+        let consenting = prepared.iter().filter(|claim| !claim.is_some_and(objects)).count();
+        if consenting < quorums.strong() {
+            continue;
+        }
+        // A2: a liar can pass A1 by inventing a claim with a late view. It cannot make a correct
+        // replica confirm that the proposal was pre-prepared then.
+        let confirms = |claim: &Claim| claim.view >= view && claim.digest == digest;
+        let witnesses =
+            view_changes.iter().filter(|report| claims_at(&report.pre_prepared, at).any(confirms));
+        if witnesses.count() >= quorums.weak() || rules == Rules::AnyClaim {
+            return Some(digest);
         }
     }
-    let nothing = prepared.iter().filter(|claim| claim.is_none()).count();
-    (nothing >= quorums.strong()).then(|| Proposal::null().digest())
+    // B: nothing was decided here. A null request fills the gap, which would stop execution.
+    let without_claim = prepared.iter().filter(|claim| claim.is_none()).count();
+    if without_claim >= quorums.strong() {
+        return Some(Proposal::null().digest());
+    }
+    None
 }
 
-/// Claims are sorted by sequence number.
+/// Returns the claims about one sequence number. `claims` must be sorted by sequence number.
 fn claims_at(claims: &[Claim], at: Index) -> impl Iterator<Item = &Claim> {
     let first = claims.partition_point(|claim| claim.at < at);
     claims[first..].iter().take_while(move |claim| claim.at == at)
-}
-
-fn claim_at(claims: &[Claim], at: Index) -> Option<&Claim> {
-    claims_at(claims, at).next()
 }
 
 #[cfg(test)]

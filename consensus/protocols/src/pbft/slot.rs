@@ -8,17 +8,14 @@ use synod_core::NodeId;
 
 use super::keys::Digest;
 use super::message::{Proposal, View};
+use super::quorum::with_votes;
 
 /// The number of proposals of different views kept for one sequence number. Beyond it the oldest
 /// are dropped, which can only delay a view change (2002, 4.5.2).
 const SEEN_MAX: usize = 8;
 
-/// A vote for a proposal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum VoteKind {
-    Prepare,
-    Commit,
-}
+/// The latest vote of each replica in one phase: its view, and the proposal that it is for.
+type Votes = BTreeMap<NodeId, (View, Digest)>;
 
 /// The state of one sequence number.
 ///
@@ -30,9 +27,9 @@ pub(super) struct Slot {
     /// The last proposal that prepared (P).
     pub(super) prepared: Option<(View, Digest)>,
     /// The latest prepare of each replica.
-    prepares: BTreeMap<NodeId, (View, Digest)>,
+    prepares: Votes,
     /// The latest commit of each replica.
-    commits: BTreeMap<NodeId, (View, Digest)>,
+    commits: Votes,
 }
 
 impl Slot {
@@ -43,10 +40,11 @@ impl Slot {
 
     /// The proposal accepted in this view.
     pub(super) fn accepted_in(&self, view: View) -> Option<&Arc<Proposal>> {
-        self.accepted().filter(|(accepted, _)| *accepted == view).map(|(_, proposal)| proposal)
+        let (accepted_in, proposal) = self.accepted()?;
+        (accepted_in == view).then_some(proposal)
     }
 
-    /// A proposal is accepted.
+    /// Makes this the accepted proposal. Those of earlier views stay, for view changes to report.
     pub(super) fn accept(&mut self, view: View, proposal: Arc<Proposal>) {
         self.seen.retain(|(_, seen)| seen.digest() != proposal.digest());
         self.seen.push((view, proposal));
@@ -60,66 +58,71 @@ impl Slot {
         self.seen.iter().map(|(_, proposal)| proposal).find(|proposal| proposal.digest() == digest)
     }
 
+    /// Notes a replica's prepare.
     pub(super) fn prepare(&mut self, from: NodeId, view: View, digest: Digest) {
-        note(&mut self.prepares, from, view, digest);
+        add_vote(&mut self.prepares, from, view, digest);
     }
 
+    /// Notes a replica's commit.
     pub(super) fn commit(&mut self, from: NodeId, view: View, digest: Digest) {
-        note(&mut self.commits, from, view, digest);
-    }
-
-    /// For a mutant: a replica's later vote in a view replaces the earlier one.
-    pub(super) fn take_back(&mut self, from: NodeId, view: View, which: VoteKind) {
-        let said = if which == VoteKind::Prepare { &mut self.prepares } else { &mut self.commits };
-        said.retain(|node, (said_in, _)| (*node, *said_in) != (from, view));
+        add_vote(&mut self.commits, from, view, digest);
     }
 
     /// The number of prepares for this proposal in this view, without the primary's.
     pub(super) fn prepares(&self, view: View, digest: Digest, primary: NodeId) -> usize {
-        let counts = |(from, said): &(&NodeId, &(View, Digest))| {
-            **from != primary && **said == (view, digest)
-        };
-        self.prepares.iter().filter(counts).count()
-    }
-
-    /// For a mutant: the number of prepares for this proposal in any view.
-    pub(super) fn prepares_ever(&self, digest: Digest, primary: NodeId) -> usize {
-        self.prepares.iter().filter(|(from, said)| **from != primary && said.1 == digest).count()
+        let of_backups = self.prepares.iter().filter(|(from, _)| **from != primary);
+        of_backups.filter(|(_, vote)| **vote == (view, digest)).count()
     }
 
     /// The number of commits for this proposal in this view.
     pub(super) fn commits(&self, view: View, digest: Digest) -> usize {
-        self.commits.values().filter(|said| **said == (view, digest)).count()
+        self.commits.values().filter(|vote| **vote == (view, digest)).count()
     }
 
     /// The proposal with `needed` commits in one view, if there is one.
     pub(super) fn committed(&self, needed: usize) -> Option<Digest> {
-        let mut counts: BTreeMap<(View, Digest), usize> = BTreeMap::new();
-        for said in self.commits.values() {
-            *counts.entry(*said).or_default() += 1;
-        }
-        counts.into_iter().find(|(_, count)| *count >= needed).map(|((_, digest), _)| digest)
+        let (_, digest) = with_votes(self.commits.values().copied(), needed)?;
+        Some(digest)
     }
 
-    /// For a mutant: the proposal with `needed` commits in any views.
-    pub(super) fn committed_ever(&self, needed: usize) -> Option<Digest> {
-        let mut counts: BTreeMap<Digest, usize> = BTreeMap::new();
-        for (_, digest) in self.commits.values() {
-            *counts.entry(*digest).or_default() += 1;
-        }
-        counts.into_iter().find(|(_, count)| *count >= needed).map(|(digest, _)| digest)
+    /// A replica's latest prepare.
+    pub(super) fn prepare_of(&self, id: NodeId) -> Option<(View, Digest)> {
+        self.prepares.get(&id).copied()
     }
 
-    /// This replica's own votes, to be sent again.
-    pub(super) fn said_by(&self, id: NodeId) -> [Option<(View, Digest)>; 2] {
-        [self.prepares.get(&id).copied(), self.commits.get(&id).copied()]
+    /// A replica's latest commit.
+    pub(super) fn commit_of(&self, id: NodeId) -> Option<(View, Digest)> {
+        self.commits.get(&id).copied()
     }
 }
 
-/// Only the first vote of each replica in a view counts, and only its latest view is kept.
-fn note(said: &mut BTreeMap<NodeId, (View, Digest)>, from: NodeId, view: View, digest: Digest) {
-    let known = said.entry(from).or_insert((view, digest));
-    if view > known.0 {
-        *known = (view, digest);
+/// Notes a vote. A liar cannot change its vote within a view, because only the first counts. Nor
+/// can it fill memory, because only its latest view is kept.
+fn add_vote(votes: &mut Votes, from: NodeId, view: View, digest: Digest) {
+    if votes.get(&from).is_none_or(|(known_view, _)| *known_view < view) {
+        votes.insert(from, (view, digest));
+    }
+}
+
+/// Wrong ways to count, which only mutants use.
+impl Slot {
+    /// Lets a replica's next prepare in this view replace its first.
+    pub(super) fn forget_prepare(&mut self, from: NodeId, view: View) {
+        self.prepares.retain(|node, (voted_in, _)| (*node, *voted_in) != (from, view));
+    }
+
+    /// Lets a replica's next commit in this view replace its first.
+    pub(super) fn forget_commit(&mut self, from: NodeId, view: View) {
+        self.commits.retain(|node, (voted_in, _)| (*node, *voted_in) != (from, view));
+    }
+
+    /// The number of prepares for this proposal in any view.
+    pub(super) fn prepares_ever(&self, digest: Digest, primary: NodeId) -> usize {
+        self.prepares.iter().filter(|(from, vote)| **from != primary && vote.1 == digest).count()
+    }
+
+    /// The proposal with `needed` commits in any views.
+    pub(super) fn committed_ever(&self, needed: usize) -> Option<Digest> {
+        with_votes(self.commits.values().map(|(_, digest)| *digest), needed)
     }
 }

@@ -3,20 +3,20 @@
 //!
 //! Snapshots are taken at positions that depend on the history alone, so that all correct replicas
 //! take theirs at the same ones, and equal states have equal bytes. Each replica signs the digest
-//! of its snapshot. A snapshot from one peer, which may lie, comes with f + 1 such signatures, and
-//! the receiver computes the digest itself.
+//! of its snapshot, which is its *attestation*. A snapshot from one peer, which may lie, comes with
+//! f + 1 attestations, and the receiver computes the digest itself.
 //!
 //! The paper transfers only the differing parts of a state, with a tree of digests; here the whole
 //! state is sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
-use synod_core::{Index, NodeId, Output, Retention, SnapshotRef};
+use synod_core::{Index, NodeId, Output, Retention, SnapshotRef, mutant};
 
 use super::keys::{Digest, Signature, Subject};
 use super::message::{Base, Message, Record, Sealed};
-use super::{Options, Pbft};
+use super::{Mutant, Options, Pbft};
 
 /// The size of one read when computing the digest of a snapshot.
 const READ_BYTES: usize = 1 << 20;
@@ -28,7 +28,7 @@ const POINTS_MAX: usize = 16;
 const PLACES_MAX: usize = 8;
 
 /// A snapshot of this replica.
-struct Saved {
+struct SavedSnapshot {
     base: Base,
     /// The SHA-256 of the state machine's part; `None` if it could not be read.
     sum: Option<Digest>,
@@ -44,13 +44,14 @@ pub(super) struct Snapshots {
     bytes: u64,
     /// The protocol's part of the state at recent positions.
     points: BTreeMap<Index, Base>,
-    /// The same for the snapshot that is being written.
+    /// The protocol's part of the snapshot that is being written.
     freezing: Option<Base>,
-    saved: Option<Saved>,
+    saved: Option<SavedSnapshot>,
     /// The snapshot found at the start, until the protocol's part of its state is known.
     found: Option<SnapshotRef>,
     /// What peers need after the snapshots that they were sent.
     pub(super) retention: Option<Retention>,
+    /// For each position, the digest that each replica has signed for its snapshot there.
     attested: BTreeMap<Index, BTreeMap<NodeId, (Digest, Signature)>>,
 }
 
@@ -62,14 +63,14 @@ impl Snapshots {
         match snapshot {
             Some(snapshot) if snapshot.at == base.point.at => {
                 let sum = sum_of(&snapshot);
-                snapshots.saved = Some(Saved { base: base.clone(), sum, proof: None });
+                snapshots.saved = Some(SavedSnapshot { base: base.clone(), sum, proof: None });
             }
             other => snapshots.found = other,
         }
         snapshots
     }
 
-    /// Counts executed requests.
+    /// Counts an executed proposal of this size towards the next snapshot.
     pub(super) fn executed(&mut self, bytes: usize) {
         self.deliveries += 1;
         self.bytes += bytes as u64;
@@ -80,7 +81,7 @@ impl Snapshots {
         self.deliveries >= options.snapshot_every && self.bytes >= options.snapshot_bytes
     }
 
-    /// A snapshot is being written.
+    /// Sets aside the protocol's part for the snapshot at `at`, which is now being written.
     pub(super) fn freezing(&mut self, at: Index) {
         self.freezing = self.points.get(&at).cloned();
         self.points = self.points.split_off(&at.next());
@@ -106,32 +107,36 @@ impl Snapshots {
 }
 
 impl Pbft {
-    /// A position at which all correct replicas take a snapshot.
+    /// Requests the snapshot that all correct replicas take at `at`. `delivers` is false while
+    /// execution only catches up with a state machine that is ahead after a restart.
     pub(super) fn snapshot_point(&mut self, at: Index, delivers: bool, out: &mut Output<Self>) {
         let snapshots = &mut self.snapshots;
-        (snapshots.deliveries, snapshots.bytes) = (0, 0);
+        snapshots.deliveries = 0;
+        snapshots.bytes = 0;
         if delivers {
             snapshots.points.insert(at, self.head.clone());
             while snapshots.points.len() > POINTS_MAX {
                 snapshots.points.pop_first();
             }
             out.freeze(at);
-        } else if let Some(found) = snapshots.found.take_if(|found| found.at == at) {
+        } else if let Some(found) = &snapshots.found
+            && found.at == at
+        {
             // After a restart, execution has reached the position of the state machine's snapshot
             // again.
-            let sum = sum_of(&found);
-            snapshots.saved = Some(Saved { base: self.head.clone(), sum, proof: None });
+            let sum = sum_of(found);
+            snapshots.found = None;
+            snapshots.saved = Some(SavedSnapshot { base: self.head.clone(), sum, proof: None });
             self.attest(out);
         }
     }
 
-    /// This replica's own snapshot is saved.
+    /// Attests this replica's own snapshot, which is now on disk.
     pub(super) fn snapshot_saved(&mut self, snapshot: &SnapshotRef, out: &mut Output<Self>) {
-        let Some(base) = self.snapshots.freezing.take_if(|base| base.point.at == snapshot.at)
-        else {
-            return;
-        };
-        self.snapshots.saved = Some(Saved { base, sum: sum_of(snapshot), proof: None });
+        let base = self.snapshots.freezing.take_if(|base| base.point.at == snapshot.at);
+        // A peer's snapshot may have superseded this one meanwhile.
+        let Some(base) = base else { return };
+        self.snapshots.saved = Some(SavedSnapshot { base, sum: sum_of(snapshot), proof: None });
         self.attest(out);
     }
 
@@ -145,10 +150,12 @@ impl Pbft {
     /// The attestation of this replica's latest snapshot.
     pub(super) fn own_attestation(&self) -> Option<Message> {
         let saved = self.snapshots.saved.as_ref()?;
-        let (at, state) = (saved.base.point.at, saved.base.attested(saved.sum?));
+        let at = saved.base.point.at;
+        let state = saved.base.attested(saved.sum?);
         Some(Message::Saved { at, state, signature: self.keys.sign(Subject::Saved, state) })
     }
 
+    /// Keeps a peer's attestation, if it can be of use for this replica's snapshot or a later one.
     pub(super) fn on_saved(
         &mut self,
         from: NodeId,
@@ -162,25 +169,28 @@ impl Pbft {
         }
     }
 
+    /// Adds an attestation, and builds the proof of this replica's snapshot once f + 1 match it.
     fn note_attested(&mut self, from: NodeId, at: Index, state: Digest, signature: Signature) {
         let needed = self.quorums.weak();
         let snapshots = &mut self.snapshots;
-        // Only the latest attestation of each replica is kept, so that none can fill the table.
-        if snapshots.attested.values().filter(|said| said.contains_key(&from)).count() >= PLACES_MAX
+        // Only the latest attestations of each replica are kept, so that none can fill the table.
+        let kept =
+            snapshots.attested.values().filter(|signers| signers.contains_key(&from)).count();
+        if kept >= PLACES_MAX
+            && let Some(oldest) =
+                snapshots.attested.values_mut().find(|signers| signers.contains_key(&from))
         {
-            let oldest = snapshots.attested.values_mut().find(|said| said.contains_key(&from));
-            oldest.and_then(|said| said.remove(&from));
+            oldest.remove(&from);
         }
         snapshots.attested.entry(at).or_default().insert(from, (state, signature));
         let covered = snapshots.covered().map_or(Index::ZERO, |(at, _)| at);
-        snapshots.attested.retain(|at, said| *at >= covered && !said.is_empty());
+        snapshots.attested.retain(|at, signers| *at >= covered && !signers.is_empty());
+
         let Some(saved) = snapshots.saved.as_mut() else { return };
-        let (Some(sum), Some(said)) = (saved.sum, snapshots.attested.get(&saved.base.point.at))
-        else {
-            return;
-        };
+        let Some(sum) = saved.sum else { return };
+        let Some(signers) = snapshots.attested.get(&saved.base.point.at) else { return };
         let own = saved.base.attested(sum);
-        let same = said.iter().filter(|(_, (state, _))| *state == own);
+        let same = signers.iter().filter(|(_, (state, _))| *state == own);
         let proof: Vec<(NodeId, Signature)> =
             same.map(|(node, (_, signature))| (*node, *signature)).take(needed).collect();
         if proof.len() >= needed {
@@ -191,7 +201,9 @@ impl Pbft {
     /// Sends the latest snapshot to a replica that needs the decision at `first`, if that helps and
     /// there is a proof.
     pub(super) fn offer_snapshot(&self, to: NodeId, first: Index, out: &mut Output<Self>) {
-        let Some(Saved { base, sum: Some(sum), proof: Some(proof) }) = &self.snapshots.saved else {
+        let Some(SavedSnapshot { base, sum: Some(sum), proof: Some(proof) }) =
+            &self.snapshots.saved
+        else {
             return;
         };
         if base.point.at >= first {
@@ -204,7 +216,19 @@ impl Pbft {
         }
     }
 
-    /// A snapshot has arrived: this replica adopts it if there are enough signatures.
+    /// Whether f + 1 distinct replicas have signed this state, and therefore a correct one.
+    fn is_attested(&self, state: Digest, proof: &[(NodeId, Signature)]) -> bool {
+        let signers: BTreeSet<NodeId> = proof.iter().map(|(signer, _)| *signer).collect();
+        if signers.len() != proof.len() || signers.len() < self.quorums.weak() {
+            return false;
+        }
+        proof.iter().all(|(signer, signature)| {
+            self.voters.contains(signer)
+                && self.keys.verify(*signer, Subject::Saved, state, signature)
+        })
+    }
+
+    /// Adopts a peer's snapshot, if this replica needs it and its proof holds.
     pub(super) fn on_installed(
         &mut self,
         from: NodeId,
@@ -212,7 +236,7 @@ impl Pbft {
         snapshot: SnapshotRef,
         out: &mut Output<Self>,
     ) {
-        if !self.believes(from, &sealed) {
+        if !self.is_from_peer(from, &sealed) {
             return;
         }
         let Message::InstallSnapshot { base, sum, proof } = sealed.message else { return };
@@ -221,26 +245,24 @@ impl Pbft {
         if at != snapshot.at || at <= self.state || !needed {
             return;
         }
-        let state = base.attested(sum);
-        let mut signers: Vec<NodeId> = proof.iter().map(|(signer, _)| *signer).collect();
-        signers.sort_unstable();
-        signers.dedup();
-        let signed = proof.iter().all(|(signer, signature)| {
-            self.voters.contains(signer)
-                && self.keys.verify(*signer, Subject::Saved, state, signature)
-        });
-        let was_primary = self.resigns_for_snapshot();
-        let proven = signed
-            && signers.len() == proof.len()
-            && signers.len() >= self.quorums.weak()
-            && sum_of(&snapshot) == Some(sum);
-        if !self.accepts_snapshot(proven) {
+        // A liar could attach a genuine proof to other bytes, so hash what has arrived.
+        let is_proven =
+            self.is_attested(base.attested(sum), &proof) && sum_of(&snapshot) == Some(sum);
+        mutant!(self, UnprovenSnapshot => let is_proven = true);
+        if !is_proven {
             return;
         }
+
+        let was_primary = self.is_primary();
+        mutant!(self, LeadsAfterSnapshot => let was_primary = false);
         self.head = (*base).clone();
         self.state = at;
         self.snapshots = Snapshots {
-            saved: Some(Saved { base: (*base).clone(), sum: Some(sum), proof: Some(proof) }),
+            saved: Some(SavedSnapshot {
+                base: (*base).clone(),
+                sum: Some(sum),
+                proof: Some(proof),
+            }),
             attested: std::mem::take(&mut self.snapshots.attested),
             ..Snapshots::default()
         };
@@ -253,9 +275,9 @@ impl Pbft {
         self.attest(out);
         self.take_checkpoint(out);
         if was_primary {
-            // The state machine's local state is lost with the old one: a primary may have proposed
-            // the end of leases that it could now renew. In the next view these proposals are void,
-            // or come first.
+            // The snapshot has erased the primary's memory of which leases it is revoking, so it
+            // could now renew one of them. In the next view those revocations are void, or are
+            // executed first.
             self.leave_for(self.view.next(), out);
         }
     }
@@ -282,13 +304,7 @@ impl Pbft {
             }
         }
         for (at, proposal) in self.decided.range(from.next()..) {
-            let held =
-                self.slots.get(at).is_some_and(|slot| slot.proposal(proposal.digest()).is_some());
-            records.push(if held {
-                Record::Decided { at: *at, digest: proposal.digest() }
-            } else {
-                Record::Learned { at: *at, proposal: proposal.clone() }
-            });
+            records.push(self.decision_record(*at, proposal));
         }
         match &self.new_view {
             Some(new_view) if new_view.view == self.view => {
