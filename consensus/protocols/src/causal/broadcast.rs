@@ -14,12 +14,12 @@
 use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
 
-use synod_core::{Batch, Change, NodeId, Output, Refusal, Stamped};
+use synod_core::{Batch, Change, NodeId, Output, Refusal, Stamped, Vector, mutant};
 
 use super::log::{Entry, bytes_of};
 use super::message::{Body, Cast, Then};
 use super::wire::CLOCK_ACCEPTED_MAX;
-use super::{Causal, Message, Record, joined};
+use super::{Causal, Message, Mutant, Record, mutants};
 
 /// Casts that arrived before their dependencies.
 #[derive(Debug, Default)]
@@ -47,16 +47,29 @@ impl PendingCasts {
         self.bytes -= bytes_of(&cast);
         Some(cast)
     }
+
+    /// Drops the casts that were accepted meanwhile, from another message or in a snapshot.
+    fn drop_accepted(&mut self, accepted: &Vector) {
+        self.casts.retain(|(origin, number), cast| {
+            let is_accepted = accepted.get(*origin) >= *number;
+            if is_accepted {
+                self.bytes -= bytes_of(cast);
+            }
+            !is_accepted
+        });
+    }
 }
 
 impl Causal {
     /// Proposes a batch of this replica's clients.
     pub(super) fn propose(&mut self, batch: Batch, out: &mut Output<Self>) {
         if let Err(reason) = self.check_membership() {
-            return out.refuse(batch, reason);
+            out.refuse(batch, reason);
+            return;
         }
         if self.undelivered_bytes() > self.options.backlog_bytes_max {
-            return out.refuse(batch, Refusal::Busy);
+            out.refuse(batch, Refusal::Busy);
+            return;
         }
         self.proposed.push(batch);
     }
@@ -64,10 +77,11 @@ impl Causal {
     /// Changes the membership.
     pub(super) fn reconfigure(&mut self, changes: &[Change], out: &mut Output<Self>) {
         if let Err(reason) = self.check_membership() {
-            return out.decline(reason);
+            out.decline(reason);
+            return;
         }
-        // Includes accepted changes that are not delivered yet: otherwise a second change would
-        // undo the first.
+        // Include accepted changes that are not delivered yet, because this change comes after
+        // them: it may remove a member that they add.
         let mut members = self.delivered.members.clone();
         for (_, entry) in self.log.after(self.delivered.at()) {
             if let Body::Members(accepted) = &entry.cast.body {
@@ -84,31 +98,39 @@ impl Causal {
     /// Broadcasts what was proposed, unless enough own casts wait for the disk; batches that arrive
     /// meanwhile are joined.
     pub(super) fn cast_proposed(&mut self, out: &mut Output<Self>) {
-        let own = |entry: &Entry| entry.cast.origin == self.id;
-        let inflight = self
-            .log
-            .after(self.delivered.at())
-            .filter(|(_, entry)| own(entry) && entry.lsn > self.durable);
-        if self.proposed.is_empty() || inflight.count() >= self.options.inflight_max {
+        if self.proposed.is_empty() {
             return;
         }
-        if let Some(batch) = joined(&mut self.proposed) {
-            self.cast(Body::Batch(batch), out);
+        let undelivered = self.log.after(self.delivered.at());
+        let in_flight = undelivered
+            .filter(|(_, entry)| entry.cast.origin == self.id && entry.lsn > self.durable);
+        if in_flight.count() >= self.options.inflight_max {
+            return;
         }
+        let batch = if self.proposed.len() == 1 {
+            self.proposed.remove(0) // A single batch is shared, not copied.
+        } else {
+            self.proposed.drain(..).flat_map(|batch| batch.to_vec()).collect()
+        };
+        self.cast(Body::Batch(batch), out);
     }
 
+    /// Creates this replica's next cast, and accepts it. The flush sends it.
     pub(super) fn cast(&mut self, body: Body, out: &mut Output<Self>) {
         let commands = match &body {
             Body::Batch(batch) => batch.len(),
             Body::Members(_) => 1,
         };
         let clock = self.clock.take(self.now, commands);
-        let past = self.dependencies();
+        // The client may have read any accepted cast, so the new one depends on all of them. Its
+        // number already stands for this replica's own.
+        let past = self.log.accepted().without(self.id);
+        mutant!(self, ForgetsWhatItRead => let past = mutants::halved(&past));
         let number = self.log.accepted().get(self.id) + 1;
         self.accept(Arc::new(Cast { origin: self.id, number, clock, past, body }), out);
     }
 
-    /// Others' casts.
+    /// Accepts a peer's casts, or keeps them until their dependencies arrive.
     pub(super) fn on_cast(
         &mut self,
         from: NodeId,
@@ -116,8 +138,8 @@ impl Causal {
         then: Then,
         out: &mut Output<Self>,
     ) {
-        // Ignores removed members: see `membership`. A replica that has not joined yet accepts
-        // casts from all.
+        // A removed member's casts must come to an end, or the floor could never rise past it (see
+        // `stability`). A replica that has not joined yet knows no members, and listens to all.
         let members = &self.delivered.members;
         if !members.is_empty() && !members.contains(from) {
             return;
@@ -125,7 +147,7 @@ impl Causal {
         let now = self.now;
         let peer = self.peers.entry(from).or_insert_with(|| super::Peer::new(now));
         peer.heard = Some(now);
-        peer.tell |= then == Then::Tell;
+        peer.wants_have |= then == Then::Tell;
         if self.undelivered_bytes() > self.options.backlog_bytes_max {
             return; // The disk is behind; they are sent again.
         }
@@ -149,23 +171,22 @@ impl Causal {
     /// The delivery condition of the paper: the next cast of its origin, with all its dependencies
     /// here.
     fn may_accept(&self, cast: &Cast) -> bool {
-        self.log.accepted().get(cast.origin) + 1 == cast.number && self.has_dependencies(cast)
+        let accepted = self.log.accepted();
+        let is_next_of_origin = accepted.get(cast.origin) + 1 == cast.number;
+        // The order of one origin is not enough: an answer can overtake its question, which comes
+        // from another origin.
+        mutant!(self, IgnoresDependencies => return is_next_of_origin);
+        is_next_of_origin && accepted.dominates(&cast.past)
     }
 
     /// Accepts all waiting casts whose dependencies are here now.
     pub(super) fn accept_waiting(&mut self, out: &mut Output<Self>) {
+        // Each accepted cast may be the one that another waits for.
         loop {
-            let accepted = self.log.accepted();
-            self.waiting.casts.retain(|(origin, number), cast| {
-                let needed = accepted.get(*origin) < *number;
-                self.waiting.bytes -= if needed { 0 } else { bytes_of(cast) };
-                needed
-            });
+            self.waiting.drop_accepted(self.log.accepted());
             let ready = self.waiting.casts.values().find(|cast| self.may_accept(cast));
-            let Some((origin, number)) = ready.map(|cast| (cast.origin, cast.number)) else {
-                return;
-            };
-            if let Some(cast) = self.waiting.take(origin, number) {
+            let Some(ready) = ready else { return };
+            if let Some(cast) = self.waiting.take(ready.origin, ready.number) {
                 self.accept(cast, out);
             }
         }
@@ -178,6 +199,13 @@ impl Causal {
         self.log.push(Entry { cast, lsn, since: self.now });
     }
 
+    /// Advances the clock to a cast's. Otherwise, at a replica whose physical clock is slow, a
+    /// write could lose against the value that its client had just read.
+    fn observe_clock(&mut self, cast: &Cast) {
+        mutant!(self, ClockIgnoresOthers => if cast.origin != self.id { return });
+        self.clock.observe(cast.last_clock());
+    }
+
     /// The size of accepted casts that are not delivered yet.
     fn undelivered_bytes(&self) -> usize {
         self.log.after(self.delivered.at()).map(|(_, entry)| bytes_of(&entry.cast)).sum()
@@ -185,17 +213,25 @@ impl Causal {
 
     /// Delivers the durable casts.
     pub(super) fn deliver(&mut self, out: &mut Output<Self>) {
-        match self.adopting.take_if(|(_, lsn)| *lsn <= self.durable) {
-            Some((snapshot, _)) => out.restore(snapshot),
-            None if self.adopting.is_some() => return,
-            None => {}
+        // The log continues an adopted snapshot, so the state machine must restore that first.
+        if self.adopting.as_ref().is_some_and(|(_, lsn)| *lsn > self.durable) {
+            return;
+        }
+        if let Some((snapshot, _)) = self.adopting.take() {
+            out.restore(snapshot);
         }
         while let Some(entry) = self.log.get(self.delivered.at().next()) {
-            if !self.may_deliver(entry) {
+            // Delivery answers the client, and this disk may hold the only copy of its write.
+            let is_durable = entry.lsn <= self.durable;
+            mutant!(self, AnswersBeforeDisk => let is_durable = true);
+            if !is_durable {
                 return;
             }
             let cast = entry.cast.clone();
-            let stamp = self.stamp(&cast);
+            // Concurrent casts arrive in different orders at different replicas. The origin's clock
+            // is the same everywhere, so all replicas pick the same winner.
+            let mut stamp = cast.stamp(self.floor());
+            mutant!(self, LastToArriveWins => stamp.clock = self.delivered.at().0 << 20);
             self.delivered.push(&cast);
             self.note_delivered(&cast);
             let body = match &cast.body {
@@ -212,7 +248,9 @@ impl Causal {
         if self.sent >= last {
             return;
         }
-        let (mut casts, mut bytes) = (Vec::new(), 0);
+        // Casts that do not fit into this message are left to anti-entropy too.
+        let mut casts = Vec::new();
+        let mut bytes = 0;
         for (_, entry) in self.log.after(self.sent) {
             if entry.cast.origin == self.id && bytes < self.options.cast_bytes_max {
                 bytes += bytes_of(&entry.cast);
@@ -233,5 +271,12 @@ impl Causal {
             }
             self.send_cast(*id, Message::Cast { casts: casts.clone(), then: Then::Nothing }, out);
         }
+    }
+
+    /// Sends new casts once they are durable. A replica that forgot a sent cast in a crash would
+    /// give its number to another, which peers would drop as a duplicate.
+    fn send_cast(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
+        mutant!(self, CastsBeforeDisk => return out.send_early(to, message));
+        out.send(to, message);
     }
 }

@@ -42,8 +42,9 @@ impl Clock {
 
     /// Takes `count` consecutive clocks; returns the first.
     pub(super) fn take(&mut self, now: Time, count: usize) -> u64 {
-        let watch = self.zero.saturating_add(Duration::from_nanos(now.0)).as_millis() as u64;
-        let first = (self.last + 1).max(watch << COUNTER_BITS);
+        let millis = self.zero.saturating_add(Duration::from_nanos(now.0)).as_millis() as u64;
+        // Follow the physical clock if it is ahead; otherwise count on, as a Lamport clock does.
+        let first = (self.last + 1).max(millis << COUNTER_BITS);
         self.last = first + (count.max(1) as u64 - 1);
         first
     }
@@ -51,8 +52,9 @@ impl Clock {
 
 /// `1500ms` or `1500ms+2`: for traces.
 pub(super) fn show(clock: u64) -> String {
-    let (watch, counter) = (clock >> COUNTER_BITS, clock & ((1 << COUNTER_BITS) - 1));
-    if counter == 0 { format!("{watch}ms") } else { format!("{watch}ms+{counter}") }
+    let millis = clock >> COUNTER_BITS;
+    let counter = clock & ((1 << COUNTER_BITS) - 1);
+    if counter == 0 { format!("{millis}ms") } else { format!("{millis}ms+{counter}") }
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@
 //! A snapshot file is named after its position. Different states may have the same position, so a
 //! foreign snapshot is only adopted at a position after all own ones.
 
-use synod_core::{Index, NodeId, Output, SnapshotRef};
+use synod_core::{Index, NodeId, Output, SnapshotRef, mutant};
 
-use super::log::Prefix;
+use super::log::{Log, Prefix};
 use super::wire::CLOCK_ACCEPTED_MAX;
-use super::{Causal, Message, Record};
+use super::{Causal, Message, Mutant, Record};
 use crate::opening::Installed;
 
 /// The time before another snapshot is sent, in multiples of the resending interval.
@@ -26,12 +26,21 @@ const SNAPSHOT_PATIENCE: u32 = 20;
 /// The snapshots of this replica.
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
-    /// The deliveries in the newest saved one.
+    /// The deliveries in the newest saved snapshot.
     saved: Option<Prefix>,
-    /// The deliveries in the one that is being written.
+    /// The deliveries in the snapshot of this replica's state that is being written.
     freezing: Option<Prefix>,
-    /// The deliveries in the merged one that is being written.
+    /// The deliveries in the merged snapshot that is being written.
     merging: Option<Prefix>,
+}
+
+/// The casts that are delivered on top of an adopted snapshot, because it lacks them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Redelivery {
+    /// The position of the last of these casts.
+    pub(super) end: Index,
+    /// A clock that all these casts exceed.
+    pub(super) floor: u64,
 }
 
 impl Compaction {
@@ -51,22 +60,24 @@ impl Compaction {
 }
 
 impl Causal {
-    /// A snapshot of the state after `at` is being written.
+    /// Notes which deliveries the snapshot at `at` contains, which is now being written.
     pub(super) fn freezing(&mut self, at: Index) {
-        let known = at >= self.log.base().at() && at <= self.delivered.at();
-        self.compaction.freezing = known.then(|| self.log.past_at(at));
+        let is_in_log = at >= self.log.base().at() && at <= self.delivered.at();
+        self.compaction.freezing = if is_in_log { Some(self.log.past_at(at)) } else { None };
         // Only one is written at a time: a merge in progress has failed.
         self.compaction.merging = None;
     }
 
-    /// A snapshot is saved: an own one, or a merged one.
+    /// Handles a snapshot that is now on disk. A merged one is adopted, like a peer's.
     pub(super) fn snapshot_saved(&mut self, snapshot: SnapshotRef, out: &mut Output<Self>) {
-        if let Some(merged) = self.compaction.merging.take_if(|past| past.at() == snapshot.at) {
-            self.take_over(merged, snapshot, out);
-        } else if let Some(frozen) =
-            self.compaction.freezing.take_if(|past| past.at() == snapshot.at)
-        {
-            self.compaction.saved = Some(frozen);
+        let merged = self.compaction.merging.take_if(|past| past.at() == snapshot.at);
+        if let Some(merged) = merged {
+            self.adopt(merged, snapshot, out);
+            return;
+        }
+        let frozen = self.compaction.freezing.take_if(|past| past.at() == snapshot.at);
+        if frozen.is_some() {
+            self.compaction.saved = frozen;
         }
     }
 
@@ -80,30 +91,35 @@ impl Causal {
 
     /// Sends a snapshot to a peer that lacks casts which are no longer kept.
     pub(super) fn offer_snapshot(&mut self, to: NodeId, out: &mut Output<Self>) {
-        let (now, patience) = (self.now, self.options.resend * SNAPSHOT_PATIENCE);
+        let now = self.now;
+        let patience = self.options.resend * SNAPSHOT_PATIENCE;
         let Some(peer) = self.peers.get_mut(&to) else { return };
+        // The last snapshot may still be in transit.
         if peer.snapshot.as_ref().is_some_and(|(since, _)| now.since(*since) < patience) {
             return;
         }
-        let fits = |saved: &&Prefix| {
-            let holds_all =
+        // If not even the present state has everything that the peer has dropped, no snapshot from
+        // here can be adopted.
+        let must_merge = !self.delivered.vector.dominates(&peer.has.forgot);
+        let is_useful = |saved: &&Prefix| {
+            let can_adopt =
                 saved.vector.dominates(&peer.has.forgot) && saved.at().0 > peer.has.saved;
-            // If not even the present state has everything that the peer has dropped, the peer has
-            // to merge.
-            let must_merge = !self.delivered.vector.dominates(&peer.has.forgot);
-            !peer.has.known.dominates(&saved.vector) && (holds_all || must_merge)
+            let can_use = can_adopt || must_merge;
+            can_use && !peer.has.known.dominates(&saved.vector)
         };
-        let Some(saved) = self.compaction.saved.as_ref().filter(fits) else {
-            // A fresh one will include what the peer has sent meanwhile.
-            return out.want_snapshot();
+        let Some(saved) = self.compaction.saved.as_ref().filter(is_useful) else {
+            // A fresh snapshot will include what the peer has sent meanwhile.
+            out.want_snapshot();
+            return;
         };
         if saved.at().0 == peer.has.saved {
-            // Two states at one position: one replica moves on with an empty cast, and takes a
-            // snapshot there.
+            // The two snapshots would have the same file name. The replica with the lower ID moves
+            // on with an empty cast; if both did, their positions would be equal again.
             if self.id < to && self.check_membership().is_ok() && saved.at() == self.log.last() {
                 self.cast(super::Body::Batch(synod_core::empty_batch()), out);
             }
-            return out.want_snapshot();
+            out.want_snapshot();
+            return;
         }
         let Prefix { vector, clock, members } = saved.clone();
         peer.snapshot = Some((now, vector.clone()));
@@ -117,28 +133,33 @@ impl Causal {
         }
     }
 
-    /// Another replica's state is here, complete and verified.
+    /// Adopts or merges a peer's snapshot, which has arrived completely.
     pub(super) fn on_installed(&mut self, installed: Installed<Message>, out: &mut Output<Self>) {
         let Installed { from, message, snapshot } = installed;
         let Message::State { vector, clock, members } = message else { return };
         let past = Prefix { vector, clock, members };
-        let known = &self.delivered.members;
-        let welcome = known.is_empty() || known.contains(from);
-        let sound = past.at() == snapshot.at && clock <= CLOCK_ACCEPTED_MAX;
-        if self.adopting.is_some()
-            || !welcome
-            || !sound
-            || self.log.accepted().dominates(&past.vector)
-        {
+        // As with casts, only members are heard, unless this replica has not joined yet.
+        let members = &self.delivered.members;
+        if !members.is_empty() && !members.contains(from) {
+            return;
+        }
+        let is_sound = past.at() == snapshot.at && clock <= CLOCK_ACCEPTED_MAX;
+        let has_news = !self.log.accepted().dominates(&past.vector);
+        if !is_sound || !has_news || self.adopting.is_some() {
             return;
         }
         if self.compaction.merging.is_some() {
-            // One at a time. If that one has failed, the next snapshot shows it.
-            return out.want_snapshot();
+            // One merge at a time. If that merge has failed, the next snapshot shows it.
+            out.want_snapshot();
+            return;
         }
-        if self.may_adopt(&past) {
+        // Casts before the log's base exist only in this replica's state. Adopting a snapshot that
+        // lacks any of them would lose acknowledged writes.
+        let may_adopt = past.vector.dominates(&self.log.base().vector);
+        mutant!(self, OverwritesInsteadOfMerging => let may_adopt = true);
+        if may_adopt {
             if past.at() > self.compaction.newest_at() {
-                self.take_over(past, snapshot, out);
+                self.adopt(past, snapshot, out);
             }
             return;
         }
@@ -151,7 +172,7 @@ impl Causal {
     }
 
     /// Adopts a snapshot's state, and delivers again what the snapshot lacks.
-    fn take_over(&mut self, past: Prefix, snapshot: SnapshotRef, out: &mut Output<Self>) {
+    fn adopt(&mut self, past: Prefix, snapshot: SnapshotRef, out: &mut Output<Self>) {
         // The checkpoint replaces this record; only its number matters, which tells when the
         // checkpoint is durable.
         let lsn = out.record(Record::Base {
@@ -162,22 +183,24 @@ impl Causal {
         out.adopt(snapshot.clone());
         self.adopting = Some((snapshot, lsn));
         self.clock.observe(past.clock);
-        self.rebase(&past);
+
+        // The casts that the snapshot lacks stay in the log: no other replica may have them yet.
+        self.log.rebase(past.clone());
+        mutant!(self, SnapshotForgetsOwn => self.log = Log::new(past.clone()));
         self.delivered = past.clone();
         let oldest = self.log.entries().map(|entry| entry.cast.clock).min();
-        self.again = oldest.map(|clock| (self.log.last(), clock.saturating_sub(1)));
+        self.redelivery =
+            oldest.map(|clock| Redelivery { end: self.log.last(), floor: clock.saturating_sub(1) });
         self.compaction = Compaction::new(Some(past));
+
+        // The remaining casts have new positions, so all positions that refer to them are reset.
         self.sent = self.log.last();
-        let (base, now) = (self.log.base().at(), self.now);
+        let base = self.log.base().at();
         for (id, peer) in &mut self.peers {
-            peer.renumber(base, now);
+            peer.renumber(base, self.now);
             peer.floor.delivered(self.delivered.vector.get(*id));
         }
+        // The snapshot may contain the dependencies of waiting casts.
         self.accept_waiting(out);
     }
-}
-
-/// The deliveries in the snapshot found on disk: the log's vector clock at the snapshot's position.
-pub(super) fn saved(log: &super::Log, snapshot: Option<&SnapshotRef>) -> Option<Prefix> {
-    snapshot.map(|snapshot| log.past_at(snapshot.at))
 }

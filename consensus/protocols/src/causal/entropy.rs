@@ -10,12 +10,12 @@
 
 use std::time::Duration;
 
-use synod_core::{Index, NodeId, Output, Time, Vector};
+use synod_core::{Index, NodeId, Output, Time, Vector, mutant};
 
+use super::log::bytes_of;
 use super::message::Then;
 use super::stability::Floor;
-use super::{Causal, Message};
-use crate::causal::log::bytes_of;
+use super::{Causal, Message, Mutant};
 
 /// The rounds of gossip after the last news, in case some are lost; after that only every tenth is
 /// held.
@@ -31,20 +31,21 @@ const SILENT_ROUNDS: u32 = 30;
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) has: Holdings,
-    /// It has the log up to here.
+    /// The peer has every cast of this replica's log up to this position.
     pub(super) cursor: Index,
-    /// Its future casts have higher clocks than this.
     pub(super) floor: Floor,
+    /// When the peer's last message arrived.
     pub(super) heard: Option<Time>,
     /// When it became a peer.
     since: Time,
-    /// Whether to send it a Have.
-    pub(super) tell: bool,
-    /// Whether it has sent a Have and may get missing casts.
-    due: bool,
-    /// The last resend: up to this position, at this time.
-    again: (Index, Time),
-    /// The snapshot that is being sent to it: since when, and its contents.
+    /// Whether the peer waits for a Have.
+    pub(super) wants_have: bool,
+    /// Whether the next flush looks for casts that the peer lacks.
+    is_resend_due: bool,
+    /// The position of the last cast that was resent to the peer, and when that was.
+    resent_to: Index,
+    resent_at: Time,
+    /// When a snapshot was sent that the peer has not confirmed yet, and the casts in it.
     pub(super) snapshot: Option<(Time, Vector)>,
 }
 
@@ -60,7 +61,7 @@ pub(super) struct Holdings {
 }
 
 impl Holdings {
-    /// Adds what a newer, or an older, message says.
+    /// Adds a report. Each part only grows, so a report that arrives late does no harm.
     fn join(&mut self, other: &Holdings) {
         self.known.join(&other.known);
         self.forgot.join(&other.forgot);
@@ -76,9 +77,10 @@ impl Peer {
             floor: Floor::default(),
             heard: None,
             since: now,
-            tell: false,
-            due: false,
-            again: (Index::ZERO, now),
+            wants_have: false,
+            is_resend_due: false,
+            resent_to: Index::ZERO,
+            resent_at: now,
             snapshot: None,
         }
     }
@@ -88,15 +90,16 @@ impl Peer {
         now.since(self.heard.unwrap_or(self.since)) < gossip * SILENT_ROUNDS
     }
 
-    /// The log was renumbered, beginning with this base.
+    /// Resets the positions, after the log was renumbered to begin at `base`.
     pub(super) fn renumber(&mut self, base: Index, now: Time) {
         self.cursor = base;
-        self.again = (base, now);
+        self.resent_to = base;
+        self.resent_at = now;
     }
 }
 
 impl Causal {
-    /// A peer reports what it has.
+    /// Notes what a peer has on disk, and the clock that its future casts exceed.
     pub(super) fn on_have(&mut self, from: NodeId, has: Holdings, clock: u64) {
         let members = &self.delivered.members;
         let joining = members.is_empty();
@@ -104,21 +107,25 @@ impl Causal {
         if !joining && !members.added.contains(&from) {
             return;
         }
-        let (now, base) = (self.now, self.log.base().at());
+        let now = self.now;
+        let base = self.log.base().at();
         let peer = self.peers.entry(from).or_insert_with(|| Peer::new(now));
         peer.heard = Some(now);
         peer.has.join(&has);
-        peer.due = true;
+        peer.is_resend_due = true;
         // A replica that has not joined yet only replies.
-        peer.tell |= joining;
+        peer.wants_have |= joining;
         peer.cursor = peer.cursor.max(base);
         while let Some(entry) = self.log.get(peer.cursor.next())
             && peer.has.known.get(entry.cast.origin) >= entry.cast.number
         {
             peer.cursor = peer.cursor.next();
         }
-        let known = &peer.has.known;
-        peer.snapshot.take_if(|(_, holds)| known.dominates(holds));
+        if let Some((_, contents)) = &peer.snapshot
+            && peer.has.known.dominates(contents)
+        {
+            peer.snapshot = None;
+        }
         self.note_promise(from, &has.known, clock);
     }
 
@@ -128,30 +135,35 @@ impl Causal {
             return;
         }
         self.gossip_due = self.now + self.options.gossip;
-        // A peer with overdue confirmations is told again even if it does not ask.
-        let (now, gossip) = (self.now, self.options.gossip);
+        // A peer that has missed a cast has no news, and so rarely asks. Resend without waiting for
+        // it.
         for peer in self.peers.values_mut() {
-            peer.due |= peer.is_awake(now, gossip) && peer.heard.is_some();
+            if peer.heard.is_some() && peer.is_awake(self.now, self.options.gossip) {
+                peer.is_resend_due = true;
+            }
         }
-        let is_news = self.told != self.delivered;
+        // Gossip slows down without news, but never stops: it is how a healed partition is noticed.
+        let is_news = self.gossiped != self.delivered;
         self.quiet_rounds = if is_news { 0 } else { self.quiet_rounds.saturating_add(1) };
         if self.quiet_rounds >= ROUNDS_AFTER_NEWS && !self.quiet_rounds.is_multiple_of(QUIET_ROUNDS)
         {
             return;
         }
-        self.told = self.delivered.clone();
+        self.gossiped = self.delivered.clone();
         let peers: Vec<NodeId> = self.peers.keys().copied().collect();
         for id in peers {
-            self.tell(id, out);
+            self.send_have(id, out);
         }
     }
 
     /// Reports what this replica has.
-    fn tell(&mut self, to: NodeId, out: &mut Output<Self>) {
+    fn send_have(&mut self, to: NodeId, out: &mut Output<Self>) {
         if self.adopting.is_some() {
             return; // An adopted snapshot is not durable yet.
         }
-        let vector = self.confirmed();
+        // Peers never resend a confirmed cast, so only durable ones may be confirmed.
+        let vector = self.delivered.vector.clone();
+        mutant!(self, ConfirmsBeforeDisk => let vector = self.log.accepted().clone());
         let forgot = self.log.base().vector.clone();
         let saved = self.compaction.saved_at().0;
         // Early: it covers only delivered casts, which are durable.
@@ -159,66 +171,83 @@ impl Causal {
     }
 
     /// Updates the peers after a change of the members.
-    pub(super) fn follow_members(&mut self) {
-        let (now, id) = (self.now, self.id);
-        let Causal { peers, delivered, .. } = self;
-        for member in delivered.members.iter().filter(|member| *member != id) {
-            peers.entry(member).or_insert_with(|| Peer::new(now));
+    pub(super) fn update_peers(&mut self) {
+        let members = &self.delivered.members;
+        for member in members.iter().filter(|member| *member != self.id) {
+            self.peers.entry(member).or_insert_with(|| Peer::new(self.now));
         }
-        // A removed member stays a peer until it knows of its removal.
-        peers.retain(|member, peer| match delivered.members.removed.get(member) {
-            Some((origin, number)) => {
-                peer.due || peer.tell || peer.has.known.get(*origin) < *number
-            }
-            None => true,
+        // A removed member stays a peer until it knows of its removal. Otherwise it would keep
+        // accepting writes that reach nobody.
+        self.peers.retain(|member, peer| {
+            let Some((origin, number)) = members.removed.get(member) else { return true };
+            let knows_removal = peer.has.known.get(*origin) >= *number;
+            !knows_removal || peer.is_resend_due || peer.wants_have
         });
     }
 
     /// Replies to peers that ask, and sends missing casts.
     pub(super) fn answer_peers(&mut self, out: &mut Output<Self>) {
         let everything_delivered = self.delivered.at() == self.log.last();
-        let waiting =
-            self.peers.iter().filter(|(_, peer)| peer.tell || peer.due).map(|(id, _)| *id);
+        let waiting = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.wants_have || peer.is_resend_due)
+            .map(|(id, _)| *id);
         for id in waiting.collect::<Vec<_>>() {
             let Some(peer) = self.peers.get_mut(&id) else { continue };
-            let tell = everything_delivered && std::mem::take(&mut peer.tell);
-            if std::mem::take(&mut peer.due) {
-                self.help(id, out);
+            // The answer waits for the disk, so that it confirms the casts that asked for it.
+            let answers = peer.wants_have && everything_delivered;
+            if answers {
+                peer.wants_have = false;
             }
-            if tell {
-                self.tell(id, out);
+            if peer.is_resend_due {
+                peer.is_resend_due = false;
+                self.resend_missing(id, out);
+            }
+            if answers {
+                self.send_have(id, out);
             }
         }
     }
 
     /// Sends a peer the casts that it lacks.
-    fn help(&mut self, to: NodeId, out: &mut Output<Self>) {
-        let (now, resend) = (self.now, self.options.resend);
+    fn resend_missing(&mut self, to: NodeId, out: &mut Output<Self>) {
+        mutant!(self, NeverSaysAgain => return);
+        let now = self.now;
+        let resend = self.options.resend;
         let Some(peer) = self.peers.get(&to) else { return };
-        if self.is_up_to_date(&peer.has.known) {
+        if peer.has.known.dominates(&self.delivered.vector) {
             return;
         }
+        // The peer lacks casts that this log has dropped.
         if !peer.has.known.dominates(&self.log.base().vector) {
-            return self.offer_snapshot(to, out);
+            self.offer_snapshot(to, out);
+            return;
         }
-        let (mut casts, mut bytes, mut reached) = (Vec::new(), 0, peer.cursor);
+        let mut casts = Vec::new();
+        let mut bytes = 0;
+        let mut reached = peer.cursor;
         let mut then = Then::Nothing;
         for (at, entry) in self.log.after(peer.cursor) {
-            // Only durable ones.
+            // Undelivered casts may not be durable yet.
             if at > self.delivered.at() {
                 break;
             }
             let cast = &entry.cast;
-            let fresh = now.since(entry.since) < resend;
-            let said = at <= peer.again.0 && now.since(peer.again.1) < resend;
-            if peer.has.known.get(cast.origin) >= cast.number
-                || fresh
-                || said
-                || !self.passes_on(cast)
-            {
+            if peer.has.known.get(cast.origin) >= cast.number {
                 continue;
             }
+            // A copy of the cast, or its confirmation, may still be in flight.
+            let is_fresh = now.since(entry.since) < resend;
+            let was_just_resent = at <= peer.resent_to && now.since(peer.resent_at) < resend;
+            if is_fresh || was_just_resent {
+                continue;
+            }
+            // Casts of other origins are passed on too. If their origin is gone, everything that
+            // depends on them would otherwise wait at the peer for ever.
+            mutant!(self, NeverPassesOn => if cast.origin != self.id { continue });
             if bytes >= self.options.cast_bytes_max {
+                // The message is full. The peer's answer triggers the next one.
                 then = Then::Tell;
                 break;
             }
@@ -234,7 +263,8 @@ impl Causal {
         if let Some(peer) = self.peers.get_mut(&to) {
             // Later ones may be sent sooner than necessary, which is better than a new timeout for
             // each loss.
-            peer.again = (reached, now);
+            peer.resent_to = reached;
+            peer.resent_at = now;
         }
     }
 }

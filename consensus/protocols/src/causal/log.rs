@@ -25,9 +25,11 @@ pub(super) struct Entry {
 /// A summary of a prefix of the deliveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Prefix {
+    /// The number of casts of each origin.
     pub(super) vector: Vector,
-    /// The highest clock in it.
+    /// The highest clock of these casts.
     pub(super) clock: u64,
+    /// The members after these casts.
     pub(super) members: Membership,
 }
 
@@ -37,6 +39,7 @@ impl Prefix {
         Index(self.vector.total())
     }
 
+    /// Extends the prefix by one cast.
     pub(super) fn push(&mut self, cast: &Cast) {
         self.vector.raise(cast.origin, cast.number);
         self.clock = self.clock.max(cast.last_clock());
@@ -59,12 +62,12 @@ impl Prefix {
 pub(super) struct Log {
     base: Prefix,
     entries: VecDeque<Entry>,
-    /// The base and all entries.
+    /// The vector clock of the base and all entries together.
     accepted: Vector,
     bytes: usize,
 }
 
-/// The memory of a cast.
+/// The approximate size of a cast in memory, in bytes.
 pub(super) fn bytes_of(cast: &Cast) -> usize {
     match &cast.body {
         Body::Batch(batch) => batch_bytes(batch),
@@ -91,11 +94,12 @@ impl Log {
         Index(self.base.at().0 + self.entries.len() as u64)
     }
 
-    /// The memory of all kept casts.
+    /// The size of all kept casts, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
+    /// Appends a cast, which must be the next one of its origin.
     pub(super) fn push(&mut self, entry: Entry) {
         let cast = &entry.cast;
         assert_eq!(

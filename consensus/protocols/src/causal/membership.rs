@@ -52,6 +52,8 @@ impl Membership {
         self.added.is_empty()
     }
 
+    /// Merges another set into this one. The result does not depend on the order of merges, so all
+    /// replicas converge.
     pub(super) fn join(&mut self, other: &Membership) {
         self.added.extend(&other.added);
         for (node, cast) in &other.removed {
@@ -79,10 +81,13 @@ impl Membership {
                         "{node:?} was removed: a new member needs a new id"
                     )));
                 }
+                // Zero is not the ID of any node.
                 Change::AddVoter(NodeId(0)) | Change::Remove(NodeId(0)) => {}
-                Change::AddVoter(node) => drop(after.added.insert(node)),
+                Change::AddVoter(node) => {
+                    after.added.insert(node);
+                }
                 Change::Remove(node) if after.contains(node) => {
-                    drop(after.removed.insert(node, name))
+                    after.removed.insert(node, name);
                 }
                 Change::Remove(_) => {}
             }

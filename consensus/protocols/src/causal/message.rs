@@ -16,7 +16,7 @@ use super::membership::Membership;
 /// A broadcast message.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Cast {
-    /// Its origin.
+    /// The replica that created the cast.
     pub origin: NodeId,
     /// Its place among its origin's casts, from 1.
     pub number: u64,

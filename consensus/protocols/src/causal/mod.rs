@@ -1,6 +1,13 @@
 //! Causal broadcast for a replicated store: every replica accepts writes, even when isolated by a
 //! partition.
 //!
+//! # The problem
+//!
+//! Replicas that accept writes without asking one another cannot agree on one order. They can still
+//! ensure that no effect is seen before its cause: if Bob has read Alice's question and writes an
+//! answer, no replica may show the answer without the question. A broadcast batch of writes is
+//! called a *cast*.
+//!
 //! The broadcast is that of Birman, Schiper and Stephenson ("Lightweight causal and atomic group
 //! multicast", 1991, section 5.1): each cast carries a vector timestamp, and waits at its receiver
 //! until everything that it could depend on is there. Only Lamport's "happened before" (1978) is
@@ -12,26 +19,54 @@
 //! (COPS calls this causal+; Lloyd et al. 2011). In the terms of Bouajjani et al. (POPL'17) the
 //! store gives causal convergence, CCv, and with it CC.
 //!
-//! | part | file |
+//! # The messages
+//!
+//! | message | meaning |
 //! |---|---|
-//! | casting, waiting for dependencies, delivering | `broadcast` |
-//! | resending lost casts (Have) | `entropy` |
-//! | bounds on future clocks, which limit memory | `stability` |
-//! | snapshots: catching up with one, merging two | `compaction` |
-//! | the members | `membership` |
-//! | the kept casts; restart | `log`, `recovery` |
+//! | `Cast` | New casts of the sender, or older ones of any origin that the receiver lacks. |
+//! | `Have` | What is on the sender's disk: an acknowledgement, and a request for the rest. |
+//! | `State` | A snapshot, for a receiver that lacks casts which are no longer kept. |
 //!
-//! **Positions.** [`Index`] is the number of casts that a replica has delivered: the sum of its
-//! vector clock. Equal vectors have equal positions in any order of delivery.
+//! A cast *waits* until its dependencies have arrived, is then *accepted* into the log, and is
+//! *delivered* to the state machine once it is durable. A position, [`Index`], is the number of
+//! casts that a replica has delivered: the sum of its vector clock. So the same position may mean
+//! different states at two replicas.
 //!
-//! **Durability.** A cast, own or received, is delivered, sent and acknowledged once it is on this
-//! replica's disk. So a restarted replica has everything that it ever showed to a client or a peer,
-//! and its clock and numbers continue after all that it ever used. A cast that only one replica has
-//! is lost with its disk: that is the price of acknowledging without the others.
+//! # The invariants
 //!
-//! What is left out: groups of several members of which each message goes to some (section 5.2
-//! ff.), and sending only the nearest dependencies (COPS): a vector has as many entries as there
-//! are members.
+//! 1. *Every log is in causal order*: a cast comes after all that its origin had accepted before
+//!    it.
+//! 2. *Clocks respect that order*: a cast's clock exceeds the clocks of all its dependencies, so a
+//!    write never loses against a value that its client had read.
+//! 3. *Nothing is shown before it is durable.* A cast is delivered, sent and acknowledged once it
+//!    is on this replica's disk. So after a restart, clock and numbers continue after all that
+//!    anyone has seen.
+//! 4. *Every cast reaches every member*, from any replica that has it. A cast that only one replica
+//!    has is lost with its disk: that is the price of acknowledging without the others.
+//! 5. *A peer's snapshot loses no write*: what it lacks is delivered again, or merged into it.
+//!
+//! # Where this departs from the papers
+//!
+//! - Birman et al. assume reliable channels, and agree on the members. Here gossip repairs lost
+//!   messages, and the members are a set that converges without agreement.
+//! - There is one group, and every cast goes to all its members.
+//! - COPS sends only the nearest dependencies. Here a cast carries a whole vector, with one entry
+//!   for each member.
+//!
+//! # Reading order
+//!
+//! The first three rows are the protocol. A line `mutant!(...)` plants a bug for tests: skip it, or
+//! read it as the mistake that the code around it avoids.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `message`, `clock` | casts, and their two timestamps |
+//! | `broadcast`, `log` | casting, waiting for dependencies, delivering |
+//! | `entropy` | resending lost casts |
+//! | `stability` | when casts and their clocks may be forgotten |
+//! | `compaction` | snapshots: catching up with one, merging two |
+//! | `membership`, `recovery` | changes of the members; restarts |
+//! | `options`, `wire`, `mutants` | settings, encoding, and support for tests |
 
 mod broadcast;
 mod clock;
@@ -47,7 +82,6 @@ mod stability;
 mod wire;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use synod_core::{
     Batch, Index, Lsn, NodeId, Output, Peer as PeerStatus, Protocol, ReadId, Refusal, Role,
@@ -58,7 +92,7 @@ use crate::opening::{opens, steps};
 pub use crate::options::OptionsError;
 use broadcast::PendingCasts;
 use clock::Clock;
-use compaction::Compaction;
+use compaction::{Compaction, Redelivery};
 use entropy::{Holdings, Peer};
 use log::{Log, Prefix};
 pub use membership::Membership;
@@ -79,6 +113,7 @@ pub struct Causal {
     log: Log,
     /// What was delivered to the state machine.
     delivered: Prefix,
+    /// The last log record that is on disk.
     durable: Lsn,
     /// Own batches that wait until a cast is durable, to be broadcast together.
     proposed: Vec<Batch>,
@@ -87,17 +122,16 @@ pub struct Causal {
     gossip_due: Time,
     /// Rounds of gossip without news.
     quiet_rounds: u32,
-    /// The contents of the last gossip.
-    told: Prefix,
+    /// What had been delivered at the last round of gossip. Any difference is news.
+    gossiped: Prefix,
     compaction: Compaction,
     /// Own casts up to this position were sent eagerly.
     sent: Index,
     /// An adopted snapshot that the state machine restores once the record of this number is
     /// durable. Until then nothing is delivered or reported, because a crash would undo it.
     adopting: Option<(SnapshotRef, Lsn)>,
-    /// After an adopted snapshot, what it lacks is delivered again: up to this position the floor
-    /// stays below this clock.
-    again: Option<(Index, u64)>,
+    /// The casts that the last adopted snapshot lacked.
+    redelivery: Option<Redelivery>,
 }
 
 impl Protocol for Causal {
@@ -166,7 +200,7 @@ impl Causal {
     fn flush_inputs(&mut self, out: &mut Output<Self>) {
         self.cast_proposed(out);
         self.deliver(out);
-        self.follow_members();
+        self.update_peers();
         self.forget_what_all_have();
         self.send_new_casts(out);
         self.answer_peers(out);
@@ -186,16 +220,6 @@ impl Causal {
             }
             // Only valid with a snapshot.
             Message::State { .. } => {}
-        }
-    }
-}
-
-/// Joins batches into one.
-fn joined(batches: &mut Vec<Batch>) -> Option<Batch> {
-    match batches.len() {
-        0 | 1 => batches.pop(),
-        _ => {
-            Some(Arc::from(batches.drain(..).flat_map(|batch| batch.to_vec()).collect::<Vec<_>>()))
         }
     }
 }

@@ -8,15 +8,17 @@
 //! What others have is not recorded: they report it in their first round of gossip, and until then
 //! no cast is dropped.
 
-use synod_core::{Lsn, NodeId, Output};
+use synod_core::{Lsn, NodeId, Output, mutant};
 
-use super::compaction::{Compaction, saved};
+use super::clock::Clock;
+use super::compaction::Compaction;
 use super::log::{Entry, Log, Prefix};
 use super::membership::Membership;
-use super::{Causal, Peer, PendingCasts, Record};
+use super::{Causal, Mutant, Peer, PendingCasts, Record};
 use crate::opening::Start;
 
 impl Causal {
+    /// Opens a replica from what its disk holds.
     pub(super) fn recover(start: Start<Self>, _: &mut Output<Self>) -> Causal {
         let Start { config, now, state, .. } = start;
         let founded = Prefix { members: Membership::of(&config.members), ..Prefix::default() };
@@ -35,9 +37,18 @@ impl Causal {
             log.base().at(),
             log.last()
         );
-        let clock = config.options.clock_after(&log);
+        // The physical clock may be behind the casts in the log. New writes must still win against
+        // them.
+        let mut clock = Clock::new(config.options.zero);
+        clock.observe(log.base().clock);
+        for entry in log.entries() {
+            clock.observe(entry.cast.last_clock());
+        }
+        mutant!(config.options, ClockNotDurable => clock = Clock::new(config.options.zero));
+
         let delivered = log.past_at(state);
-        let compaction = Compaction::new(saved(&log, start.snapshot.as_ref()));
+        let saved = start.snapshot.as_ref().map(|snapshot| log.past_at(snapshot.at));
+        let compaction = Compaction::new(saved);
         let others = |id: &NodeId| *id != config.id;
         let mut peers = std::collections::BTreeMap::new();
         for id in delivered.members.iter().filter(others) {
@@ -58,10 +69,10 @@ impl Causal {
             peers,
             gossip_due: now + config.options.gossip / 8,
             quiet_rounds: 0,
-            told: Prefix::default(),
+            gossiped: Prefix::default(),
             compaction,
             adopting: None,
-            again: None,
+            redelivery: None,
             log,
         }
     }

@@ -1,5 +1,9 @@
 //! Stability: a lower bound for the clocks of future casts, which limits memory.
 //!
+//! To let the last writer win, the state machine must remember the clock of each write, even of a
+//! deletion: an older put may still arrive, and must not bring the key back. This file finds out
+//! when no older write can arrive any more.
+//!
 //! *Have* says two things about its sender: the casts on its disk, and, because a cast's clock is
 //! higher than that of everything its origin had accepted, a clock which all its future casts
 //! exceed. The minimum over all members is the *floor*: every future delivery here has a higher
@@ -14,18 +18,24 @@
 
 use std::sync::Arc;
 
-use synod_core::{NodeId, Vector};
+use synod_core::{NodeId, Vector, mutant};
 
-use super::Causal;
 use super::message::Cast;
+use super::{Causal, Mutant};
 
 /// The clock that a member's future casts exceed.
 #[derive(Debug, Default)]
 pub(super) struct Floor {
     clock: u64,
-    /// The next floor, valid once this many of the member's own casts are delivered here: that
-    /// number, and the clock.
-    promise: Option<(u64, u64)>,
+    pending: Option<PendingFloor>,
+}
+
+/// A reported floor that does not hold yet, because older casts of the member are still to come.
+#[derive(Clone, Copy, Debug)]
+struct PendingFloor {
+    /// The number of the member's own casts that must be delivered here first.
+    casts: u64,
+    clock: u64,
 }
 
 impl Floor {
@@ -33,28 +43,40 @@ impl Floor {
         self.clock = self.clock.max(clock);
     }
 
-    /// So many of the member's casts are delivered here.
+    /// Applies the pending floor, if `count` delivered casts of the member are enough for it.
     pub(super) fn delivered(&mut self, count: u64) {
-        if let Some((_, clock)) = self.promise.take_if(|(own, _)| count >= *own) {
-            self.raise(clock);
+        if let Some(pending) = self.pending
+            && count >= pending.casts
+        {
+            self.pending = None;
+            self.raise(pending.clock);
         }
     }
 }
 
 impl Causal {
-    /// Every future delivery here has a higher clock.
+    /// Returns a clock that every future delivery at this replica exceeds.
     pub(super) fn floor(&self) -> u64 {
-        let others = self
-            .delivered
-            .members
-            .added
-            .iter()
-            .filter(|id| **id != self.id && !self.is_closed(**id));
-        let floors = others.map(|id| self.peers.get(id).map(|peer| peer.floor.clock));
-        let others =
-            floors.filter(|floor| !self.is_left_out(*floor)).map(Option::unwrap_or_default);
-        let again = self.delivers_again().unwrap_or(u64::MAX);
-        others.min().unwrap_or(u64::MAX).min(self.delivered.clock).min(again)
+        // This bounds the future casts of this replica, and of members that it adds.
+        let mut floor = self.delivered.clock;
+        for &id in &self.delivered.members.added {
+            if id == self.id || self.is_closed(id) {
+                continue;
+            }
+            // A silent member holds the floor down: it may be accepting writes behind a partition.
+            let promised = self.peers.get(&id).map_or(0, |peer| peer.floor.clock);
+            mutant!(self, FloorIgnoresTheSilent => if promised == 0 { continue });
+            floor = floor.min(promised);
+        }
+        // The promises cover only new casts. After an adopted snapshot, old ones are delivered
+        // again.
+        mutant!(self, FloorForgetsWhatComesAgain => return floor);
+        if let Some(redelivery) = self.redelivery
+            && self.delivered.at() < redelivery.end
+        {
+            floor = floor.min(redelivery.floor);
+        }
+        floor
     }
 
     /// Whether a member was removed and no more casts of it can arrive.
@@ -63,29 +85,27 @@ impl Causal {
         let Some((origin, number)) = members.removed.get(&member) else { return false };
         let mut others = members.iter().filter(|id| *id != self.id);
         others.all(|id| {
-            self.peers.get(&id).is_some_and(|peer| {
-                peer.has.known.get(*origin) >= *number
-                    && self.delivered.vector.get(member) >= peer.has.known.get(member)
-            })
+            let Some(peer) = self.peers.get(&id) else { return false };
+            // The peer takes no more casts from the removed member, and has none left to pass on.
+            let knows_removal = peer.has.known.get(*origin) >= *number;
+            knows_removal && self.delivered.vector.get(member) >= peer.has.known.get(member)
         })
     }
 
-    /// A member has reported its casts and a clock that its future ones exceed.
-    pub(super) fn note_promise(&mut self, from: NodeId, told: &Vector, clock: u64) {
-        let own = told.get(from);
-        let delivered = self.delivered.vector.get(from);
-        if let Some(peer) = self.peers.get_mut(&from) {
-            if delivered >= own {
-                peer.floor.raise(clock);
-            } else {
-                // A pending promise is kept until its casts have arrived: if later ones replaced
-                // it, none might ever be fulfilled.
-                peer.floor.promise.get_or_insert((own, clock));
-            }
+    /// Notes a member's promise that its casts beyond `reported` exceed `clock`.
+    pub(super) fn note_promise(&mut self, from: NodeId, reported: &Vector, clock: u64) {
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        let casts = reported.get(from);
+        if self.delivered.vector.get(from) >= casts {
+            peer.floor.raise(clock);
+        } else if peer.floor.pending.is_none() {
+            // A pending promise is kept until its casts have arrived: if later ones replaced it,
+            // none might ever be fulfilled.
+            peer.floor.pending = Some(PendingFloor { casts, clock });
         }
     }
 
-    /// A cast was delivered: its origin's future ones have higher clocks.
+    /// Raises the floor of a delivered cast's origin, whose later casts have higher clocks.
     pub(super) fn note_delivered(&mut self, cast: &Arc<Cast>) {
         let delivered = self.delivered.vector.get(cast.origin);
         if let Some(peer) = self.peers.get_mut(&cast.origin) {
@@ -98,15 +118,20 @@ impl Causal {
     /// needs.
     pub(super) fn forget_what_all_have(&mut self) {
         let saved = self.compaction.saved_at();
-        let everybody = self.delivered.members.iter().filter(|id| *id != self.id);
-        let peers: Vec<_> = everybody.map(|id| self.peers.get(&id)).collect();
-        let stable =
-            peers.iter().map(|peer| peer.map_or(self.log.base().at(), |peer| peer.cursor)).min();
-        let stable = stable.unwrap_or(saved);
+        let base = self.log.base().at();
+        let others = self.delivered.members.iter().filter(|id| *id != self.id);
+        let cursors = others.map(|id| self.peers.get(&id).map_or(base, |peer| peer.cursor));
+        let held_by_all = cursors.min().unwrap_or(saved);
         loop {
             let first = self.log.base().at().next();
-            let too_many = self.log.bytes() > self.options.retain_bytes_max;
-            if first > saved || first > self.log.last() || !(first <= stable || too_many) {
+            // A restart delivers the casts after the saved snapshot again.
+            if first > saved || first > self.log.last() {
+                return;
+            }
+            // A member that is down must not fill memory. Beyond the limit it gets a snapshot
+            // instead.
+            let has_room = self.log.bytes() <= self.options.retain_bytes_max;
+            if first > held_by_all && has_room {
                 return;
             }
             self.log.forget_first();

@@ -12,7 +12,7 @@ use synod_core::{NodeId, Vector, Wire, WireError, wire_enum};
 use super::membership::Membership;
 use super::message::{Body, Cast, Message, Record, Then};
 
-/// The highest valid clock: two thousand years after the year 3000.
+/// The highest valid clock: about the year 4200.
 pub(super) const CLOCK_MAX: u64 = 1 << 62;
 
 /// The highest clock that is accepted from another replica, so that there is room for later ones.
@@ -50,7 +50,9 @@ fn number(from: &mut Reader) -> Result<u64, WireError> {
 impl Wire for Membership {
     fn encode(&self, out: &mut BytesMut) {
         put_u64(out, self.added.len() as u64);
-        self.added.iter().for_each(|node| node.encode(out));
+        for node in &self.added {
+            node.encode(out);
+        }
         put_u64(out, self.removed.len() as u64);
         for (node, (origin, number)) in &self.removed {
             node.encode(out);
@@ -60,7 +62,8 @@ impl Wire for Membership {
     }
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        let (mut added, mut removed) = (BTreeSet::new(), BTreeMap::new());
+        let mut added = BTreeSet::new();
+        let mut removed = BTreeMap::new();
         for _ in 0..from.count("members", MEMBERS_MAX)? {
             added.insert(node(from)?);
         }
@@ -86,13 +89,16 @@ impl Wire for Cast {
     }
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        let (origin, number, clock) = (node(from)?, number(from)?, clock(from)?);
+        let origin = node(from)?;
+        let number = number(from)?;
+        let clock = clock(from)?;
         let past = Vector::decode(from)?;
+        // The origin's own entry is implied by `number`. A second one could make the cast wait for
+        // itself.
         if past.get(origin) > 0 {
-            let (what, value) = ("past of a cast", origin.0);
             return Err(WireError::Invalid {
-                what,
-                value,
+                what: "past of a cast",
+                value: origin.0,
                 allowed: "what its origin had of others",
             });
         }
