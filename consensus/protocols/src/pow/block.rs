@@ -82,6 +82,7 @@ pub fn root_of(mut level: Vec<Hash>) -> Hash {
             .map(|pair| {
                 let mut both = [0; 64];
                 both[..32].copy_from_slice(&pair[0].0);
+                // An odd last hash is paired with itself.
                 both[32..].copy_from_slice(&pair[pair.len() - 1].0);
                 double_sha(&both)
             })

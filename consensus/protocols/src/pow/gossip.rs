@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use synod_core::{Batch, Index, NodeId, Output, SnapshotRef, Time};
+use synod_core::{Batch, Index, NodeId, Output, SnapshotRef, Time, mutant};
 
 use super::block::Block;
 use super::header::Hash;
@@ -22,7 +22,7 @@ use super::message::{Message, Root};
 use super::rules::{self, Invalid, check_chain};
 use super::tree::{InsertOutcome, Tree, headers_kept};
 use super::work::U256;
-use super::{Pow, Record};
+use super::{Mutant, Pow, Record};
 
 /// The number of replicas to gossip with.
 pub(super) const PEERS_MAX: usize = 64;
@@ -33,6 +33,9 @@ const ORPHANS_MAX: usize = 64;
 /// The size of own commands that are announced again at a time.
 const RETOLD_BYTES_MAX: usize = 1 << 20;
 
+/// The number of rejected blocks that are logged.
+const NOTES_MAX: u64 = 100;
+
 /// A replica to gossip with.
 #[derive(Debug, Default)]
 pub(super) struct Peer {
@@ -42,16 +45,16 @@ pub(super) struct Peer {
     pub(super) heard_at: Option<Time>,
     /// When it was asked for blocks, unless its reply is complete.
     asked_at: Option<Time>,
-    /// Its last block that is known here: a long reply continues from there, even while its branch
-    /// is not the best.
-    has: Option<Hash>,
-    /// Whether it has sent a new block since it was asked.
-    gave: bool,
+    /// The peer's last block that is known here: a long reply continues from there, even while its
+    /// branch is not the best.
+    last_shared: Option<Hash>,
+    /// Whether the peer has sent a new block since it was asked.
+    sent_news: bool,
 }
 
 impl Pow {
     /// Every sender becomes a peer, as long as there is room.
-    pub(super) fn meet(&mut self, now: Time, from: NodeId) {
+    pub(super) fn note_peer(&mut self, now: Time, from: NodeId) {
         let has_room = self.peers.len() < PEERS_MAX || self.peers.contains_key(&from);
         if has_room && from != self.id && from != NodeId(0) {
             self.peers.entry(from).or_default().heard_at = Some(now);
@@ -62,25 +65,33 @@ impl Pow {
     // promise. The receiver loses nothing if this replica forgets them in a crash: so no gossip
     // waits for the disk.
 
-    pub(super) fn say_block(&mut self, to: NodeId, block: Arc<Block>, out: &mut Output<Self>) {
+    pub(super) fn send_block(&mut self, to: NodeId, block: Arc<Block>, out: &mut Output<Self>) {
         out.send_early(to, Message::Block(block));
     }
 
-    fn say_tip(&mut self, to: NodeId, out: &mut Output<Self>) {
-        let (hash, height, work) = (self.tree.tip(), self.tree.tip_height(), self.tree.tip_work());
-        out.send_early(to, Message::Tip { hash, height, work });
+    fn send_tip(&mut self, to: NodeId, out: &mut Output<Self>) {
+        let tip = Message::Tip {
+            hash: self.tree.tip(),
+            height: self.tree.tip_height(),
+            work: self.tree.tip_work(),
+        };
+        out.send_early(to, tip);
     }
 
-    fn ask(&mut self, now: Time, from: NodeId, out: &mut Output<Self>) {
-        let patience = self.options.gossip_every;
+    /// Asks a peer for its best chain, after the last block that both have.
+    fn request_blocks(&mut self, now: Time, from: NodeId, out: &mut Output<Self>) {
+        mutant!(self, NeverAsks => return);
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        if peer.asked_at.is_some_and(|asked| now.since(asked) < patience) || !self.options.asks() {
+        // The last reply may still be arriving. Each block of it that comes out of order would
+        // cause another.
+        if peer.asked_at.is_some_and(|asked| now.since(asked) < self.options.gossip_every) {
             return;
         }
         peer.asked_at = Some(now);
-        peer.gave = false;
-        let has = peer.has.filter(|has| self.tree.knows(*has));
-        let known = has.into_iter().chain(self.tree.locator()).collect();
+        peer.sent_news = false;
+        // A snapshot may have dropped that block since.
+        let last_shared = peer.last_shared.filter(|hash| self.tree.knows(*hash));
+        let known = last_shared.into_iter().chain(self.tree.locator()).collect();
         out.send_early(from, Message::Want { known, root_height: self.tree.root.height });
     }
 
@@ -90,32 +101,38 @@ impl Pow {
         let batch = self.pool.own_waiting(self.id, RETOLD_BYTES_MAX);
         let peers: Vec<NodeId> = self.peers.keys().copied().collect();
         for peer in peers {
-            self.say_tip(peer, out);
+            self.send_tip(peer, out);
             if !batch.is_empty() {
                 out.send_early(peer, Message::Commands(batch.clone()));
             }
         }
     }
 
+    /// Offers a batch of this replica's clients to all miners, since any of them may find the next
+    /// block.
     pub(super) fn on_propose(&mut self, batch: Batch, out: &mut Output<Self>) {
         if batch.is_empty() {
             return;
         }
-        if !self.pool.propose(&batch, self.options.pool_bytes_max) {
+        let is_pooled = self.pool.propose(&batch, self.options.pool_bytes_max);
+        if !is_pooled {
             // It was never sent, so it is certain that it will never be mined.
-            return out.refuse(batch, synod_core::Refusal::Busy);
+            out.refuse(batch, synod_core::Refusal::Busy);
+            return;
         }
         for peer in self.peers.keys() {
             out.send_early(*peer, Message::Commands(batch.clone()));
         }
     }
 
+    /// Pools the commands of another replica's clients.
     pub(super) fn on_commands(&mut self, batch: &Batch) {
         for command in batch.iter().filter(|command| command.id.origin != self.id) {
             self.pool.offer(command, &self.tree, self.options.pool_bytes_max);
         }
     }
 
+    /// Compares a peer's best chain with this replica's, so that the one with less work catches up.
     pub(super) fn on_tip(
         &mut self,
         now: Time,
@@ -126,24 +143,27 @@ impl Pow {
         out: &mut Output<Self>,
     ) {
         if let Some(peer) = self.peers.get_mut(&from) {
-            (peer.height, peer.work) = (height, work);
-            if peer.gave {
+            peer.height = height;
+            peer.work = work;
+            if peer.sent_news {
                 // The end of a useful reply: the next request may follow at once. After a useless
                 // one there is a delay.
                 peer.asked_at = None;
             }
             if self.tree.knows(hash) {
-                peer.has = Some(hash);
+                peer.last_shared = Some(hash);
             }
         }
         if work > self.tree.tip_work() && !self.tree.knows(hash) {
-            self.ask(now, from, out);
-        } else if work < self.tree.tip_work() && self.told.insert(from) {
-            // At most once between two rounds: a lagging peer need not wait for the next.
-            self.say_tip(from, out);
+            self.request_blocks(now, from, out);
+        } else if work < self.tree.tip_work() && !self.tip_sent_to.contains(&from) {
+            // Answer once between two rounds, so that a lagging peer need not wait for the next.
+            self.tip_sent_to.insert(from);
+            self.send_tip(from, out);
         }
     }
 
+    /// Sends a peer the blocks that it lacks, or a snapshot if they are no longer kept.
     pub(super) fn on_want(
         &mut self,
         from: NodeId,
@@ -156,17 +176,20 @@ impl Pow {
             if self.tree.root.height > root_height {
                 out.send_snapshot(from, Message::Root(Box::new(self.tree.root.clone())));
             } else if let Some(root) = known.last().copied() {
+                // The peer has settled a block that this chain lacks, so no blocks from here can
+                // help.
                 out.send_early(from, Message::Apart { root, work: self.tree.tip_work() });
             }
             return;
         };
         for block in blocks {
-            self.say_block(from, block, out);
+            self.send_block(from, block, out);
         }
         // Ends the reply: if it was not complete, the peer sees that there is more.
-        self.say_tip(from, out);
+        self.send_tip(from, out);
     }
 
+    /// Checks a peer's block, and adds it to the tree (section 5, step 5).
     pub(super) fn on_block(
         &mut self,
         now: Time,
@@ -175,44 +198,53 @@ impl Pow {
         out: &mut Output<Self>,
     ) {
         let hash = block.header.hash();
-        if self.tree.knows(hash)
-            && let Some(peer) = self.peers.get_mut(&from)
-        {
-            peer.has = Some(hash);
-        }
-        if self.tree.knows(hash) || self.orphans.iter().any(|orphan| orphan.header.hash() == hash) {
+        if self.tree.knows(hash) {
+            if let Some(peer) = self.peers.get_mut(&from) {
+                peer.last_shared = Some(hash);
+            }
             return;
         }
+        if self.orphans.iter().any(|orphan| orphan.header.hash() == hash) {
+            return;
+        }
+        // This comes first, so that even a place among the orphans costs some work.
         if let Err(why) = rules::check_alone(&block, &self.options) {
-            return self.reject(from, &block, why, out);
+            self.reject(from, &block, why, out);
+            return;
         }
         if !self.tree.knows(block.header.previous) {
-            return self.on_orphan(now, from, block, out);
+            self.on_orphan(now, from, block, out);
+            return;
         }
         let before = self.tree.tip();
         let mut next = Some(block);
         while let Some(block) = next {
-            match rules::check_behind(&block, now, &self.tree, &self.options) {
-                Ok(()) => self.take_in(now, block, out),
+            match rules::check_in_chain(&block, now, &self.tree, &self.options) {
+                Ok(()) => self.add_block(now, block, out),
                 Err(why) => self.reject(from, &block, why, out),
             }
-            // Blocks that waited for this parent may follow, one at a time.
-            let ready =
-                self.orphans.iter().position(|orphan| self.tree.knows(orphan.header.previous));
-            next = ready.and_then(|place| self.orphans.remove(place));
+            next = self.take_ready_orphan();
         }
         if self.tree.knows(hash)
             && let Some(peer) = self.peers.get_mut(&from)
         {
-            (peer.has, peer.gave) = (Some(hash), true);
+            peer.last_shared = Some(hash);
+            peer.sent_news = true;
         }
         if self.tree.tip() != before {
-            self.pass_on(from, out);
+            self.announce_tip(from, out);
         }
     }
 
+    /// Removes and returns an orphan whose parent is in the tree by now.
+    fn take_ready_orphan(&mut self) -> Option<Arc<Block>> {
+        let place =
+            self.orphans.iter().position(|orphan| self.tree.knows(orphan.header.previous))?;
+        self.orphans.remove(place)
+    }
+
     /// Announces a best block from another replica to the others.
-    fn pass_on(&mut self, from: NodeId, out: &mut Output<Self>) {
+    fn announce_tip(&mut self, from: NodeId, out: &mut Output<Self>) {
         let height = self.tree.tip_height();
         let others: Vec<NodeId> = self
             .peers
@@ -221,21 +253,25 @@ impl Pow {
             .map(|(id, _)| *id)
             .collect();
         for other in others {
-            self.say_tip(other, out);
+            self.send_tip(other, out);
         }
     }
 
+    /// Keeps a block whose parent is unknown, and requests the gap. Nobody resends a lost block
+    /// unasked, and all its descendants would be orphans too.
     fn on_orphan(&mut self, now: Time, from: NodeId, block: Arc<Block>, out: &mut Output<Self>) {
-        if block.height <= self.tree.root.height || !self.options.asks() {
+        mutant!(self, NeverAsks => return);
+        if block.height <= self.tree.root.height {
             return; // Older than everything known here: late, or of a chain that is never followed.
         }
         if self.orphans.len() >= ORPHANS_MAX {
             self.orphans.pop_front();
         }
         self.orphans.push_back(block);
-        self.ask(now, from, out);
+        self.request_blocks(now, from, out);
     }
 
+    /// Counts and logs an invalid block.
     fn reject(&mut self, from: NodeId, block: &Block, why: Invalid, out: &mut Output<Self>) {
         self.counts.blocks.rejected += 1;
         // Limits log messages that a liar can cause.
@@ -246,15 +282,18 @@ impl Pow {
     }
 
     /// Adds a valid block to the tree, which may change the best chain.
-    pub(super) fn take_in(&mut self, now: Time, block: Arc<Block>, out: &mut Output<Self>) {
+    pub(super) fn add_block(&mut self, now: Time, block: Arc<Block>, out: &mut Output<Self>) {
         let hash = block.header.hash();
-        let lsn = Pow::write_down(&block, out);
+        // Side branches are recorded too: any of them may become the best chain.
+        let lsn = out.record(Record::Block(block.clone()));
         match self.tree.insert(block, lsn, self.floor, &self.options) {
             InsertOutcome::Side => {}
             InsertOutcome::TooDeep { fork } => self.note_too_deep(fork, hash, out),
             InsertOutcome::Best { left, joined } => {
                 self.switches += 1;
                 if !left.is_empty() {
+                    // A reorganisation. Above the fork the best chain now has other blocks, which
+                    // may not be durable yet.
                     let fork = self.tree.tip_height() - joined.len() as u64;
                     self.durable_to = self.durable_to.min(fork);
                     self.counts.reorganisations.done += 1;
@@ -262,7 +301,8 @@ impl Pow {
                     *deepest = (*deepest).max(left.len() as u64);
                     self.diverged = true;
                 }
-                self.reshuffle(&left, &joined);
+                self.update_pool(&left, &joined);
+                // A block on top of the old tip would no longer extend the best chain.
                 self.restart_mining(now);
             }
         }
@@ -273,41 +313,39 @@ impl Pow {
 
     /// Returns the commands of blocks that left the best chain to the pool, and removes those of
     /// blocks that joined it.
-    fn reshuffle(&mut self, left: &[Hash], joined: &[Hash]) {
-        let commands =
-            |tree: &Tree, hash: &Hash| tree.node(*hash).map(|node| node.block.batch.clone());
-        if self.options.mines_again() {
-            for batch in left.iter().filter_map(|hash| commands(&self.tree, hash)) {
-                batch.iter().for_each(|command| self.pool.put(command.clone()));
+    fn update_pool(&mut self, left: &[Hash], joined: &[Hash]) {
+        // The winning branch need not contain the commands of the losing one, although their
+        // clients may have been answered.
+        mutant!(self, ForgetsLosers => let left = &[]);
+        for node in left.iter().filter_map(|hash| self.tree.node(*hash)) {
+            for command in node.block.batch.iter() {
+                self.pool.put(command.clone());
             }
         }
-        for batch in joined.iter().filter_map(|hash| commands(&self.tree, hash)) {
-            batch.iter().for_each(|command| self.pool.remove(command.id));
-        }
-    }
-
-    /// Returns the commands of all blocks outside the best chain to the pool.
-    pub(super) fn put_losers_back(&mut self) {
-        for block in self.tree.blocks() {
-            if self.options.mines_again()
-                && self.tree.active_at(block.height) != Some(block.header.hash())
-            {
-                block
-                    .batch
-                    .iter()
-                    .for_each(|command| self.pool.put_if_minable(command, &self.tree));
+        // This comes second, because a command may be on both branches.
+        for node in joined.iter().filter_map(|hash| self.tree.node(*hash)) {
+            for command in node.block.batch.iter() {
+                self.pool.remove(command.id);
             }
         }
     }
 
-    /// A peer cannot bring this replica to its chain, because they fork below what is settled here.
+    /// Returns a block's commands to the pool, except those that the best chain has.
+    pub(super) fn return_to_pool(&mut self, block: &Block) {
+        mutant!(self, ForgetsLosers => return);
+        for command in block.batch.iter() {
+            self.pool.put_if_minable(command, &self.tree);
+        }
+    }
+
+    /// Reports to the operator that a peer's chain forks below what is settled here.
     pub(super) fn on_apart(&mut self, root: Hash, work: U256, out: &mut Output<Self>) {
         let height = self.tree.root.height;
         // The message is outdated if it names another root, and irrelevant if the peer has less
         // work.
         let is_ours = root == self.tree.active_at(height).unwrap_or_default();
         if is_ours && height == 0 && self.refused_fork.is_none() {
-            // All replicas keep the first block, or a snapshot is sent instead.
+            // The root is the genesis block, which all chains with the same rules share.
             self.refused_fork = Some(0);
             self.counts.reorganisations.refused += 1;
             out.note(format!(
@@ -319,6 +357,7 @@ impl Pow {
         }
     }
 
+    /// Logs a refused reorganisation, but not again for each further block of that branch.
     fn note_too_deep(&mut self, fork: u64, hash: Hash, out: &mut Output<Self>) {
         if self.refused_fork == Some(fork) {
             return;
@@ -333,7 +372,8 @@ impl Pow {
         ));
     }
 
-    /// A peer's snapshot is here, with its block.
+    /// Adopts a peer's snapshot, if its chain has more work and is not known to undo settled
+    /// blocks.
     pub(super) fn on_installed(
         &mut self,
         now: Time,
@@ -348,18 +388,23 @@ impl Pow {
         }
         // The snapshot may end where its sender's chain has less work than this one's has by now,
         // and continue to more.
-        let told = self.peers.get(&from).map_or(U256::ZERO, |peer| peer.work).max(root.work);
-        if self.tree.active_at(root.height) == Some(root.hash()) || told <= self.tree.tip_work() {
-            return; // This replica has its block already, or has a better chain.
+        let claimed_work =
+            self.peers.get(&from).map_or(U256::ZERO, |peer| peer.work).max(root.work);
+        let is_on_best_chain = self.tree.active_at(root.height) == Some(root.hash());
+        if is_on_best_chain || claimed_work <= self.tree.tip_work() {
+            return;
         }
-        let back = root.height - self.floor;
-        let known = usize::try_from(back).ok().and_then(|back| root.headers.iter().rev().nth(back));
-        if let Some(header) = known
+        // If the root's headers reach back to the floor, they show whether its chain has the blocks
+        // that are settled here.
+        let depth = usize::try_from(root.height - self.floor).unwrap_or(usize::MAX);
+        let header_at_floor = root.headers.iter().rev().nth(depth);
+        if let Some(header) = header_at_floor
             && Some(header.hash()) != self.tree.active_at(self.floor)
         {
-            return self.note_too_deep(self.floor.saturating_sub(1), root.hash(), out);
+            self.note_too_deep(self.floor.saturating_sub(1), root.hash(), out);
+            return;
         }
-        if known.is_none() && self.floor > 0 {
+        if header_at_floor.is_none() && self.floor > 0 {
             // A replica that was down for long must catch up, and one on another fork looks the
             // same from here.
             self.counts.unseen += 1;
@@ -369,8 +414,25 @@ impl Pow {
                 root.height, self.floor
             ));
         }
+        self.adopt_snapshot(now, root, snapshot, out);
+        // The snapshot was the whole reply. The blocks after it take another request.
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.asked_at = None;
+        }
+        self.request_blocks(now, from, out);
+    }
+
+    /// Replaces the state with a peer's snapshot, and the tree with one that begins at its block.
+    fn adopt_snapshot(
+        &mut self,
+        now: Time,
+        root: Root,
+        snapshot: SnapshotRef,
+        out: &mut Output<Self>,
+    ) {
         self.counts.installed += 1;
-        let (height, blocks) = (root.height, self.tree.blocks());
+        let height = root.height;
+        let blocks = self.tree.blocks();
         self.tree = Tree::new(root);
         self.floor = height;
         self.delivered.clear();
@@ -378,25 +440,21 @@ impl Pow {
         self.durable_to = height;
         self.diverged = false;
         self.switches += 1;
+        // The checkpoint after the restore records all of this.
         out.restore(snapshot);
-        // The checkpoint after the restore records all of this. Known blocks may follow the new
-        // root, too; and commands of useless blocks must be mined again.
-        if self.options.mines_again() {
-            let commands = blocks.iter().flat_map(|block| block.batch.iter());
-            commands.for_each(|command| self.pool.put_if_minable(command, &self.tree));
+        // The new chain may lack commands of the old tree, which must then be mined again.
+        for block in &blocks {
+            self.return_to_pool(block);
         }
+        // Some blocks of the old tree may descend from the new root.
         for block in blocks {
             let hash = block.header.hash();
             let fits = self.tree.knows(block.header.previous) && !self.tree.knows(hash);
-            if fits && rules::check_behind(&block, now, &self.tree, &self.options).is_ok() {
-                self.take_in(now, block, out);
+            if fits && rules::check_in_chain(&block, now, &self.tree, &self.options).is_ok() {
+                self.add_block(now, block, out);
             }
         }
         self.restart_mining(now);
-        if let Some(peer) = self.peers.get_mut(&from) {
-            peer.asked_at = None;
-        }
-        self.ask(now, from, out);
     }
 
     /// Whether a root's headers form a chain with valid work, as far as that can be checked.
@@ -408,6 +466,7 @@ impl Pow {
         let proves = |header: &super::Header| {
             *header == genesis || header.check_work(self.options.limit()).is_ok()
         };
+        // Headers that reach down to height 0 must begin with the genesis block.
         let begins_right = root.headers.len() as u64 <= root.height || root.headers[0] == genesis;
         root.genesis == genesis.hash()
             && root.headers.len() as u64 == wanted
@@ -422,6 +481,3 @@ impl Pow {
         Record::Root(Box::new(self.tree.root.clone()))
     }
 }
-
-/// The number of rejected blocks that are logged.
-const NOTES_MAX: u64 = 100;

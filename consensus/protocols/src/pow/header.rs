@@ -106,7 +106,9 @@ impl Header {
 /// Searches a nonce for one header. The first 64 of the 80 bytes do not change, so they are hashed
 /// once.
 pub(super) struct Search {
+    /// The state of SHA-256 after the first 64 bytes.
     begun: Sha256,
+    /// The rest of the header, which ends with the nonce.
     tail: [u8; 16],
     target: U256,
 }
@@ -119,7 +121,7 @@ impl Search {
         Search { begun, tail: bytes[64..].try_into().expect("16 bytes"), target }
     }
 
-    /// Whether this nonce is valid.
+    /// Whether the header's hash with this nonce meets the target.
     pub(super) fn tries(&mut self, nonce: u32) -> bool {
         self.tail[12..].copy_from_slice(&nonce.to_le_bytes());
         let mut sha = self.begun.clone();

@@ -11,7 +11,7 @@ use super::{Options, Pow};
 /// Counters since this replica was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Blocks that came.
+    /// Blocks, by where they came from.
     pub blocks: Blocks,
     /// Changes to another branch.
     pub reorganisations: Reorganisations,
@@ -123,6 +123,12 @@ impl Pow {
     /// # Errors
     /// The broken invariant.
     pub fn examine(&self) -> Result<(), String> {
+        self.examine_best_chain()?;
+        self.examine_deliveries()
+    }
+
+    /// Checks that the best chain is valid, and that no chain which could replace it has more work.
+    fn examine_best_chain(&self) -> Result<(), String> {
         let headers = self.tree.headers();
         let lowest = self.tree.tip_height() + 1 - headers.len() as u64;
         check_chain(&headers, lowest, &self.options)?;
@@ -143,6 +149,11 @@ impl Pow {
                 ));
             }
         }
+        Ok(())
+    }
+
+    /// Checks that blocks were delivered and settled only when that was allowed.
+    fn examine_deliveries(&self) -> Result<(), String> {
         let mut height = self.delivered_from;
         for hash in &self.delivered {
             height += 1;
@@ -151,24 +162,28 @@ impl Pow {
                 return Err(format!("delivered block {height} is not on the best chain"));
             }
         }
-        if let Some(fewest) =
-            self.counts.fewest_confirmations.filter(|it| *it < self.options.confirmations)
+        if let Some(fewest) = self.counts.fewest_confirmations
+            && fewest < self.options.confirmations
         {
             return Err(format!("a block was delivered with {fewest} confirmations"));
         }
-        if let Some(depth) = self.counts.least_settled.filter(|it| *it < self.options.settled_after)
+        if let Some(depth) = self.counts.least_settled
+            && depth < self.options.settled_after
         {
             return Err(format!(
                 "a snapshot was begun of what lies {depth} blocks deep, which is not settled"
             ));
         }
-        if let Some(node) =
-            self.delivered.back().and_then(|hash| self.tree.node(*hash)).filter(|_| !self.diverged)
+        // The last deliveries may be about to be rolled back.
+        if self.diverged {
+            return Ok(());
+        }
+        if let Some(node) = self.delivered.back().and_then(|hash| self.tree.node(*hash))
             && node.lsn > self.durable
         {
             return Err(format!("block {height} was delivered before it was durable"));
         }
-        for hash in self.delivered.iter().rev().take(4).filter(|_| !self.diverged) {
+        for hash in self.delivered.iter().rev().take(4) {
             let Some(node) = self.tree.node(*hash) else { continue };
             if node.block.merkle_root() != node.block.header.merkle {
                 return Err(format!("the merkle root of block {hash} does not stand for its body"));
@@ -177,17 +192,18 @@ impl Pow {
         Ok(())
     }
 
+    /// The known replicas, which the status shows in place of a configuration.
     pub(super) fn members(&self) -> Members {
         Members::of(self.peers.keys().copied().chain([self.id]))
     }
 
     pub(super) fn peer_list(&self) -> Vec<Peer> {
-        let peer = |(id, it): (&synod_core::NodeId, &super::Peer)| Peer {
+        let peers = self.peers.iter().map(|(id, peer)| Peer {
             id: *id,
-            matched: Index(it.height),
+            matched: Index(peer.height),
             silent: None,
             snapshotting: false,
-        };
-        self.peers.iter().map(peer).collect()
+        });
+        peers.collect()
     }
 }

@@ -64,7 +64,7 @@ pub enum Record {
 pub struct Root {
     /// The chain's first block.
     pub genesis: Hash,
-    /// Its height.
+    /// The height of the snapshot's block.
     pub height: u64,
     /// The work of the chain up to it.
     pub work: U256,
@@ -136,7 +136,8 @@ impl Wire for Root {
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
         let genesis = Hash::decode(from)?;
-        let (height, work) = (height(from)?, U256::decode(from)?);
+        let height = height(from)?;
+        let work = U256::decode(from)?;
         let count = from.count("headers", HEADERS_MAX)?;
         if count == 0 || count as u64 > height.saturating_add(1) {
             let allowed = "at least one, and no more than the chain has";

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use synod_core::{Output, Rng, Time};
 
+use super::Pow;
 use super::block::Block;
 use super::header::{Header, Search};
 use super::options::Mining;
 use super::rules::unix;
 use super::work::{target_of, work_of};
-use super::{Pow, Record};
 
 /// The delay before new commands are added to the candidate block.
 const REMAKE_AFTER: Duration = Duration::from_millis(100);
@@ -27,26 +27,50 @@ const STALE_AFTER: Duration = Duration::from_secs(1);
 /// The number of nonces tried at a simulated success; then the next one is drawn.
 const TRIES_MAX: u32 = 1 << 16;
 
+/// The bytes of a block that are reserved for its header and coinbase.
+const RESERVE_BYTES: usize = 256;
+
 /// The miner of a replica.
 pub(super) struct Miner {
     rng: Rng,
     /// When to mine next.
     pub(super) due: Option<Time>,
-    /// The candidate block.
-    making: Option<CandidateBlock>,
+    candidate: Option<CandidateBlock>,
 }
 
+/// A block on top of the best chain that lacks only its nonce.
 struct CandidateBlock {
     block: Block,
     search: Search,
     next_nonce: u32,
     made_at: Time,
+    /// The version of the pool from which the commands were chosen.
     pool_version: u64,
+}
+
+impl CandidateBlock {
+    /// Tries the next nonces, at most `tries` of them, and returns the first that meets the target.
+    fn find_nonce(&mut self, tries: u32) -> Option<u32> {
+        for _ in 0..tries {
+            if self.search.tries(self.next_nonce) {
+                return Some(self.next_nonce);
+            }
+            self.next_nonce = self.next_nonce.checked_add(1)?;
+        }
+        None
+    }
+
+    /// Whether the block should be replaced by one with a newer time or newer commands.
+    fn is_outdated(&self, now: Time, pool_version: u64) -> bool {
+        let age = now.since(self.made_at);
+        let lacks_commands = self.pool_version != pool_version && age >= REMAKE_AFTER;
+        lacks_commands || age >= STALE_AFTER
+    }
 }
 
 impl Miner {
     pub(super) fn new(rng: Rng) -> Miner {
-        Miner { rng, due: None, making: None }
+        Miner { rng, due: None, candidate: None }
     }
 }
 
@@ -54,15 +78,19 @@ impl Pow {
     /// The best chain has changed: discards the candidate block, and the simulated time of its
     /// success.
     pub(super) fn restart_mining(&mut self, now: Time) {
-        self.miner.making = None;
+        self.miner.candidate = None;
         self.miner.due = match self.options.mining {
             Mining::Off => None,
             Mining::Hashing { every, .. } => {
+                // A pending slice keeps its time, or a stream of new blocks could postpone it for
+                // ever.
                 Some(self.miner.due.unwrap_or(now + every).max(now).min(now + every))
             }
             Mining::Drawn { rate } => {
                 let bits = self.tree.next_bits(self.tree.tip(), &self.options);
                 let work = target_of(bits).map_or(1.0, |target| work_of(target).to_f64());
+                // Each hash succeeds independently, so the seconds until a success are
+                // exponentially distributed. `rate` is in millionths of a hash per second.
                 let mean = work * 1e6 / rate as f64;
                 let drawn = -(1.0 - self.miner.rng.unit()).ln() * mean;
                 Some(now + Duration::from_secs_f64(drawn.clamp(1e-6, 1e9)))
@@ -70,7 +98,7 @@ impl Pow {
         };
     }
 
-    /// One slice of hashing.
+    /// Does one slice of hashing, and publishes the block if a nonce is found.
     pub(super) fn on_mining_due(&mut self, now: Time, out: &mut Output<Self>) {
         let (tries, again) = match self.options.mining {
             Mining::Off => return,
@@ -78,32 +106,24 @@ impl Pow {
             Mining::Drawn { .. } => (TRIES_MAX, None),
         };
         self.miner.due = again;
-        if !self.make_block(now) {
+        let has_candidate = self.refresh_candidate(now);
+        if !has_candidate {
             // Time must pass before a block can be later than those before it.
             self.miner.due = Some(now + STALE_AFTER);
             return;
         }
-        let Some(making) = &mut self.miner.making else { return };
-        let mut found = None;
-        for _ in 0..tries {
-            if making.search.tries(making.next_nonce) {
-                found = Some(making.next_nonce);
-                break;
-            }
-            match making.next_nonce.checked_add(1) {
-                Some(next) => making.next_nonce = next,
-                None => break,
-            }
-        }
-        match found {
+        let Some(candidate) = &mut self.miner.candidate else { return };
+        match candidate.find_nonce(tries) {
             Some(nonce) => {
-                let Some(CandidateBlock { mut block, .. }) = self.miner.making.take() else {
+                let Some(CandidateBlock { mut block, .. }) = self.miner.candidate.take() else {
                     return;
                 };
                 block.header.nonce = nonce;
                 self.on_found(now, Arc::new(block), out);
             }
-            None if making.next_nonce == u32::MAX => self.miner.making = None,
+            // All nonces are used up. The next candidate has another extra nonce, and so other
+            // hashes.
+            None if candidate.next_nonce == u32::MAX => self.miner.candidate = None,
             None => {}
         }
         if self.miner.due.is_none() {
@@ -112,16 +132,15 @@ impl Pow {
     }
 
     /// Updates the candidate block; returns false if none can be created now.
-    fn make_block(&mut self, now: Time) -> bool {
-        let fresh = self.miner.making.as_ref().is_some_and(|making| {
-            let age = now.since(making.made_at);
-            age < STALE_AFTER && (making.pool_version == self.pool.version || age < REMAKE_AFTER)
-        });
-        if fresh {
+    fn refresh_candidate(&mut self, now: Time) -> bool {
+        if let Some(candidate) = &self.miner.candidate
+            && !candidate.is_outdated(now, self.pool.version)
+        {
             return true;
         }
         let tip = self.tree.tip();
         let clock = unix(now, &self.options);
+        // The time must be after the median and not too far ahead, or peers reject the block.
         let time = clock.max(u64::from(self.tree.median_time(tip)) + 1);
         let bits = self.tree.next_bits(tip, &self.options);
         let Ok(time) = u32::try_from(time) else { return false };
@@ -144,7 +163,7 @@ impl Pow {
         block.header.merkle = block.merkle_root();
         let search = Search::new(&block.header, target);
         let pool_version = self.pool.version;
-        self.miner.making =
+        self.miner.candidate =
             Some(CandidateBlock { block, search, next_nonce: 0, made_at: now, pool_version });
         true
     }
@@ -153,18 +172,10 @@ impl Pow {
     /// 4).
     fn on_found(&mut self, now: Time, block: Arc<Block>, out: &mut Output<Self>) {
         self.counts.blocks.mined += 1;
-        self.take_in(now, block.clone(), out);
+        self.add_block(now, block.clone(), out);
         let peers: Vec<_> = self.peers.keys().copied().collect();
         for peer in peers {
-            self.say_block(peer, block.clone(), out);
+            self.send_block(peer, block.clone(), out);
         }
     }
-
-    /// Records a block; no message waits for it.
-    pub(super) fn write_down(block: &Arc<Block>, out: &mut Output<Self>) -> synod_core::Lsn {
-        out.record(Record::Block(block.clone()))
-    }
 }
-
-/// Room for a header and a coinbase.
-const RESERVE_BYTES: usize = 256;

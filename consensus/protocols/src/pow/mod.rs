@@ -1,6 +1,14 @@
 //! Proof of work, after Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System" (2008), with the
 //! store's commands instead of payments.
 //!
+//! # The problem
+//!
+//! Replicas must agree on an order of commands without knowing who takes part. Votes cannot be
+//! counted then, because anyone can invent any number of voters. Hashing cannot be invented, so
+//! each replica has a say in proportion to the hashes that it computes. Commands are grouped in
+//! *blocks*, and each block contains the hash of the block before it: to change an old block is to
+//! redo the work of all later ones.
+//!
 //! There is no leader and no vote. A replica that finds a nonce with a small enough block hash
 //! extends the chain, and the chain with the most work counts. So replicas need not know the
 //! members; the price is that no decision is final. A block is delivered once it has
@@ -8,21 +16,35 @@
 //! probability that falls exponentially with that number (section 11). Then this replica *rewinds*:
 //! the store returns to the fork, and continues along the other branch.
 //!
-//! | file | contents | paper |
-//! |---|---|---|
-//! | `header`, `wire`, `work` | 80 bytes, double SHA-256, targets, adjusting the difficulty | 4 |
-//! | `block` | the body, and its merkle root | 2, 7 |
-//! | `rules` | the validity of blocks | 5 |
-//! | `tree` | branches, the most work, the root above a snapshot | 3, 5 |
-//! | `pool`, `seen` | pending commands, and mined ones | 5 |
-//! | `mining` | slices of hashing | 4 |
-//! | `gossip`, `message` | blocks, tips, requests, snapshots | 5 |
-//! | `recovery` | restart from records | |
-//! | `race` | an attacker's race against the honest chain | 11 |
-//! | `inspect` | read access for oracles | |
-//! | `mutants` | one rule left out at a time, for tests | |
+//! ```text
+//! root -- A -- B -- C            the best chain, until E arrives
+//!          \
+//!           B' -- D -- E         more work: B and C are undone, and their commands mined again
+//! ```
 //!
-//! Choices that the paper leaves open:
+//! # The messages
+//!
+//! | message | meaning |
+//! |---|---|
+//! | `Commands` | Please mine these. |
+//! | `Block` | A block that was just mined, or that was requested. |
+//! | `Tip` | The sender's best block, and the work of its chain. |
+//! | `Want` | Please send your chain, from the last block that we share. |
+//! | `Root` | A snapshot, in place of blocks that are no longer kept. |
+//! | `Apart` | Our chains fork below what you have settled. |
+//!
+//! No message is a promise, so gossip does not wait for the disk.
+//!
+//! # The invariants
+//!
+//! 1. *Every block in the tree is valid*, by rules that each replica checks itself.
+//! 2. *The best chain has the most work* among the known chains that contain the settled blocks.
+//! 3. *A command appears at most once on a chain.*
+//! 4. *The state machine has applied a prefix of one chain.* It rewinds before it follows another.
+//!
+//! Agreement is not among them: two replicas may deliver different blocks at one height.
+//!
+//! # Where this departs from the paper
 //!
 //! - *Headers, targets, times* follow Bitcoin bit for bit: its own headers are valid here, and a
 //!   test shows it.
@@ -46,8 +68,26 @@
 //! incentive (section 6), simplified verification by headers alone (section 8), relaying of others'
 //! commands (each replica sends its own to all peers), and any defence against a majority of
 //! hashing power, for which section 11 says there is none.
+//!
+//! # Reading order
+//!
+//! The first five rows are the protocol. A line `mutant!(...)` plants a bug for tests: skip it, or
+//! read it as the mistake that the code around it avoids.
+//!
+//! | file | contents | paper |
+//! |---|---|---|
+//! | `header`, `block`, `work` | a block, its merkle root, its target and its work | 4, 7 |
+//! | `mining` | the search for the next block | 4 |
+//! | `rules`, `tree` | which blocks are valid, and which chain is the best | 3, 5 |
+//! | `message`, `gossip` | how blocks spread, and how a replica catches up | 5 |
+//! | `delivery` | confirmations, rewinds and settled blocks | |
+//! | `pool`, `seen` | pending commands, and mined ones | 5 |
+//! | `recovery` | restart from records | |
+//! | `race` | an attacker's chance to undo a block | 11 |
+//! | `options`, `wire`, `inspect`, `mutants` | settings, encoding, and support for tests | |
 
 mod block;
+mod delivery;
 mod gossip;
 mod header;
 mod inspect;
@@ -110,9 +150,12 @@ pub struct Pow {
     miner: Miner,
     peers: BTreeMap<NodeId, Peer>,
     /// The peers that got the best block's hash since the last round of gossip.
-    told: BTreeSet<NodeId>,
+    tip_sent_to: BTreeSet<NodeId>,
+    /// When the next round of gossip is due.
     gossip_at: Time,
+    /// Blocks that arrived before their parents, oldest first.
     orphans: VecDeque<Arc<Block>>,
+    /// The last log record that is on disk.
     durable: Lsn,
     /// The best chain is durable up to this height.
     durable_to: u64,
@@ -141,11 +184,11 @@ impl Protocol for Pow {
     fn step(&mut self, now: Time, input: Input<Message>, out: &mut Output<Self>) {
         match input {
             Input::Message { from, message } => {
-                self.meet(now, from);
+                self.note_peer(now, from);
                 self.on_message(now, from, message, out);
             }
             Input::Installed { from, message: Message::Root(root), snapshot } => {
-                self.meet(now, from);
+                self.note_peer(now, from);
                 self.on_installed(now, from, *root, snapshot, out);
             }
             Input::Installed { .. } | Input::TransferFailed(_) | Input::Hint(_) => {}
@@ -154,23 +197,14 @@ impl Protocol for Pow {
             Input::Reconfigure(_) => out.decline(Refusal::Unsupported(NO_MEMBERS)),
             Input::Transfer(_) => out.decline(Refusal::Unsupported(NO_LEADER)),
             Input::Durable(upto) => self.durable = upto,
-            Input::Freezing(at) => {
-                // An earlier snapshot that failed is as settled as before, even if a shorter chain
-                // with more work has become the best since.
-                if at.0 > self.floor {
-                    let depth = self.tree.tip_height().saturating_sub(at.0);
-                    self.counts.least_settled =
-                        Some(self.counts.least_settled.map_or(depth, |least| least.min(depth)));
-                    self.floor = at.0;
-                }
-            }
+            Input::Freezing(at) => self.on_freezing(at),
             Input::Snapshot(snapshot) => self.on_snapshot(snapshot.at),
             Input::Timeout => {
                 if self.miner.due.is_some_and(|due| due <= now) {
                     self.on_mining_due(now, out);
                 }
                 if self.gossip_at <= now {
-                    self.told.clear();
+                    self.tip_sent_to.clear();
                     self.on_gossip_due(now, out);
                 }
             }
@@ -193,11 +227,7 @@ impl Protocol for Pow {
     }
 
     fn settled(&self) -> Option<Index> {
-        let deep = self.options.settled_at(self.tree.tip_height());
-        // While the best chain has left the delivered one, the state machine's history belongs to
-        // another chain.
-        let settled = if self.diverged { self.floor } else { deep.min(self.delivered_height()) };
-        Some(Index(settled.max(self.floor)))
+        Some(Index(self.settled_height()))
     }
 
     fn status(&self) -> Status {
@@ -224,81 +254,5 @@ impl Pow {
             // Only valid with its snapshot.
             Message::Root(_) => {}
         }
-    }
-
-    fn delivered_height(&self) -> u64 {
-        self.delivered_from + self.delivered.len() as u64
-    }
-
-    /// Delivers durable blocks of the best chain with enough confirmations.
-    fn deliver(&mut self, out: &mut Output<Self>) {
-        while let Some(hash) = self.tree.active_at(self.durable_to + 1)
-            && self.tree.node(hash).is_some_and(|node| self.may_deliver(node))
-        {
-            self.durable_to += 1;
-        }
-        if self.diverged {
-            // Atomic: back, and forward along the other branch.
-            if self.durable_to < self.tree.tip_height() {
-                return;
-            }
-            self.go_back(out);
-        }
-        let wait = self.options.needed_confirmations();
-        // If the chain is durable up to d, a block at height h has d - h + 1 confirmations.
-        let deliverable = (self.durable_to + 1).saturating_sub(wait);
-        while self.delivered_height() < deliverable {
-            let height = self.delivered_height() + 1;
-            let hash = self.tree.active_at(height).expect("the best chain has no gaps");
-            let batch = self.tree.node(hash).expect("it lies above the root").block.batch.clone();
-            batch.iter().for_each(|command| self.pool.delivered(command.id, self.id));
-            self.delivered.push_back(hash);
-            let confirmations = self.tree.tip_height() + 1 - height;
-            let fewest =
-                self.counts.fewest_confirmations.map_or(confirmations, |it| it.min(confirmations));
-            self.counts.fewest_confirmations = Some(fewest);
-            out.deliver(Index(height), batch);
-        }
-    }
-
-    /// Undoes deliveries that are not on the best chain any more.
-    fn go_back(&mut self, out: &mut Output<Self>) {
-        self.diverged = false;
-        let before = self.delivered_height();
-        while let Some(last) = self.delivered.back()
-            && self.tree.active_at(self.delivered_height()) != Some(*last)
-        {
-            self.delivered.pop_back();
-        }
-        let after = self.delivered_height();
-        assert!(
-            after >= self.floor,
-            "what is settled is not taken back: {after} is below {}",
-            self.floor
-        );
-        if after == before {
-            return;
-        }
-        if !self.takes_back(after, before) {
-            return;
-        }
-        self.counts.reorganisations.rewinds += 1;
-        self.counts.reorganisations.taken_back += before - after;
-        out.note(format!(
-            "a reorganisation rolls back {} delivered blocks, down to height {after}, where a chain with more work forks",
-            before - after
-        ));
-        out.rewind(Index(after));
-    }
-
-    fn on_snapshot(&mut self, at: Index) {
-        self.floor = self.floor.max(at.0);
-        self.tree.reroot(at.0, &self.options);
-        while self.delivered_from < at.0 && self.delivered.pop_front().is_some() {
-            self.delivered_from += 1;
-        }
-        let root = self.tree.root.height;
-        self.orphans.retain(|orphan| orphan.height > root);
-        self.durable_to = self.durable_to.max(root);
     }
 }

@@ -117,6 +117,7 @@ impl Options {
         }
     }
 
+    /// The defaults that do not depend on the hash rate. The caller must set both targets.
     fn plain() -> Options {
         Options {
             confirmations: 3,
@@ -164,52 +165,49 @@ impl Options {
             self.future_max,
             self.block_bytes_max,
         );
-        let (version, previous, nonce) = (1, Hash::default(), 0);
-        let merkle = double_sha(rules.as_bytes());
+        // With the rules in the genesis block, replicas with different rules share no block at all.
         Header {
-            version,
-            previous,
-            merkle,
+            version: 1,
+            previous: Hash::default(),
+            merkle: double_sha(rules.as_bytes()),
             time: self.genesis_time,
             bits: self.genesis_bits,
-            nonce,
+            nonce: 0,
         }
     }
 
     /// Sets an option by name, as in scripts and command lines; returns false for an unknown option
     /// or an invalid value.
     pub fn set(&mut self, name: &str, value: &str) -> bool {
-        let name = name.replace('-', "_");
-        let changed = match name.as_str() {
-            "confirmations" => value.parse().ok().map(|it| self.confirmations = it),
-            "spacing" => Duration::parse(value).map(|it| self.spacing = it),
-            "retarget_blocks" => value.parse().ok().map(|it| self.retarget_blocks = it),
-            "genesis_bits" => bits(value).map(|it| self.genesis_bits = it),
-            "limit_bits" => bits(value).map(|it| self.limit_bits = it),
-            "future_max" => Duration::parse(value).map(|it| self.future_max = it),
-            "block_bytes_max" => value.parse().ok().map(|it| self.block_bytes_max = it),
-            "chain" => {
-                value.clone_into(&mut self.chain);
-                Some(())
-            }
-            "gossip_every" => Duration::parse(value).map(|it| self.gossip_every = it),
-            "settled_after" => value.parse().ok().map(|it| self.settled_after = it),
-            "pool_bytes_max" => value.parse().ok().map(|it| self.pool_bytes_max = it),
-            "tree_bytes_max" => value.parse().ok().map(|it| self.tree_bytes_max = it),
-            "past_bytes_max" => value.parse().ok().map(|it| self.past_bytes_max = it),
-            "answer_bytes_max" => value.parse().ok().map(|it| self.answer_bytes_max = it),
-            "drawn" => {
-                Duration::parse(value).map(|alone| *self = Options::drawn(self.spacing, alone))
-            }
-            "rate" => value.parse().ok().map(|rate| self.mining = Mining::Drawn { rate }),
+        self.try_set(&name.replace('-', "_"), value).is_some()
+    }
+
+    /// Sets an option; returns `None`, and changes nothing, if the name or the value is invalid.
+    fn try_set(&mut self, name: &str, value: &str) -> Option<()> {
+        match name {
+            "confirmations" => self.confirmations = value.parse().ok()?,
+            "spacing" => self.spacing = Duration::parse(value)?,
+            "retarget_blocks" => self.retarget_blocks = value.parse().ok()?,
+            "genesis_bits" => self.genesis_bits = bits(value)?,
+            "limit_bits" => self.limit_bits = bits(value)?,
+            "future_max" => self.future_max = Duration::parse(value)?,
+            "block_bytes_max" => self.block_bytes_max = value.parse().ok()?,
+            "chain" => value.clone_into(&mut self.chain),
+            "gossip_every" => self.gossip_every = Duration::parse(value)?,
+            "settled_after" => self.settled_after = value.parse().ok()?,
+            "pool_bytes_max" => self.pool_bytes_max = value.parse().ok()?,
+            "tree_bytes_max" => self.tree_bytes_max = value.parse().ok()?,
+            "past_bytes_max" => self.past_bytes_max = value.parse().ok()?,
+            "answer_bytes_max" => self.answer_bytes_max = value.parse().ok()?,
+            "drawn" => *self = Options::drawn(self.spacing, Duration::parse(value)?),
+            "rate" => self.mining = Mining::Drawn { rate: value.parse().ok()? },
             #[cfg(feature = "mutants")]
             "mutant" => {
-                let found = Mutant::ALL.iter().find(|mutant| mutant.name() == value);
-                found.map(|it| self.mutant = Some(*it))
+                self.mutant = Some(*Mutant::ALL.iter().find(|mutant| mutant.name() == value)?)
             }
-            _ => None,
-        };
-        changed.is_some()
+            _ => return None,
+        }
+        Some(())
     }
 
     /// Validates the combination of options.
@@ -236,7 +234,7 @@ impl Options {
             (
                 target_of(self.genesis_bits)
                     .ok()
-                    .is_none_or(|it| limit.is_ok_and(|limit| it > limit)),
+                    .is_none_or(|genesis| limit.is_ok_and(|limit| genesis > limit)),
                 "genesis_bits must encode a target within limit_bits",
             ),
             (self.block_bytes_max < 1024, "block_bytes_max must be at least 1024"),

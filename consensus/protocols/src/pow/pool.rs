@@ -16,20 +16,23 @@ use super::tree::Tree;
 /// The overhead of a command on top of its payload.
 const OVERHEAD_BYTES: usize = 64;
 
-/// The pool.
+/// The commands that wait to be mined.
+///
+/// Invariant: `places` has the key in `waiting` of each waiting command, and nothing else.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    /// In the order of their arrival.
+    /// The commands by their place in the order of arrival.
     waiting: BTreeMap<u64, Command>,
     places: BTreeMap<CommandId, u64>,
     next_place: u64,
     bytes: usize,
-    /// Undelivered commands of this replica's clients.
+    /// The numbers of this replica's own commands that are not delivered yet, mined or not.
     own: BTreeSet<u64>,
     /// Counts changes: the candidate block is outdated once this has increased.
     pub(super) version: u64,
 }
 
+/// The bytes that a command counts against the pool's limit.
 fn cost(payload: &Bytes) -> usize {
     payload.len() + OVERHEAD_BYTES
 }
@@ -62,7 +65,7 @@ impl Pool {
         }
     }
 
-    /// Adds a command from a block that lost, even without room.
+    /// Adds a command even if the pool is full: one from a losing block may have no other copy.
     pub(super) fn put(&mut self, command: Command) {
         if self.places.contains_key(&command.id) {
             return;
@@ -74,7 +77,7 @@ impl Pool {
         self.version += 1;
     }
 
-    /// The same, unless the best chain contains it already.
+    /// Adds a command even if the pool is full, unless the best chain has it or it is too old.
     pub(super) fn put_if_minable(&mut self, command: &Command, tree: &Tree) {
         if is_minable(command.id, tree) {
             self.put(command.clone());
@@ -83,21 +86,21 @@ impl Pool {
 
     /// Removes a command that is in a block of the best chain.
     pub(super) fn remove(&mut self, id: CommandId) {
-        if let Some(command) = self.places.remove(&id).and_then(|place| self.waiting.remove(&place))
-        {
-            self.bytes -= cost(&command.payload);
-            self.version += 1;
-        }
+        let Some(place) = self.places.remove(&id) else { return };
+        let Some(command) = self.waiting.remove(&place) else { return };
+        self.bytes -= cost(&command.payload);
+        self.version += 1;
     }
 
-    /// Removes a delivered command; if it is this replica's, its client has the reply.
+    /// Notes that a command was delivered, so that it no longer holds back this replica's new ones.
     pub(super) fn delivered(&mut self, id: CommandId, me: NodeId) {
         if id.origin == me {
             self.own.remove(&id.number);
         }
     }
 
-    /// The commands for the next block: the oldest ones.
+    /// Chooses the oldest commands that make a valid next block, and drops those that cannot be
+    /// mined any more.
     pub(super) fn choose(&mut self, tree: &Tree, bytes_max: usize) -> Batch {
         let tip = tree.tip();
         let mut chosen = Vec::new();
@@ -105,7 +108,7 @@ impl Pool {
         let mut bytes = 0;
         let mut stale = Vec::new();
         for command in self.waiting.values() {
-            if is_too_old(tree.highest(tip), command.id) || tree.holds(command.id, tip) {
+            if !is_minable(command.id, tree) {
                 stale.push(command.id);
                 continue;
             }
@@ -113,6 +116,7 @@ impl Pool {
             if bytes + length > bytes_max && !chosen.is_empty() {
                 break;
             }
+            // A new origin is counted once for each of its commands, which errs on the safe side.
             if !tree.highest(tip).contains_key(&command.id.origin) {
                 origins += 1;
             }
@@ -122,21 +126,24 @@ impl Pool {
             bytes += length;
             chosen.push(command.clone());
         }
-        stale.into_iter().for_each(|id| self.remove(id));
+        for id in stale {
+            self.remove(id);
+        }
         Batch::from(chosen)
     }
 
     /// This replica's unmined commands, oldest first, up to this size.
     pub(super) fn own_waiting(&self, me: NodeId, bytes_max: usize) -> Batch {
+        let mut chosen = Vec::new();
         let mut bytes = 0;
-        let own = self.waiting.values().filter(|command| command.id.origin == me);
-        own.take_while(|command| {
-            let room = bytes == 0 || bytes + cost(&command.payload) <= bytes_max;
+        for command in self.waiting.values().filter(|command| command.id.origin == me) {
             bytes += cost(&command.payload);
-            room
-        })
-        .cloned()
-        .collect()
+            if bytes > bytes_max && !chosen.is_empty() {
+                break;
+            }
+            chosen.push(command.clone());
+        }
+        Batch::from(chosen)
     }
 
     /// The number of commands.
@@ -148,7 +155,7 @@ impl Pool {
 /// Slightly more than `batch_bytes` counts, so that a block is never too large.
 const BLOCK_OVERHEAD_BYTES: usize = 64;
 
-/// Whether the next block could contain it.
+/// Whether the next block of the best chain could contain this command.
 fn is_minable(id: CommandId, tree: &Tree) -> bool {
     let tip = tree.tip();
     !is_too_old(tree.highest(tip), id) && !tree.holds(id, tip)

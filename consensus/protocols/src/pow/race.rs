@@ -30,11 +30,14 @@ use super::{Options, Pow};
 pub fn nakamoto(q: f64, z: u32) -> f64 {
     let p = 1.0 - q;
     let lambda = f64::from(z) * (q / p);
-    let (mut sum, mut poisson) = (1.0, (-lambda).exp());
+    let mut sum = 1.0;
+    let mut poisson = (-lambda).exp();
     for k in 0..=z {
         if k > 0 {
             poisson *= lambda / f64::from(k);
         }
+        // With k blocks the attacker is z - k behind, and catches up with probability (q / p)^(z -
+        // k).
         sum -= poisson * (1.0 - (q / p).powi((z - k).cast_signed()));
     }
     sum
@@ -90,7 +93,8 @@ impl Race {
             "a majority always wins: shares between 0 and 1/2 are of interest"
         );
         let behind_max = (1e-10f64.ln() / (q / (1.0 - q)).ln()).ceil() as u32;
-        let (mut honest, mut attacker) = (0u32, 1u32);
+        let mut honest = 0u32;
+        let mut attacker = 1u32; // The block that was mined before the race.
         let mut found = Vec::new();
         loop {
             let is_delivered = honest >= z;
@@ -118,7 +122,8 @@ impl Race {
         let mut options = Options::drawn(Duration::from_secs(600), Duration::from_secs(600));
         options.genesis_bits = options.limit_bits;
         options.retarget_blocks = 2016;
-        (options.confirmations, options.settled_after) = (u64::from(self.z.max(1)), 1_000_000);
+        options.confirmations = u64::from(self.z.max(1));
+        options.settled_after = 1_000_000;
         options.mining = Mining::Off;
         let genesis = options.genesis();
         let config = Config { id: NodeId(1), members: Members::of([NodeId(1)]), seed: 1, options };
@@ -144,14 +149,16 @@ impl Race {
         if self.is_won {
             hear(NodeId(3), attacker, empty_batch());
         }
-        let pays = |delivery: &Delivery| matches!(delivery, Delivery::Batch { batch, .. } if !batch.is_empty());
-        let delivered = out.deliveries.iter().any(pays);
-        (
-            delivered,
-            out.deliveries
-                .iter()
-                .any(|it| matches!(it, Delivery::Special(Special::Rewind { at: Index(0) }))),
-        )
+        let mut is_paid = false;
+        let mut is_undone = false;
+        for delivery in &out.deliveries {
+            match delivery {
+                Delivery::Batch { batch, .. } if !batch.is_empty() => is_paid = true,
+                Delivery::Special(Special::Rewind { at: Index(0) }) => is_undone = true,
+                _ => {}
+            }
+        }
+        (is_paid, is_undone)
     }
 }
 
@@ -180,10 +187,11 @@ impl Block {
     /// # Panics
     /// As [`Block::on`].
     pub fn mine(&mut self) {
-        assert!(self.mine_within(u32::MAX), "an easy target");
+        let is_mined = self.mine_within(u32::MAX);
+        assert!(is_mined, "an easy target");
     }
 
-    /// The same, but gives up after `hashes` hashes; returns whether a nonce was found.
+    /// Sets the merkle root, and tries at most `hashes` nonces; returns whether one was found.
     pub fn mine_within(&mut self, hashes: u32) -> bool {
         self.header.merkle = self.merkle_root();
         let Ok(target) = target_of(self.header.bits) else { return false };

@@ -50,13 +50,14 @@ pub fn check_chain_of(options: &Options, records: &[Record]) -> Result<(), Wrong
 }
 
 impl Pow {
+    /// Opens a replica from what its disk holds. Blocks were checked before they were recorded.
     pub(super) fn recover(start: Start<Self>, _: &mut Output<Self>) -> Pow {
         let Start { config, now, .. } = start;
         let options = config.options.clone();
         if let Err(wrong) = check_chain_of(&options, &start.records) {
             panic!("{wrong}");
         }
-        let mut tree = Tree::planted(&options);
+        let mut tree = Tree::from_genesis(&options);
         for record in start.records {
             match record {
                 Record::Root(root) => {
@@ -93,7 +94,7 @@ impl Pow {
             pool: Pool::default(),
             miner: Miner::new(rng.fork()),
             peers,
-            told: BTreeSet::new(),
+            tip_sent_to: BTreeSet::new(),
             // Slightly later: a deadline at zero would mean that there is more to apply.
             gossip_at: now + std::time::Duration::from_millis(1),
             orphans: VecDeque::new(),
@@ -108,8 +109,15 @@ impl Pow {
             counts: Counts::default(),
             now,
         };
-        pow.counts.blocks.recovered = pow.tree.blocks().len() as u64;
-        pow.put_losers_back();
+        let blocks = pow.tree.blocks();
+        pow.counts.blocks.recovered = blocks.len() as u64;
+        // The pool is not recorded, but a losing branch may hold acknowledged commands.
+        for block in &blocks {
+            let is_on_best_chain = pow.tree.active_at(block.height) == Some(block.header.hash());
+            if !is_on_best_chain {
+                pow.return_to_pool(block);
+            }
+        }
         pow.restart_mining(now);
         pow
     }

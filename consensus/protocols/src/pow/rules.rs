@@ -6,14 +6,14 @@
 //! limit for times in the future uses the local clock. So a block from the future is not invalid
 //! for ever; it is rejected now, and may be requested again.
 
-use synod_core::{CommandId, Time};
+use synod_core::{CommandId, Time, mutant};
 
-use super::Options;
 use super::block::Block;
 use super::header::{BadWork, Hash, Header};
 use super::seen::{ORIGINS_MAX, is_too_old, raised};
 use super::tree::{MEDIAN_OF, Tree};
-use super::work::{bits_of, retarget, target_of};
+use super::work::{U256, bits_of, retarget, target_of};
+use super::{Mutant, Options};
 
 /// Why a block is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,24 +84,37 @@ pub(super) fn unix(now: Time, options: &Options) -> u64 {
 
 /// Checks the rules that depend on the block alone.
 pub(super) fn check_alone(block: &Block, options: &Options) -> Result<(), Invalid> {
-    if let Err(reason) = block.header.check_work(options.easiest_target()) {
-        options.reject(reason.into())?;
-    }
+    check_work(&block.header, options)?;
+    // A single command may exceed the limit, or it could never be mined.
     let bytes = block.bytes();
     if bytes > options.block_bytes_max && block.batch.len() > 1 {
         return Err(Invalid::TooLarge { bytes, bytes_max: options.block_bytes_max });
     }
-    if block.repeats() {
-        options.reject(Invalid::Repeated(block.batch[0].id))?;
+    // The merkle root does not rule this out: repeating the last commands can leave it unchanged.
+    let repeats = block.repeats();
+    mutant!(options, MinedTwice => let repeats = false);
+    if repeats {
+        return Err(Invalid::Repeated(block.batch[0].id));
     }
+    // The work covers only the header. Anyone could otherwise attach other commands to it.
+    mutant!(options, NoMerkle => return Ok(()));
     if block.merkle_root() != block.header.merkle {
-        options.reject(Invalid::Merkle)?;
+        return Err(Invalid::Merkle);
     }
     Ok(())
 }
 
+/// Checks the proof of work. Without it, rewriting the chain would cost nothing.
+fn check_work(header: &Header, options: &Options) -> Result<(), BadWork> {
+    let limit = options.limit();
+    mutant!(options, AnyBits => let limit = U256::MAX);
+    let outcome = header.check_work(limit);
+    mutant!(options, NoWork => if outcome == Err(BadWork::TooLittle) { return Ok(()) });
+    outcome
+}
+
 /// Checks the rules that depend on the block's parent.
-pub(super) fn check_behind(
+pub(super) fn check_in_chain(
     block: &Block,
     now: Time,
     tree: &Tree,
@@ -112,27 +125,54 @@ pub(super) fn check_behind(
     if block.height != height + 1 {
         return Err(Invalid::Height { said: block.height, parent: height });
     }
-    let (said, expected) = (block.header.bits, tree.next_bits(parent, options));
-    if said != expected {
-        options.reject(Invalid::Difficulty { said, expected })?;
+    // The chain determines the difficulty. A miner that chose its own could produce confirmations
+    // cheaply.
+    let expected = tree.next_bits(parent, options);
+    mutant!(options, AnyBits => let expected = block.header.bits);
+    if block.header.bits != expected {
+        return Err(Invalid::Difficulty { said: block.header.bits, expected });
     }
-    let (time, median) = (block.header.time, tree.median_time(parent));
-    if time <= median {
-        options.reject(Invalid::TooEarly { time, median })?;
+    check_time(&block.header, now, tree, options)?;
+    check_commands(block, tree, options)
+}
+
+/// Checks a block's time from both sides. The difficulty follows from these times: a miner that
+/// could make a period look longer would make the next one easier.
+fn check_time(header: &Header, now: Time, tree: &Tree, options: &Options) -> Result<(), Invalid> {
+    let time = header.time;
+    // Clocks differ, so a block may be older than its parent. A few wrong clocks cannot move a
+    // median far.
+    let median = tree.median_time(header.previous);
+    let is_too_early = time <= median;
+    mutant!(options, NoMedianTime => let is_too_early = false);
+    if is_too_early {
+        return Err(Invalid::TooEarly { time, median });
     }
-    let (now, ahead_max) = (unix(now, options), options.future_max.as_secs());
+    let now = unix(now, options);
+    let ahead_max = options.future_max.as_secs();
+    mutant!(options, NoTwoHours => return Ok(()));
     if u64::from(time) > now.saturating_add(ahead_max) {
-        options.reject(Invalid::TooLate { time, now, ahead_max })?;
+        return Err(Invalid::TooLate { time, now, ahead_max });
     }
+    Ok(())
+}
+
+/// Checks that no command would be executed twice on the block's chain: the store's form of a
+/// double spend.
+fn check_commands(block: &Block, tree: &Tree, options: &Options) -> Result<(), Invalid> {
+    let parent = block.header.previous;
     let highest = tree.highest(parent);
     for command in block.batch.iter() {
+        // The chain may have forgotten whether it contains a command this old.
         if is_too_old(highest, command.id) {
             return Err(Invalid::TooOld(command.id));
         }
+        mutant!(options, MinedTwice => continue);
         if tree.holds(command.id, parent) {
-            options.reject(Invalid::Repeated(command.id))?;
+            return Err(Invalid::Repeated(command.id));
         }
     }
+    // Origins are never forgotten, so their number must be limited.
     if raised(highest, block.batch.iter().map(|command| command.id)).len() > ORIGINS_MAX {
         return Err(Invalid::TooManyOrigins);
     }
@@ -161,6 +201,7 @@ pub fn check_chain(headers: &[Header], lowest: u64, options: &Options) -> Result
             .iter()
             .map(|header| header.time)
             .collect();
+        // Fewer times give the true median only at the beginning of the chain.
         if times.len() == MEDIAN_OF || lowest == 0 {
             times.sort_unstable();
             if header.time <= times[times.len() / 2] {

@@ -57,22 +57,18 @@ impl MinedCommands {
         ranges.range(..=id.number).next_back().is_some_and(|(_, last)| id.number <= *last)
     }
 
+    /// Adds a command's number, and joins it with the ranges directly below and above it.
     pub(super) fn insert(&mut self, id: CommandId) {
         if self.contains(id) {
             return;
         }
         let ranges = self.ranges.entry(id.origin).or_default();
-        let (mut first, mut last) = (id.number, id.number);
-        if let Some((before, end)) = ranges.range(..id.number).next_back().map(|(a, b)| (*a, *b))
-            && end.checked_add(1) == Some(id.number)
-        {
-            first = before;
-        }
-        if let Some(next) = id.number.checked_add(1)
-            && let Some(end) = ranges.remove(&next)
-        {
-            last = end;
-        }
+        let first = match ranges.range(..id.number).next_back() {
+            Some((first, last)) if last + 1 == id.number => *first,
+            _ => id.number,
+        };
+        let end_of_next = id.number.checked_add(1).and_then(|next| ranges.remove(&next));
+        let last = end_of_next.unwrap_or(id.number);
         ranges.insert(first, last);
     }
 
@@ -114,7 +110,8 @@ impl Wire for MinedCommands {
             let mut ranges = BTreeMap::new();
             let mut above = None;
             for _ in 0..from.count("ranges of numbers", RANGES_MAX)? {
-                let (first, last) = (from.u64("first number")?, from.u64("last number")?);
+                let first = from.u64("first number")?;
+                let last = from.u64("last number")?;
                 if first > last || above.is_some_and(|above| first <= above) {
                     let allowed = "ranges that ascend and do not overlap";
                     return Err(WireError::Invalid {

@@ -11,20 +11,22 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use synod_core::{CommandId, Lsn};
+use synod_core::{CommandId, Lsn, mutant};
 
-use super::Options;
 use super::block::Block;
 use super::header::{Hash, Header};
 use super::message::{KNOWN_MAX, Root};
+use super::mutants::wrapped_target;
 use super::seen::{self, HighestNumbers};
-use super::work::{U256, bits_of, target_of, work_of};
+use super::work::{U256, bits_of, retarget, target_of, work_of};
+use super::{Mutant, Options};
 
 /// A block of the tree, above its root.
-pub(super) struct Node {
+pub(super) struct TreeBlock {
     pub(super) block: Arc<Block>,
     /// The work of its whole chain.
     pub(super) work: U256,
+    /// The highest command number of each origin on the block's chain.
     highest: Arc<HighestNumbers>,
     /// The order of arrival.
     order: u64,
@@ -32,7 +34,7 @@ pub(super) struct Node {
     pub(super) lsn: Lsn,
 }
 
-/// The tree.
+/// All known valid blocks that descend from the root, and the best chain among them.
 ///
 /// Invariants: every node's parent is a node or the root; `active` leads from the root to the tip
 /// without gaps; no node's chain has more work than the tip's, unless it forks below what is
@@ -40,7 +42,7 @@ pub(super) struct Node {
 pub(super) struct Tree {
     pub(super) root: Root,
     root_hash: Hash,
-    nodes: BTreeMap<Hash, Node>,
+    nodes: BTreeMap<Hash, TreeBlock>,
     /// The best chain, beginning with the root.
     active: VecDeque<Hash>,
     /// The blocks that contain a command, on any branch.
@@ -65,7 +67,8 @@ pub(super) enum InsertOutcome {
     TooDeep { fork: u64 },
 }
 
-/// Iterates over headers backwards.
+/// Iterates over a chain's headers backwards: first through the tree, then through those of the
+/// root.
 struct Ancestors<'a> {
     tree: &'a Tree,
     next: Option<Hash>,
@@ -110,7 +113,7 @@ impl Tree {
     }
 
     /// A chain with only the genesis block.
-    pub(super) fn planted(options: &Options) -> Tree {
+    pub(super) fn from_genesis(options: &Options) -> Tree {
         let header = options.genesis();
         Tree::new(Root {
             genesis: header.hash(),
@@ -122,6 +125,7 @@ impl Tree {
         })
     }
 
+    /// The last block of the best chain.
     pub(super) fn tip(&self) -> Hash {
         *self.active.back().expect("the best chain has its root")
     }
@@ -136,10 +140,11 @@ impl Tree {
 
     /// The block of the best chain at a height.
     pub(super) fn active_at(&self, height: u64) -> Option<Hash> {
-        self.active.get(usize::try_from(height.checked_sub(self.root.height)?).ok()?).copied()
+        let above_root = height.checked_sub(self.root.height)?;
+        self.active.get(usize::try_from(above_root).ok()?).copied()
     }
 
-    pub(super) fn node(&self, hash: Hash) -> Option<&Node> {
+    pub(super) fn node(&self, hash: Hash) -> Option<&TreeBlock> {
         self.nodes.get(&hash)
     }
 
@@ -151,18 +156,20 @@ impl Tree {
         if hash == self.root_hash {
             Some(self.root.height)
         } else {
-            self.nodes.get(&hash).map(|it| it.block.height)
+            self.nodes.get(&hash).map(|node| node.block.height)
         }
     }
 
+    /// The work of the whole chain that ends with this block.
     pub(super) fn work(&self, hash: Hash) -> Option<U256> {
         if hash == self.root_hash {
             Some(self.root.work)
         } else {
-            self.nodes.get(&hash).map(|it| it.work)
+            self.nodes.get(&hash).map(|node| node.work)
         }
     }
 
+    /// The highest command number of each origin, on the chain that ends with this block.
     pub(super) fn highest(&self, hash: Hash) -> &Arc<HighestNumbers> {
         self.nodes.get(&hash).map_or(&self.root.highest, |node| &node.highest)
     }
@@ -174,12 +181,13 @@ impl Tree {
 
     /// Every block above the root, in the order of arrival: parents before children.
     pub(super) fn blocks(&self) -> Vec<Arc<Block>> {
-        let mut nodes: Vec<&Node> = self.nodes.values().collect();
+        let mut nodes: Vec<&TreeBlock> = self.nodes.values().collect();
         nodes.sort_unstable_by_key(|node| node.order);
         nodes.into_iter().map(|node| node.block.clone()).collect()
     }
 
-    fn back(&self, from: Hash) -> impl Iterator<Item = &Header> {
+    /// The headers of this block and its ancestors, newest first.
+    fn ancestors(&self, from: Hash) -> impl Iterator<Item = &Header> {
         Ancestors { tree: self, next: Some(from), left: 0 }
     }
 
@@ -187,15 +195,16 @@ impl Tree {
     /// single miners cannot hold time back.
     pub(super) fn median_time(&self, parent: Hash) -> u32 {
         let mut times: Vec<u32> =
-            self.back(parent).take(MEDIAN_OF).map(|header| header.time).collect();
+            self.ancestors(parent).take(MEDIAN_OF).map(|header| header.time).collect();
         times.sort_unstable();
         times[times.len() / 2]
     }
 
-    /// The bits that a block after `parent` must have.
+    /// The bits that a block after `parent` must have. They are adjusted after each period, so that
+    /// blocks keep their spacing when miners come and go (section 4).
     pub(super) fn next_bits(&self, parent: Hash, options: &Options) -> u32 {
         let height = self.height(parent).expect("the parent is known") + 1;
-        let last = self.back(parent).next().expect("the parent is known");
+        let last = self.ancestors(parent).next().expect("the parent is known");
         if !height.is_multiple_of(options.retarget_blocks) {
             return last.bits;
         }
@@ -203,17 +212,18 @@ impl Tree {
         // The genesis block's time is arbitrary, so the first period begins with the block after
         // it.
         let steps = (options.retarget_blocks - 1).min(height - 2) as usize;
-        let first = self.back(parent).nth(steps).expect("a root has a period's headers");
+        let first = self.ancestors(parent).nth(steps).expect("a root has a period's headers");
         let target = target_of(last.bits).expect("the bits of a chain's blocks are targets");
-        bits_of(options.next_target(target, (first.time, last.time)))
+        bits_of(next_target(target, first.time, last.time, options))
     }
 
     /// Whether `old` is `young` or one of its ancestors.
-    fn is_before(&self, old: Hash, young: Hash) -> bool {
+    fn is_ancestor(&self, old: Hash, young: Hash) -> bool {
         let Some(height) = self.height(old) else { return false };
         let mut here = young;
         loop {
             let Some(at) = self.height(here).filter(|at| *at >= height) else { return false };
+            // Once the walk is on the best chain, one lookup replaces the rest of it.
             if self.active_at(at) == Some(here) {
                 return self.active_at(height) == Some(old);
             }
@@ -229,11 +239,12 @@ impl Tree {
 
     /// Whether a chain up to `tip` contains a command.
     pub(super) fn holds(&self, id: CommandId, tip: Hash) -> bool {
-        self.root.seen.contains(id)
-            || self
-                .holders
-                .get(&id)
-                .is_some_and(|it| it.iter().any(|holder| self.is_before(*holder, tip)))
+        if self.root.seen.contains(id) {
+            return true;
+        }
+        // A block on another branch does not count.
+        let Some(holders) = self.holders.get(&id) else { return false };
+        holders.iter().any(|holder| self.is_ancestor(*holder, tip))
     }
 
     /// The height at which a block's chain forks from the best one.
@@ -269,19 +280,28 @@ impl Tree {
             self.holders.entry(command.id).or_default().push(hash);
         }
         self.bytes += block.bytes();
-        let better = options.is_better((&block, work), (self.tip_height(), self.tip_work()));
+        // Work counts, not height: a branch can lower its own difficulty with false times, and then
+        // grow long cheaply.
+        let is_better = work > self.tip_work();
+        mutant!(options, HeightWins => let is_better = block.height > self.tip_height());
         let order = self.next_order;
         self.next_order += 1;
-        self.nodes.insert(hash, Node { block, work, highest, order, lsn });
-        if !better {
+        self.nodes.insert(hash, TreeBlock { block, work, highest, order, lsn });
+        if !is_better {
             return InsertOutcome::Side;
         }
+        // The state machine cannot be rewound to a point before its snapshot.
         let fork = self.fork(hash);
         if fork < settled {
             return InsertOutcome::TooDeep { fork };
         }
+        self.switch_to(hash, fork)
+    }
+
+    /// Makes `tip` the end of the best chain, whose blocks above the height `fork` are replaced.
+    fn switch_to(&mut self, tip: Hash, fork: u64) -> InsertOutcome {
         let mut joined = Vec::new();
-        let mut here = hash;
+        let mut here = tip;
         while self.active_at(fork) != Some(here) {
             joined.push(here);
             here = self.nodes[&here].block.header.previous;
@@ -296,9 +316,12 @@ impl Tree {
     /// another replica finds the fork between its chain and this one.
     pub(super) fn locator(&self) -> Vec<Hash> {
         let mut known = Vec::new();
-        let (mut place, mut step) = (self.active.len() - 1, 1);
+        let mut place = self.active.len() - 1;
+        let mut step = 1;
+        // Leave room for the root, and for one block that the caller adds.
         while place > 0 && known.len() < KNOWN_MAX - 2 {
             known.push(self.active[place]);
+            // Most forks are shallow, so the newest blocks are listed without gaps.
             if known.len() > 8 {
                 step *= 2;
             }
@@ -308,28 +331,34 @@ impl Tree {
         known
     }
 
-    /// The blocks of the best chain after the first of `known` that is on it, up to this size, but
-    /// at least one; empty if none of those is known.
+    /// The height of a block on the best chain, if all blocks after it are kept.
+    fn height_on_best_chain(&self, hash: Hash) -> Option<u64> {
+        if let Some(height) = self.height(hash)
+            && self.active_at(height) == Some(hash)
+        {
+            return Some(height);
+        }
+        let child = self.past.iter().find(|block| block.header.previous == hash)?;
+        Some(child.height - 1)
+    }
+
+    /// The blocks of the best chain after the first of `known` that is on it, until they reach this
+    /// size; `None` if none of `known` is on it.
     pub(super) fn after(&self, known: &[Hash], bytes_max: usize) -> Option<Vec<Arc<Block>>> {
-        let on_chain = |hash: &Hash| {
-            self.height(*hash).filter(|height| self.active_at(*height) == Some(*hash)).or_else(
-                || {
-                    let old = self.past.iter().find(|block| block.header.previous == *hash)?;
-                    Some(old.height - 1)
-                },
-            )
-        };
-        let from = known.iter().find_map(on_chain)?;
+        let from = known.iter().find_map(|hash| self.height_on_best_chain(*hash))?;
         let past = self.past.iter().filter(|block| block.height > from).cloned();
         let above = (from.max(self.root.height) + 1..=self.tip_height())
             .filter_map(|height| Some(self.nodes.get(&self.active_at(height)?)?.block.clone()));
+        let mut blocks = Vec::new();
         let mut bytes = 0;
-        let fits = |block: &Arc<Block>| {
-            let room = bytes < bytes_max;
+        for block in past.chain(above) {
+            if bytes >= bytes_max {
+                break;
+            }
             bytes += block.bytes();
-            room
-        };
-        Some(past.chain(above).take_while(fits).collect())
+            blocks.push(block);
+        }
+        Some(blocks)
     }
 
     /// The best chain's block at a height, if its body is kept.
@@ -342,19 +371,18 @@ impl Tree {
 
     /// Makes the best chain's block of this height the root; branches from below are dropped.
     pub(super) fn reroot(&mut self, height: u64, options: &Options) {
-        let Some(hash) = self.active_at(height).filter(|_| height > self.root.height) else {
+        if height <= self.root.height {
             return;
-        };
-        let gone: Vec<Hash> = self
-            .active
-            .drain(..(height - self.root.height) as usize)
-            .skip(1)
-            .chain([hash])
-            .collect();
-        for hash in &gone {
-            let node = &self.nodes[hash];
+        }
+        let Some(hash) = self.active_at(height) else { return };
+        // The root keeps what is needed to check later blocks: headers, and the IDs of commands.
+        for _ in self.root.height..height {
+            self.active.pop_front();
+            let node = &self.nodes[&self.active[0]];
             self.root.headers.push(node.block.header);
-            node.block.batch.iter().for_each(|command| self.root.seen.insert(command.id));
+            for command in node.block.batch.iter() {
+                self.root.seen.insert(command.id);
+            }
             self.past_bytes += node.block.bytes();
             self.past.push_back(node.block.clone());
         }
@@ -414,6 +442,13 @@ impl Tree {
         let above = self.active.iter().skip(1).map(|hash| self.nodes[hash].block.header);
         self.root.headers.iter().copied().chain(above).collect()
     }
+}
+
+/// The target after a period whose blocks have times from `first` to `last`.
+fn next_target(target: U256, first: u32, last: u32, options: &Options) -> U256 {
+    // An easy target times a duration exceeds 256 bits, so the product must not wrap.
+    mutant!(options, RetargetOverflow => return wrapped_target(target, first, last, options));
+    retarget(target, first, last, options.timespan(), options.limit())
 }
 
 /// The number of headers kept up to a root: for median times, and for the next adjustment.

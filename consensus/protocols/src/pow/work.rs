@@ -13,7 +13,7 @@ use std::fmt;
 pub struct U256(ethnum::U256);
 
 impl U256 {
-    /// Nothing.
+    /// Zero.
     pub const ZERO: U256 = U256(ethnum::U256::ZERO);
     /// One.
     pub const ONE: U256 = U256(ethnum::U256::ONE);
@@ -79,15 +79,13 @@ impl U256 {
     /// `self * multiplier / divisor`, with the product at its full width; saturates.
     #[must_use]
     pub fn times_over(self, multiplier: u64, divisor: u64) -> U256 {
-        let (multiplier, divisor) = (ethnum::U256::from(multiplier), ethnum::U256::from(divisor));
+        let multiplier = ethnum::U256::from(multiplier);
+        let divisor = ethnum::U256::from(divisor);
+        // Divide first, so that only a result that is itself too large overflows.
+        let Some(whole) = (self.0 / divisor).checked_mul(multiplier) else { return U256::MAX };
         // The remainder is below 2^64, and so its product fits.
-        let (whole, rest) = (self.0 / divisor, self.0 % divisor);
-        let product = whole.checked_mul(multiplier);
-        U256(
-            product.map_or(ethnum::U256::MAX, |whole| {
-                whole.saturating_add(rest * multiplier / divisor)
-            }),
-        )
+        let remainder = self.0 % divisor;
+        U256(whole.saturating_add(remainder * multiplier / divisor))
     }
 
     /// The lowest 256 bits of the product.
@@ -137,7 +135,9 @@ pub enum BadBits {
 /// # Errors
 /// If they are invalid.
 pub fn target_of(bits: u32) -> Result<U256, BadBits> {
-    let (size, word) = (bits >> 24, bits & 0x007f_ffff);
+    // The target has `size` bytes, of which `word` holds the highest three.
+    let size = bits >> 24;
+    let word = bits & 0x007f_ffff;
     let target = match size {
         0..=3 => U256::of(u64::from(word >> (8 * (3 - size)))),
         _ => U256::of(u64::from(word)).shl((8 * (size - 3)).min(256)),
@@ -145,7 +145,13 @@ pub fn target_of(bits: u32) -> Result<U256, BadBits> {
     if word != 0 && bits & 0x0080_0000 != 0 {
         return Err(BadBits::Negative);
     }
-    if word != 0 && (size > 34 || word > 0xff && size > 33 || word > 0xffff && size > 32) {
+    // Leading zero bytes of the word may lie beyond the 32 bytes of a target.
+    let size_max = match word {
+        0..=0xff => 34,
+        0x100..=0xffff => 33,
+        _ => 32,
+    };
+    if word != 0 && size > size_max {
         return Err(BadBits::Overflow);
     }
     if target == U256::ZERO { Err(BadBits::Zero) } else { Ok(target) }
@@ -160,6 +166,7 @@ pub fn bits_of(target: U256) -> u32 {
     } else {
         target.shr(8 * (size - 3)).low() as u32
     };
+    // The highest bit would be read as a sign, so give up one byte of precision.
     if word & 0x0080_0000 != 0 {
         word >>= 8;
         size += 1;
