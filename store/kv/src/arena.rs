@@ -1,11 +1,11 @@
 //! The storage of versions: append-only chunks of memory, in the order of revisions.
 //!
 //! Every version of every key is one record in a chunk: a small header, then the pair as
-//! [`KeyValue`] encodes it. An [`At`] of eight bytes refers to a version. Records are appended in
-//! the order of their revisions, and a chunk that is compacted is replaced *in its place*. So the
-//! chunks from first to last are the history in order: watchers catch up, and the consistency hash
-//! is computed, by walking them. The price is that a chunk's memory is freed only once its live
-//! records have been moved (see `scrub`).
+//! [`KeyValue`] encodes it. An [`RecordRef`] of eight bytes refers to a version. Records are
+//! appended in the order of their revisions, and a chunk that is compacted is replaced *in its
+//! place*. So the chunks from first to last are the history in order: watchers catch up, and the
+//! consistency hash is computed, by walking them. The price is that a chunk's memory is freed only
+//! once its live records have been moved (see `scrub`).
 //!
 //! The tombstones of a deferred deletion are the exception: their chunks are inserted later, into a
 //! gap that [`Arena::leave_gap`] has left.
@@ -13,7 +13,8 @@
 //! Sealed chunks are shared and immutable; only the tail, and a chunk that is being moved, are
 //! written. So a frozen copy shares all chunks but those two.
 //!
-//! A long value is not in its record, but in [`Values`], under the same revision.
+//! A long value is not in its record, but in [`Values`], under the same revision. Such a record is
+//! called a *stub*.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -25,30 +26,31 @@ use synod_values::{Files, Values};
 
 use crate::record::KeyValue;
 use crate::version::Header;
-pub(crate) use crate::version::{Accounts, Record, mix, tombstone_size, version_size};
+pub(crate) use crate::version::{Record, Totals, mix, tombstone_size, version_size};
 
 /// The size of a chunk; a larger record gets a chunk of its own. Just below the size from which
 /// common allocators map pages for each block.
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024 - 64;
 
-/// Things that are prefetched together.
+/// A list of items that are prefetched together, usually without an allocation.
 pub(crate) type Few<T> = SmallVec<[T; 64]>;
 
 /// A reference to a version's record, with a flag for tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct At {
-    /// The chunk; the highest bit says tombstone.
+pub(crate) struct RecordRef {
+    /// The ID of the chunk. The highest bit marks a tombstone, so that the index can tell whether a
+    /// key exists without reading its record.
     chunk: u32,
     offset: u32,
 }
 
 const TOMBSTONE: u32 = 1 << 31;
 
-impl At {
-    fn new(chunk: u32, offset: usize, tombstone: bool) -> At {
+impl RecordRef {
+    fn new(chunk: u32, offset: usize, tombstone: bool) -> RecordRef {
         assert!(chunk < TOMBSTONE, "two thousand million chunks");
         let offset = u32::try_from(offset).expect("a chunk of more than 4 GiB");
-        At { chunk: if tombstone { chunk | TOMBSTONE } else { chunk }, offset }
+        RecordRef { chunk: if tombstone { chunk | TOMBSTONE } else { chunk }, offset }
     }
 
     pub(crate) fn is_tombstone(self) -> bool {
@@ -66,8 +68,9 @@ impl At {
 
 /// A sealed chunk, and its place in the history.
 #[derive(Clone, Copy, Debug)]
-struct Sealed {
+struct SealedChunk {
     id: u32,
+    /// The revision of the chunk's last record.
     last: Rev,
 }
 
@@ -85,24 +88,30 @@ fn without_waste(buffer: &mut Vec<u8>) -> Bytes {
 
 /// A chunk that is being filled.
 #[derive(Clone, Debug, Default)]
-struct Open {
+struct OpenChunk {
     id: u32,
     bytes: Vec<u8>,
+    /// The revision of the last record, or the end of the last gap. Further records must be above
+    /// it.
     last: Rev,
 }
 
 /// All chunks.
 ///
 /// Invariants: `order` names every sealed chunk once, by ascending revisions, and the tail follows
-/// them all; an `At` in the index names a record of a sealed chunk, of the tail, or of the chunk
-/// that is being moved.
+/// them all; an `RecordRef` in the index names a record of a sealed chunk, of the tail, or of the
+/// chunk that is being moved.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arena {
+    /// The bytes of sealed chunks by their IDs; `None` for an ID that is open or free.
     chunks: Vec<Option<Bytes>>,
-    order: Vec<Sealed>,
+    order: Vec<SealedChunk>,
+    /// IDs that can be reused.
     free: Vec<u32>,
-    tail: Open,
-    moving: Option<Open>,
+    /// The chunk that new versions are appended to.
+    tail: OpenChunk,
+    /// The chunk that is filled between [`Arena::begin_move`] and [`Arena::end_move`].
+    moving: Option<OpenChunk>,
     /// Bytes of sealed chunks.
     sealed_bytes: usize,
     /// The values of the stubs.
@@ -127,14 +136,16 @@ impl Arena {
     }
 
     #[inline]
-    pub(crate) fn record(&self, at: At) -> Record<'_> {
+    pub(crate) fn record(&self, at: RecordRef) -> Record<'_> {
         let mut bytes = &self.bytes(at.chunk())[at.offset as usize..];
         Record::parse(&mut bytes).expect("the arena holds records that it wrote itself")
     }
 
     /// The encoded pair of a version without a copy, if it is whole and its chunk is sealed.
-    pub(crate) fn shared_pair(&self, at: At) -> Option<Bytes> {
-        Some(self.chunks[at.chunk() as usize].as_ref()?.slice_ref(self.record(at).inline()?))
+    pub(crate) fn shared_pair(&self, at: RecordRef) -> Option<Bytes> {
+        let chunk = self.chunks[at.chunk() as usize].as_ref()?;
+        let pair = self.record(at).inline()?;
+        Some(chunk.slice_ref(pair))
     }
 
     /// The main revision of the last version that was appended.
@@ -142,8 +153,9 @@ impl Arena {
         self.tail.last.main
     }
 
-    /// Looks at the beginning of each record, so that its memory is near when its key is read next.
-    pub(crate) fn touch(&self, records: impl Iterator<Item = At>) {
+    /// Loads the beginning of each record into the CPU's cache. The loads are independent, so their
+    /// misses overlap.
+    pub(crate) fn prefetch(&self, records: impl Iterator<Item = RecordRef>) {
         let records: Few<&[u8]> =
             records.map(|at| &self.bytes(at.chunk())[at.offset as usize..]).collect();
         // A header with a short key and its revisions may span two cache lines.
@@ -152,11 +164,13 @@ impl Arena {
         std::hint::black_box(sum);
     }
 
-    pub(crate) fn compare(&self, at: At, key: &[u8]) -> Ordering {
+    /// Compares a version's key with `key`.
+    pub(crate) fn compare(&self, at: RecordRef, key: &[u8]) -> Ordering {
         self.record(at).key().cmp(key)
     }
 
-    pub(crate) fn main(&self, at: At) -> i64 {
+    /// The main revision of a version.
+    pub(crate) fn main(&self, at: RecordRef) -> i64 {
         self.record(at).main()
     }
 
@@ -166,21 +180,21 @@ impl Arena {
         rev: Rev,
         tombstone: bool,
         pair: &KeyValue<'_>,
-    ) -> (At, Accounts) {
+    ) -> (RecordRef, Totals) {
         let header = if self.values.takes(pair.value.len()) {
             self.values.push(rev, pair.value);
             Header::of_stub(rev, pair)
         } else {
             Header::of(rev, tombstone, pair)
         };
-        let at = self.begin(rev, tombstone, header.record_len());
+        let at = self.begin_record(rev, tombstone, header.record_len());
         (at, header.write_record(pair, &mut self.tail.bytes))
     }
 
     /// Appends a version whose long value the caller stores.
-    pub(crate) fn append_stub(&mut self, rev: Rev, pair: &KeyValue<'_>) -> At {
+    pub(crate) fn append_stub(&mut self, rev: Rev, pair: &KeyValue<'_>) -> RecordRef {
         let header = Header::of_stub(rev, pair);
-        let at = self.begin(rev, false, header.record_len());
+        let at = self.begin_record(rev, false, header.record_len());
         header.write_record(pair, &mut self.tail.bytes);
         at
     }
@@ -188,6 +202,7 @@ impl Arena {
     /// Skips the revisions up to `last`, so that chunks with them can be inserted later.
     pub(crate) fn leave_gap(&mut self, last: Rev) {
         assert!(self.tail.last < last, "revisions ascend: {last:?} after {:?}", self.tail.last);
+        // Chunks can only be inserted between chunks, so none may span the gap.
         if !self.tail.bytes.is_empty() {
             self.seal();
         }
@@ -200,14 +215,15 @@ impl Arena {
     }
 
     /// Appends an encoded record.
-    pub(crate) fn append_raw(&mut self, rev: Rev, tombstone: bool, raw: &[u8]) -> At {
-        let at = self.begin(rev, tombstone, raw.len());
+    pub(crate) fn append_raw(&mut self, rev: Rev, tombstone: bool, raw: &[u8]) -> RecordRef {
+        let at = self.begin_record(rev, tombstone, raw.len());
         self.tail.bytes.extend_from_slice(raw);
         at
     }
 
-    /// Makes room in the tail; seals it first if it would grow too large.
-    fn begin(&mut self, rev: Rev, tombstone: bool, length: usize) -> At {
+    /// Returns where the next record, of `length` bytes, will begin. Seals the tail first if the
+    /// record does not fit.
+    fn begin_record(&mut self, rev: Rev, tombstone: bool, length: usize) -> RecordRef {
         assert!(
             self.tail.last < rev,
             "revisions ascend, so that the chunks are the history: {:?} after {:?}",
@@ -218,27 +234,29 @@ impl Arena {
             self.seal();
         }
         self.tail.last = rev;
-        At::new(self.tail.id, self.tail.bytes.len(), tombstone)
+        RecordRef::new(self.tail.id, self.tail.bytes.len(), tombstone)
     }
 
     /// Seals the tail as a chunk, and starts an empty one.
     fn seal(&mut self) {
-        let (id, last) = (self.tail.id, self.tail.last);
+        let OpenChunk { id, last, .. } = self.tail;
         let sealed = without_waste(&mut self.tail.bytes);
         if self.tail.bytes.capacity() != CHUNK_BYTES {
             self.tail.bytes = Vec::with_capacity(CHUNK_BYTES);
         }
-        self.order.push(Sealed { id, last });
+        self.order.push(SealedChunk { id, last });
         self.sealed_bytes += sealed.len();
         self.chunks[id as usize] = Some(sealed);
-        self.tail.id = self.reserve();
+        self.tail.id = self.reserve_id();
     }
 
-    fn reserve(&mut self) -> u32 {
-        self.free.pop().unwrap_or_else(|| {
-            self.chunks.push(None);
-            u32::try_from(self.chunks.len() - 1).expect("two thousand million chunks")
-        })
+    /// Returns an unused chunk ID.
+    fn reserve_id(&mut self) -> u32 {
+        if let Some(id) = self.free.pop() {
+            return id;
+        }
+        self.chunks.push(None);
+        u32::try_from(self.chunks.len() - 1).expect("two thousand million chunks")
     }
 
     /// How many chunks are sealed.
@@ -252,28 +270,29 @@ impl Arena {
         (id, self.chunks[id as usize].clone().expect("a sealed chunk is there"))
     }
 
-    /// The records of a chunk, each with its reference.
+    /// The records of a chunk, each with its reference and its encoded bytes.
     pub(crate) fn records_of(
         id: u32,
         chunk: &[u8],
-    ) -> impl Iterator<Item = (At, Record<'_>, &[u8])> {
+    ) -> impl Iterator<Item = (RecordRef, Record<'_>, &[u8])> {
         let mut rest = chunk;
         std::iter::from_fn(move || {
             let before = rest;
             let record = Record::parse(&mut rest)?;
             let raw = &before[..before.len() - rest.len()];
-            Some((At::new(id, chunk.len() - before.len(), record.tombstone), record, raw))
+            Some((RecordRef::new(id, chunk.len() - before.len(), record.tombstone), record, raw))
         })
     }
 
-    /// Opens a chunk for records that are moved.
+    /// Opens a chunk for the middle of the history: for records that are moved, or for the
+    /// tombstones of a gap.
     pub(crate) fn begin_move(&mut self) {
         assert!(self.moving.is_none(), "one move at a time");
-        self.moving = Some(Open { id: self.reserve(), ..Open::default() });
+        self.moving = Some(OpenChunk { id: self.reserve_id(), ..OpenChunk::default() });
     }
 
     /// Copies a record into the open chunk.
-    pub(crate) fn move_record(&mut self, record: &Record<'_>, raw: &[u8]) -> At {
+    pub(crate) fn move_record(&mut self, record: &Record<'_>, raw: &[u8]) -> RecordRef {
         let moving = self.moving.as_mut().expect("a move was begun");
         let rev = record.rev();
         assert!(
@@ -281,16 +300,16 @@ impl Arena {
             "records keep their order when they are moved"
         );
         moving.last = rev;
-        let at = At::new(moving.id, moving.bytes.len(), record.tombstone);
+        let at = RecordRef::new(moving.id, moving.bytes.len(), record.tombstone);
         moving.bytes.extend_from_slice(raw);
         at
     }
 
     /// Writes a tombstone for a gap into the open chunk; returns its size and digest.
-    pub(crate) fn insert_tombstone(&mut self, rev: Rev, key: &[u8]) -> (At, Accounts) {
+    pub(crate) fn insert_tombstone(&mut self, rev: Rev, key: &[u8]) -> (RecordRef, Totals) {
         let moving = self.moving.as_mut().expect("a move was begun");
-        let (at, pair) =
-            (At::new(moving.id, moving.bytes.len(), true), KeyValue { key, ..KeyValue::default() });
+        let at = RecordRef::new(moving.id, moving.bytes.len(), true);
+        let pair = KeyValue { key, ..KeyValue::default() };
         moving.last = rev;
         (at, Header::of(rev, true, &pair).write_record(&pair, &mut moving.bytes))
     }
@@ -300,12 +319,13 @@ impl Arena {
         self.moving.as_ref().map_or(0, |moving| moving.bytes.len())
     }
 
-    /// Replaces the chunks at `positions` by the open chunk.
+    /// Replaces the chunks at `positions` by the open chunk, or by nothing if that is empty. The
+    /// index must no longer refer to them.
     pub(crate) fn end_move(&mut self, positions: std::ops::Range<usize>) {
         let mut moving = self.moving.take().expect("a move was begun");
         let kept =
-            (!moving.bytes.is_empty()).then_some(Sealed { id: moving.id, last: moving.last });
-        for Sealed { id, .. } in self.order.splice(positions, kept) {
+            (!moving.bytes.is_empty()).then_some(SealedChunk { id: moving.id, last: moving.last });
+        for SealedChunk { id, .. } in self.order.splice(positions, kept) {
             let gone = self.chunks[id as usize].take().expect("a sealed chunk is there");
             self.sealed_bytes -= gone.len();
             self.free.push(id);
@@ -324,7 +344,7 @@ impl Arena {
     }
 
     /// The history from a main revision on, in order.
-    pub(crate) fn history(&self, from: i64) -> impl Iterator<Item = (At, Record<'_>)> {
+    pub(crate) fn history(&self, from: i64) -> impl Iterator<Item = (RecordRef, Record<'_>)> {
         self.history_at(Rev { main: from, sub: 0 }, 0)
             .skip_while(move |(_, record)| record.main() < from)
     }
@@ -334,26 +354,27 @@ impl Arena {
         &self,
         rev: Rev,
         mut offset: usize,
-    ) -> impl Iterator<Item = (At, Record<'_>)> {
+    ) -> impl Iterator<Item = (RecordRef, Record<'_>)> {
         let ids = self.order[self.position_of(rev)..]
             .iter()
             .map(|sealed| sealed.id)
             .chain([self.tail.id]);
         ids.flat_map(move |id| {
             let bytes = self.bytes(id);
+            // The offset applies only to the first chunk.
             let mut rest = &bytes[std::mem::take(&mut offset)..];
             std::iter::from_fn(move || {
                 let offset = bytes.len() - rest.len();
                 let record = Record::parse(&mut rest)?;
-                Some((At::new(id, offset, record.tombstone), record))
+                Some((RecordRef::new(id, offset, record.tombstone), record))
             })
         })
     }
 
     /// The record at an offset of a chunk; `None` at its end.
-    pub(crate) fn record_from(&self, chunk: u32, offset: usize) -> Option<(At, Record<'_>)> {
+    pub(crate) fn record_from(&self, chunk: u32, offset: usize) -> Option<(RecordRef, Record<'_>)> {
         let record = Record::parse(&mut &self.bytes(chunk)[offset..])?;
-        Some((At::new(chunk, offset, record.tombstone), record))
+        Some((RecordRef::new(chunk, offset, record.tombstone), record))
     }
 
     /// All chunks with their IDs, in the order of the history.
@@ -366,7 +387,7 @@ impl Arena {
     }
 
     /// The IDs of all chunks, in the order of the history.
-    pub(crate) fn chunk_names(&self) -> Vec<u32> {
+    pub(crate) fn chunk_ids(&self) -> Vec<u32> {
         self.chunks().map(|(id, _)| id).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Sorts versions by their values in bounded memory: by a first piece of each, and the ties by the
 //! next piece.
 
-use crate::arena::{Arena, At};
+use crate::arena::{Arena, RecordRef};
 use crate::error::OpError;
 
 /// The size of all pieces that are compared at a time.
@@ -10,34 +10,42 @@ const PIECES_BYTES: usize = 16 << 20;
 const PIECE_BYTES_MIN: usize = 32;
 
 /// Sorts stably; waits for the disk.
-pub(crate) fn sort(arena: &Arena, versions: &mut [At], descends: bool) -> Result<(), OpError> {
+pub(crate) fn sort(
+    arena: &Arena,
+    versions: &mut [RecordRef],
+    descends: bool,
+) -> Result<(), OpError> {
     sort_within(arena, versions, descends, PIECES_BYTES)
 }
 
+/// Sorts with about `bytes` bytes of pieces in memory at a time.
 fn sort_within(
     arena: &Arena,
-    versions: &mut [At],
+    versions: &mut [RecordRef],
     descends: bool,
     bytes: usize,
 ) -> Result<(), OpError> {
-    // Stretches of versions whose values are equal up to an offset.
-    let mut open = vec![(0..versions.len(), 0)];
-    while let Some((stretch, offset)) = open.pop() {
+    // Stretches of versions that are still to be sorted, whose values are equal up to an offset.
+    let mut unsorted = vec![(0..versions.len(), 0)];
+    while let Some((stretch, offset)) = unsorted.pop() {
         let length = (bytes / stretch.len().max(1)).max(PIECE_BYTES_MIN);
         let piece =
             |value: &[u8]| Box::<[u8]>::from(&value[offset..value.len().min(offset + length)]);
-        let pieces = versions[stretch.clone()]
-            .iter()
-            .map(|at| Ok((arena.with_value(&arena.record(*at), piece)?, *at)));
-        let mut pieces: Vec<_> = pieces.collect::<Result<_, OpError>>()?;
-        pieces
-            .sort_by(|(one, _), (other, _)| if descends { other.cmp(one) } else { one.cmp(other) });
+        let mut pieces = Vec::with_capacity(stretch.len());
+        for &at in &versions[stretch.clone()] {
+            pieces.push((arena.with_value(&arena.record(at), piece)?, at));
+        }
+        pieces.sort_by(|(a, _), (b, _)| if descends { b.cmp(a) } else { a.cmp(b) });
         let mut start = stretch.start;
         for ties in pieces.chunk_by(|(one, _), (other, _)| one == other) {
             let end = start + ties.len();
-            versions[start..end].iter_mut().zip(ties).for_each(|(place, (_, at))| *place = *at);
-            if ties.len() > 1 && ties[0].0.len() == length {
-                open.push((start..end, offset + length));
+            for (place, (_, at)) in versions[start..end].iter_mut().zip(ties) {
+                *place = *at;
+            }
+            // A short piece is the end of its value, so those ties are final.
+            let may_differ_later = ties[0].0.len() == length;
+            if ties.len() > 1 && may_differ_later {
+                unsorted.push((start..end, offset + length));
             }
             start = end;
         }
@@ -70,7 +78,7 @@ mod tests {
             expected.sort_by(
                 |(_, one), (_, other)| if descends { other.cmp(one) } else { one.cmp(other) },
             );
-            let mut versions: Vec<At> = written.iter().map(|(at, _)| *at).collect();
+            let mut versions: Vec<RecordRef> = written.iter().map(|(at, _)| *at).collect();
             sort_within(&arena, &mut versions, descends, 0).expect("they are in memory");
             assert!(versions.iter().eq(expected.iter().map(|(at, _)| at)));
         }

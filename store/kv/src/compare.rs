@@ -8,15 +8,16 @@ use crate::arena::Record;
 use crate::error::OpError;
 use crate::leaf::Leaf;
 use crate::op::{Compare, CompareResult, CompareTarget};
-use crate::prefetched::Prefetched;
+use crate::prefetched::PrefetchedValues;
 use crate::view::View;
 
-/// Gives the value of a stub.
+/// Reads the value of a record that keeps it in a file.
 type ReadValue<'a> = &'a mut dyn FnMut(&Record<'_>) -> Result<Bytes, OpError>;
 
+/// Whether all compares hold, so that the `success` branch runs. Fails if a value cannot be read.
 pub(crate) fn all_hold(
     view: &View,
-    values: &Prefetched,
+    values: &PrefetchedValues,
     compares: &[Compare],
 ) -> Result<bool, OpError> {
     for compare in compares {
@@ -27,21 +28,21 @@ pub(crate) fn all_hold(
     Ok(true)
 }
 
+/// Whether every key in the interval of a compare satisfies it.
 pub(crate) fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Result<bool, OpError> {
     if compare.range_end.is_empty() {
         return satisfies(read, compare, view.live(&compare.key));
     }
-    let mut any = false;
-    for at in
-        view.live_sample(&compare.key, &compare.range_end, |leaf| leaf_satisfies(compare, leaf))
-    {
-        any = true;
+    let mut has_keys = false;
+    let one_is_enough = |leaf: &Leaf| leaf_satisfies(compare, leaf);
+    for at in view.live_sample(&compare.key, &compare.range_end, one_is_enough) {
+        has_keys = true;
         if !satisfies(read, compare, Some(view.arena.record(at)))? {
             return Ok(false);
         }
     }
-    // A compare of an empty interval is evaluated as for a missing key.
-    Ok(any || satisfies(read, compare, None)?)
+    // As in etcd, an interval without keys is compared like a missing key.
+    if has_keys { Ok(true) } else { satisfies(read, compare, None) }
 }
 
 /// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a
@@ -62,11 +63,13 @@ fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
     }
 }
 
+/// Whether one key satisfies a compare. `record` is `None` for a missing key.
 fn satisfies(
     read: ReadValue<'_>,
     compare: &Compare,
     record: Option<Record<'_>>,
 ) -> Result<bool, OpError> {
+    // All numbers of a missing key are 0. Clients rely on that to test whether a key exists.
     let pair = record.map(|record| record.stored()).unwrap_or_default();
     let is_equality = matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual);
     let order = match &compare.target {
@@ -75,9 +78,11 @@ fn satisfies(
         CompareTarget::Mod(given) => pair.modified.cmp(given),
         CompareTarget::Lease(given) => pair.lease.cmp(given),
         CompareTarget::Value(given) => match record {
+            // In etcd, every compare of a missing key's value fails, even "not equal".
             None => return Ok(false),
             Some(record) if record.inline().is_some() => pair.value.cmp(given),
-            // Another checksum means another value, which need not be read.
+            // A different checksum proves a different value without a read. Any order but `Equal`
+            // will do.
             Some(record) if is_equality && !record.has_value(given) => Ordering::Less,
             Some(record) => read(&record)?.cmp(given),
         },
@@ -87,6 +92,7 @@ fn satisfies(
         CompareResult::NotEqual => order != Ordering::Equal,
         CompareResult::Greater => order == Ordering::Greater,
         CompareResult::Less => order == Ordering::Less,
+        // etcd accepts a relation that it does not know.
         CompareResult::Unknown => true,
     })
 }

@@ -11,7 +11,7 @@ use crate::arena::{Arena, Record};
 use crate::error::OpError;
 use crate::holes::{Hole, Holes};
 
-/// Copies the pairs of one buffer.
+/// Copies the pairs of one buffer. The default copier never waits for the disk.
 #[derive(Debug, Default)]
 pub(crate) struct Copier {
     reader: Reader,
@@ -35,8 +35,11 @@ impl Copier {
         }
     }
 
+    /// Appends the pair of a record whose value is stored apart. Zeros stand in for a value that is
+    /// not available.
     fn put_stub(&mut self, arena: &Arena, record: &Record<'_>, out: &mut BytesMut) {
-        let (place, start) = (arena.values.find(record.rev()), out.len());
+        let place = arena.values.find(record.rev());
+        let start = out.len();
         out.reserve(record.pair_len());
         record.put_before_value(out);
         let from = out.len();
@@ -49,18 +52,23 @@ impl Copier {
         out.put_slice(record.after_value());
         if value.is_none() {
             self.holes.push(Hole {
-                bounds: [start, from, to, out.len()],
+                pair: start..out.len(),
+                value: from..to,
                 crc: record.crc(),
                 place,
             });
         }
     }
 
-    /// The value of a stub, if it can be had.
+    /// Reads the value of a stub. Returns `None` if it is damaged, or if it is only on disk and
+    /// this copier does not wait.
     pub(crate) fn value(&mut self, record: &Record<'_>, place: &Place) -> Option<Bytes> {
         let value =
-            if self.waits { self.reader.read(place).ok() } else { self.reader.try_read(place) };
-        value.filter(|value| matches!(place, Place::Memory(_)) || record.has_value(value))
+            if self.waits { self.reader.read(place).ok()? } else { self.reader.try_read(place)? };
+        // A value from a file must match its record's checksum, so that wrong bytes never reach a
+        // client.
+        let is_intact = matches!(place, Place::Memory(_)) || record.has_value(&value);
+        is_intact.then_some(value)
     }
 
     pub(crate) fn has_holes(&self) -> bool {
@@ -72,6 +80,7 @@ impl Copier {
         if self.has_holes() { Err(OpError::Unreadable) } else { Ok(()) }
     }
 
+    /// Returns the values that the buffer still lacks.
     pub(crate) fn finish(self) -> Holes {
         Holes::new(self.holes)
     }
@@ -87,9 +96,10 @@ impl Arena {
         if record.inline().is_some() {
             return Ok(with(record.stored().value));
         }
-        let value =
-            Copier::waiting(Reader::default()).value(record, &self.values.find(record.rev()));
-        value.map(|value| with(&value)).ok_or(OpError::Unreadable)
+        let place = self.values.find(record.rev());
+        let mut copier = Copier::waiting(Reader::default());
+        let value = copier.value(record, &place).ok_or(OpError::Unreadable)?;
+        Ok(with(&value))
     }
 
     /// Appends the record that a version has with its value, waiting for the disk as `copier` does.

@@ -7,25 +7,32 @@
 /// The polynomial, with x^0 in the highest bit.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
+/// Multiplies two polynomials over GF(2), modulo [`POLYNOMIAL`].
 const fn multiply(mut one: u32, mut other: u32) -> u32 {
     let mut product = 0;
     while one != 0 {
+        // Negating a bit gives a mask of all zeros or all ones, which avoids a branch.
         product ^= other & (one >> 31).wrapping_neg();
-        (one, other) = (one << 1, other >> 1 ^ POLYNOMIAL & (other & 1).wrapping_neg());
+        one <<= 1;
+        // Multiplies `other` by x.
+        other = (other >> 1) ^ (POLYNOMIAL & (other & 1).wrapping_neg());
     }
     product
 }
 
 /// `POWERS[i][b]` is x^(8 * b * 256^i).
 static POWERS: [[u32; 256]; 4] = {
-    let (mut powers, mut step, mut i) = ([[1 << 31; 256]; 4], 1 << 23, 0);
+    let mut powers = [[1 << 31; 256]; 4]; // x^0
+    let mut step = 1 << 23; // x^8
+    let mut i = 0;
     while i < 4 {
         let mut byte = 1;
         while byte < 256 {
             powers[i][byte] = multiply(powers[i][byte - 1], step);
             byte += 1;
         }
-        (step, i) = (multiply(powers[i][255], step), i + 1);
+        step = multiply(powers[i][255], step);
+        i += 1;
     }
     powers
 };

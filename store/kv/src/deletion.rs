@@ -20,23 +20,25 @@ pub(crate) struct Deletion {
     pub(crate) rev: Rev,
     /// The number of tombstones still to be written.
     pub(crate) left: usize,
-    /// Contains all keys that still need one.
+    /// Contains all keys that still need a tombstone. Its start advances with each step.
     pub(crate) keys: Interval,
     /// Only keys with this lease are deleted; 0 for all keys.
     pub(crate) lease: i64,
 }
 
 impl Deletion {
-    /// Whether this deletes a version, if that is its key's newest at the deletion's revision or
-    /// later.
+    /// Whether reads must treat a version as deleted. `record` must be the version that the index
+    /// returns for the deletion's revision or a later one.
     pub(crate) fn hides(&self, record: &Record<'_>) -> bool {
         self.keys.contains(record.key()) && self.deletes(record)
     }
 
     /// As [`Deletion::hides`], for a key within the interval.
     pub(crate) fn deletes(&self, record: &Record<'_>) -> bool {
-        !record.tombstone
-            && record.rev() < self.rev
-            && (self.lease == 0 || self.lease == record.lease())
+        // A key that was put again after the deletion must stay.
+        if record.tombstone || record.rev() >= self.rev {
+            return false;
+        }
+        self.lease == 0 || self.lease == record.lease()
     }
 }

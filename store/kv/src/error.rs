@@ -69,7 +69,7 @@ pub enum OpError {
     /// never will be.
     #[error("synod: this request was already executed, or has expired")]
     AlreadyDone,
-    /// The reads of a request would return more than every replica is ready to keep.
+    /// The reads of an exactly-once request would return more than a replica keeps for one reply.
     #[error("synod: the response exceeds 16 MiB: request less at a time")]
     AnswerTooLarge,
     /// The request has no user name, or a new user's name is empty.
@@ -114,7 +114,7 @@ pub enum OpError {
     /// Authentication is to be enabled without a user `root`.
     #[error("etcdserver: root user does not exist")]
     RootUserMissing,
-    /// The same, and the user `root` does not have the role `root`.
+    /// Authentication is to be enabled, but the user `root` does not have the role `root`.
     #[error("etcdserver: root user does not have root role")]
     RootRoleMissing,
     /// A proxy's request while authentication is enabled.

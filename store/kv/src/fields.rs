@@ -12,6 +12,7 @@ pub(crate) fn i64_from(from: &mut Reader, what: &'static str) -> Result<i64, Wir
     from.u64(what).map(|value| value as i64)
 }
 
+/// The error for a tag, a flag or an enum value that this release does not know.
 pub(crate) fn unknown(what: &'static str, value: impl Into<u64>) -> WireError {
     WireError::Invalid { what, value: value.into(), allowed: "a number with a meaning" }
 }
@@ -38,7 +39,7 @@ pub(crate) fn flags_from(
     }
 }
 
-/// Appends the byte that tells what follows, then the value.
+/// Appends a tag byte, then the value.
 pub(crate) fn put_tagged<T>(
     out: &mut BytesMut,
     tag: u8,

@@ -44,6 +44,9 @@ impl View {
         self.count(self.index.first(), self.index.end(), revision) > 0
     }
 
+    /// Hashes the versions up to the revision `until`, in a view with all its tombstones.
+    /// `none_present` says that no key exists at `until`, which changes what etcd hashes at and
+    /// below the compacted revision.
     fn hash_up_to(&self, until: i64, none_present: bool) -> HashKv {
         let mut hash = crc32c::crc32c(b"key");
         for (at, record) in self.arena.history(0) {
@@ -74,7 +77,9 @@ const KEPT_MAX: usize = 10;
 /// The hashes of the revisions that were compacted last, each as it was before.
 #[derive(Debug, Default)]
 pub(crate) struct CompactionHashes {
+    /// Computed hashes, oldest first.
     known: VecDeque<HashKv>,
+    /// The states whose hashes are still to be computed, oldest first.
     due: VecDeque<DueHash>,
 }
 
@@ -92,7 +97,7 @@ impl CompactionHashes {
         self.due.front().cloned()
     }
 
-    /// Takes a hash that was due.
+    /// Stores a computed hash, unless it is no longer due.
     pub(crate) fn computed(&mut self, hash: HashKv) {
         let before = self.due.len();
         self.due.retain(|due| due.revision != hash.hash_revision);
@@ -106,12 +111,11 @@ impl CompactionHashes {
 
     /// The hash of a revision from before its compaction.
     pub(crate) fn get(&self, revision: i64) -> Option<CompactionHash> {
-        let known = self.known.iter().find(|hash| hash.hash_revision == revision);
-        let due = || self.due.iter().find(|due| due.revision == revision);
-        known
-            .copied()
-            .map(CompactionHash::Known)
-            .or_else(|| due().cloned().map(CompactionHash::Due))
+        if let Some(known) = self.known.iter().find(|hash| hash.hash_revision == revision) {
+            return Some(CompactionHash::Known(*known));
+        }
+        let due = self.due.iter().find(|due| due.revision == revision)?;
+        Some(CompactionHash::Due(due.clone()))
     }
 }
 
@@ -126,12 +130,13 @@ impl DueHash {
     /// Computes the hash. Reads everything, as [`View::hash_kv`].
     #[must_use]
     pub fn compute(&self) -> HashKv {
-        let (view, revision) = (self.view.completed(), &self.revision);
+        let view = self.view.completed();
+        let revision = self.revision;
         // Compaction keeps a deletion at its own revision, which etcd counts as something present.
-        let mut last =
-            view.arena.history(*revision).take_while(|(_, record)| record.main() == *revision);
-        let is_empty = !view.has_keys_at(*revision) && !last.any(|(_, record)| record.tombstone);
-        view.hash_up_to(*revision, is_empty)
+        let mut changes =
+            view.arena.history(revision).take_while(|(_, record)| record.main() == revision);
+        let any_present = view.has_keys_at(revision) || changes.any(|(_, record)| record.tombstone);
+        view.hash_up_to(revision, !any_present)
     }
 }
 
@@ -144,6 +149,7 @@ pub enum CompactionHash {
     Due(DueHash),
 }
 
+/// The key under which etcd's storage file has this version.
 fn revision_key(record: &Record<'_>) -> impl AsRef<[u8]> + use<> {
     let rev = record.rev();
     let mut key = smallvec::SmallVec::<[u8; 18]>::new();

@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use synod_core::Index;
 use synod_values::{Files, Reader};
 
-use crate::arena::{Accounts, Arena, At, Rev};
+use crate::arena::{Arena, Record, RecordRef, Rev, Totals};
 use crate::auth::AuthState;
 use crate::copier::Copier;
 use crate::lease::{Lease, Leases};
@@ -25,9 +25,9 @@ use crate::op::{Alarm, MemberAttributes};
 use crate::quota::QuotaTable;
 use crate::record::KeyValue;
 use crate::slot::Version;
-use crate::snapshot::{FrozenStore, REVISION_MAX, State, bad};
+use crate::snapshot::{Fingerprint, FrozenStore, REVISION_MAX, State, invalid};
 use crate::store::{QUOTA_BYTES_DEFAULT, Store};
-use crate::view::{COMPACTED_NEVER, REVISION_FIRST, View};
+use crate::view::{REVISION_FIRST, View};
 
 /// One change of one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,11 +46,15 @@ pub struct Written<'a> {
 #[derive(Debug)]
 pub struct History {
     view: Arc<View>,
+    /// The IDs of the arena's chunks, in the order of the history.
     chunks: Vec<u32>,
+    /// The position of the current chunk in `chunks`.
     chunk: usize,
+    /// The offset of the next record in that chunk.
     offset: usize,
     /// `None` while long values are left blank.
     copier: Option<Copier>,
+    /// The buffer for a pair whose value is in a file.
     pair: BytesMut,
 }
 
@@ -62,7 +66,7 @@ impl History {
             if view.deletions.is_empty() { view } else { Arc::new(view.completed().into_owned()) };
         let copier = Some(Copier::waiting(Reader::passing()));
         History {
-            chunks: view.arena.chunk_names(),
+            chunks: view.arena.chunk_ids(),
             view,
             chunk: 0,
             offset: 0,
@@ -80,7 +84,9 @@ impl History {
 
     /// Starts again at the oldest version.
     pub fn rewind(&mut self) {
-        (self.chunk, self.offset, self.copier) = (0, 0, Some(Copier::waiting(Reader::passing())));
+        self.chunk = 0;
+        self.offset = 0;
+        self.copier = Some(Copier::waiting(Reader::passing()));
     }
 
     /// The next version; `None` at the end. May wait for the disk.
@@ -88,37 +94,44 @@ impl History {
     /// # Errors
     /// If its value cannot be read.
     pub fn advance(&mut self) -> io::Result<Option<Written<'_>>> {
-        let View { arena, index, compacted, .. } = &*self.view;
+        let arena = &self.view.arena;
         loop {
             let Some(&chunk) = self.chunks.get(self.chunk) else { return Ok(None) };
             let Some((at, record)) = arena.record_from(chunk, self.offset) else {
-                (self.chunk, self.offset) = (self.chunk + 1, 0);
+                self.chunk += 1;
+                self.offset = 0;
                 continue;
             };
             self.offset += record.raw_len();
             let main = record.main();
-            let is_kept = main > *compacted || {
-                let newest = index
-                    .get(arena, record.key())
-                    .and_then(|slot| slot.version_at(arena, *compacted));
-                newest == Some(at) && (!record.tombstone || main == *compacted)
-            };
-            if !is_kept {
+            if main <= self.view.compacted && !survives_compaction(&self.view, at, &record) {
                 continue;
             }
             self.pair.clear();
-            match &mut self.copier {
-                _ if record.inline().is_some() => {}
-                Some(copier) => {
-                    copier.put(arena, &record, &mut self.pair);
-                    copier.check().map_err(io::Error::other)?;
-                }
-                None => self.pair.resize(record.pair_len(), 0),
-            }
-            let pair = record.inline().unwrap_or(&self.pair);
+            let pair: &[u8] = if let Some(pair) = record.inline() {
+                pair
+            } else if let Some(copier) = &mut self.copier {
+                copier.put(arena, &record, &mut self.pair);
+                copier.check().map_err(io::Error::other)?;
+                &self.pair
+            } else {
+                self.pair.resize(record.pair_len(), 0);
+                &self.pair
+            };
             return Ok(Some(Written { main, sub: record.sub, tombstone: record.tombstone, pair }));
         }
     }
+}
+
+/// Whether a version at or below the compacted revision is kept; the arena may still hold the
+/// others. As in etcd, each key keeps its newest such version, but a tombstone only if it is
+/// exactly at that revision.
+fn survives_compaction(view: &View, at: RecordRef, record: &Record<'_>) -> bool {
+    if record.tombstone && record.main() < view.compacted {
+        return false;
+    }
+    let Some(slot) = view.index.get(&view.arena, record.key()) else { return false };
+    slot.version_at(&view.arena, view.compacted) == Some(at)
 }
 
 /// The parts of the state that are not versions.
@@ -144,12 +157,15 @@ impl FrozenStore {
     #[must_use]
     pub fn into_parts(self) -> (View, Rest, BTreeMap<u64, MemberAttributes>) {
         let FrozenStore { view, leases, alarms, members, auth, quotas, .. } = self;
-        let (revision, compacted) = (view.revision, view.compacted);
-        (
-            view,
-            Rest { revision, compacted, leases, alarms, auth: auth.state().clone(), quotas },
-            members,
-        )
+        let rest = Rest {
+            revision: view.revision,
+            compacted: view.compacted,
+            leases,
+            alarms,
+            auth: auth.state().clone(),
+            quotas,
+        };
+        (view, rest, members)
     }
 }
 
@@ -157,7 +173,7 @@ impl FrozenStore {
 #[derive(Debug)]
 pub struct Builder {
     view: View,
-    sum: Accounts,
+    sum: Totals,
     last: Rev,
 }
 
@@ -172,7 +188,7 @@ impl Builder {
     #[must_use]
     pub fn new(files: Option<Arc<Files>>) -> Builder {
         let view = View { arena: Arena::new(files), ..View::empty() };
-        Builder { view, sum: Accounts::default(), last: Rev::default() }
+        Builder { view, sum: Totals::default(), last: Rev::default() }
     }
 
     /// Adds the next version.
@@ -182,21 +198,17 @@ impl Builder {
     pub fn push(&mut self, written: &Written<'_>) -> io::Result<()> {
         let rev = Rev { main: written.main, sub: written.sub };
         let pair = KeyValue::parse(written.pair).filter(|pair| !pair.key.is_empty());
-        let pair = pair.ok_or_else(|| bad("a version that is not a key-value pair"))?;
+        let pair = pair.ok_or_else(|| invalid("a version that is not a key-value pair"))?;
         if rev <= self.last || rev.main <= REVISION_FIRST || rev.main > REVISION_MAX {
-            return Err(bad("a version out of order"));
+            return Err(invalid("a version out of order"));
         }
-        let pair = match written.tombstone {
-            true => KeyValue { key: pair.key, ..KeyValue::default() },
-            false
-                if pair.modified != rev.main
-                    || !(1..=rev.main).contains(&pair.create)
-                    || pair.version < 1 =>
-            {
-                return Err(bad("a version whose numbers contradict each other"));
-            }
-            false => pair,
-        };
+        let numbers_agree =
+            pair.modified == rev.main && (1..=rev.main).contains(&pair.create) && pair.version >= 1;
+        if !written.tombstone && !numbers_agree {
+            return Err(invalid("a version whose numbers contradict each other"));
+        }
+        let only_key = KeyValue { key: pair.key, ..KeyValue::default() };
+        let pair = if written.tombstone { only_key } else { pair };
         self.insert(rev, pair.key, |arena| arena.append(rev, written.tombstone, &pair));
         Ok(())
     }
@@ -211,17 +223,16 @@ impl Builder {
         &mut self,
         rev: Rev,
         key: &[u8],
-        append: impl FnOnce(&mut Arena) -> (At, Accounts),
+        append: impl FnOnce(&mut Arena) -> (RecordRef, Totals),
     ) {
         assert!(rev > self.last, "revisions ascend");
         let View { arena, index, .. } = &mut self.view;
         let place = index.find(arena, key);
         let before = place.ok().map(|place| index.slot(place).head);
         let before = before.map(|at| Version { main: arena.main(at), at });
-        let (at, accounts) = append(arena);
+        let (at, totals) = append(arena);
         index.push(arena, place, key, rev.main, at, before);
-        self.sum.size += accounts.size;
-        self.sum.digest = self.sum.digest.wrapping_add(accounts.digest);
+        self.sum += totals;
         self.last = rev;
     }
 
@@ -233,17 +244,18 @@ impl Builder {
         self.finish_with(rest, QUOTA_BYTES_DEFAULT, Clients::default())
     }
 
-    /// As [`Builder::finish`], with all that further commands of the same log depend on.
+    /// Builds a store that can continue its old log. The quota and the table of exactly-once
+    /// requests decide which of the later commands are refused.
     pub(crate) fn finish_with(self, rest: Rest, quota: u64, clients: Clients) -> io::Result<Store> {
         let Builder { mut view, sum, last } = self;
         view.revision = rest.revision.max(last.main).max(REVISION_FIRST);
         if view.revision > REVISION_MAX || rest.compacted > view.revision {
-            return Err(bad("impossible revisions"));
+            return Err(invalid("impossible revisions"));
         }
         let mut leases = Leases::default();
         for (id, ttl, remaining) in rest.leases {
             if id == 0 || leases.get(id).is_some() {
-                return Err(bad("a lease with a missing or duplicate ID"));
+                return Err(invalid("a lease with a missing or duplicate ID"));
             }
             leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
         }
@@ -251,7 +263,8 @@ impl Builder {
             leases.attach(&view.arena.record(slot.head));
         }
         let mut mvcc = Mvcc::of(view, sum, rest.quotas);
-        let is_compacted = rest.compacted > COMPACTED_NEVER.max(0);
+        // Compacting again removes the versions that the other server had not freed yet.
+        let is_compacted = rest.compacted > 0;
         if is_compacted {
             mvcc.compact(rest.compacted);
         }
@@ -267,7 +280,7 @@ impl Builder {
             clients,
             auth: rest.auth,
             can_be_linked: false,
-            origin: (0, 0),
+            origin: Fingerprint::default(),
             convergent: None,
         })?;
         if is_compacted {

@@ -4,6 +4,7 @@
 //! those bytes, and the thread that applies commands continues. Another thread fills the holes
 //! before the reply is sent.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,16 +19,19 @@ pub struct Holes(Option<Arc<[Hole]>>);
 /// One missing value.
 #[derive(Clone, Debug)]
 pub(crate) struct Hole {
-    /// Where the pair begins, where its value begins and ends, and where the pair ends.
-    pub(crate) bounds: [usize; 4],
+    /// The offsets of the encoded pair in the buffer.
+    pub(crate) pair: Range<usize>,
+    /// The offsets of its value, which is all zeros so far.
+    pub(crate) value: Range<usize>,
     /// The pair's checksum.
     pub(crate) crc: u32,
+    /// Where the value is stored. That differs between replicas, so it does not count for equality.
     pub(crate) place: Place,
 }
 
 impl PartialEq for Holes {
     fn eq(&self, other: &Holes) -> bool {
-        let identity = |hole: &Hole| (hole.bounds, hole.crc);
+        let identity = |hole: &Hole| (hole.pair.clone(), hole.value.clone(), hole.crc);
         self.all().iter().map(identity).eq(other.all().iter().map(identity))
     }
 }
@@ -54,15 +58,20 @@ impl Holes {
         if self.is_empty() {
             return Ok(());
         }
-        let (mut filled, mut reader) = (bytes.to_vec(), Reader::default());
-        for Hole { bounds: [start, from, to, end], crc, place } in self.all() {
-            let value = reader.read(place).ok().filter(|value| value.len() == to - from);
-            filled[*from..*to].copy_from_slice(&value.ok_or(OpError::Unreadable)?);
-            if crc32c::crc32c(&filled[*start..*end]) != *crc {
+        let mut filled = bytes.to_vec();
+        let mut reader = Reader::default();
+        for hole in self.all() {
+            let value = reader.read(&hole.place).map_err(|_| OpError::Unreadable)?;
+            if value.len() != hole.value.len() {
+                return Err(OpError::Unreadable);
+            }
+            filled[hole.value.clone()].copy_from_slice(&value);
+            if crc32c::crc32c(&filled[hole.pair.clone()]) != hole.crc {
                 return Err(OpError::Unreadable);
             }
         }
-        (*bytes, self.0) = (filled.into(), None);
+        *bytes = filled.into();
+        self.0 = None;
         Ok(())
     }
 }

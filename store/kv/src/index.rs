@@ -13,12 +13,13 @@ use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::arena::{Arena, At, Few};
-use crate::leaf::{LEAF_SLOTS_MAX, Leaf, Search, common, equal_range};
-use crate::slot::{Slot, Trimmed, Version};
+use crate::arena::{Arena, Few, RecordRef};
+use crate::leaf::{HintSearch, LEAF_SLOTS_MAX, Leaf, common_prefix_len, equal_range};
+use crate::slot::{Slot, TrimOutcome, Version};
 use crate::weight::Weight;
 
-/// A leaf and its separator: a key that is at most its first and above all earlier ones.
+/// A leaf and its separator, which is at most the leaf's first key, and above all keys of earlier
+/// leaves.
 #[derive(Clone, Debug)]
 struct Branch {
     separator: Arc<[u8]>,
@@ -41,13 +42,13 @@ impl Place {
 
 /// Neighbouring slots of one leaf.
 #[derive(Clone, Copy)]
-pub(crate) struct Run<'a> {
+pub(crate) struct LeafSlice<'a> {
     pub(crate) leaf: &'a Leaf,
     pub(crate) slots: &'a [Slot],
     first: Place,
 }
 
-impl Run<'_> {
+impl LeafSlice<'_> {
     /// Whether these are all slots of the leaf.
     #[inline]
     pub(crate) fn is_whole(&self) -> bool {
@@ -68,7 +69,7 @@ impl Run<'_> {
 pub(crate) struct Index {
     branches: Vec<Branch>,
     hints: Vec<u64>,
-    /// What most separators begin with.
+    /// The prefix that most separators share. Hints skip it, because it would make them equal.
     prefix: Box<[u8]>,
 }
 
@@ -104,10 +105,11 @@ impl Index {
     /// may be out of date.
     pub(crate) fn find_near(&self, arena: &Arena, key: &[u8], near: Place) -> Result<Place, Place> {
         let begins_before =
-            |leaf: usize| self.branches.get(leaf).is_some_and(|it| *it.separator <= *key);
-        match begins_before(near.leaf) && !begins_before(near.leaf + 1) {
-            true => self.find_in(near.leaf, arena, key),
-            false => self.find(arena, key),
+            |leaf: usize| self.branches.get(leaf).is_some_and(|branch| *branch.separator <= *key);
+        if begins_before(near.leaf) && !begins_before(near.leaf + 1) {
+            self.find_in(near.leaf, arena, key)
+        } else {
+            self.find(arena, key)
         }
     }
 
@@ -129,8 +131,10 @@ impl Index {
             .iter()
             .map(|&(leaf, key)| (leaf, self.branches[leaf].leaf.search(key)))
             .collect();
-        for _ in 0..Search::STEPS {
-            searches.iter_mut().for_each(|(_, search)| search.step());
+        for _ in 0..HintSearch::STEPS {
+            for (_, search) in &mut searches {
+                search.step();
+            }
         }
         searches.into_iter().map(|(leaf, search)| Some(Place { leaf, slot: search.found()? }))
     }
@@ -149,15 +153,16 @@ impl Index {
         alike.start + self.branches[1..][alike].partition_point(|branch| *branch.separator <= *key)
     }
 
+    /// Inserts a leaf, and recomputes all hints if the separators' common prefix changes.
     fn insert_branch(&mut self, position: usize, branch: Branch) {
         self.hints.insert(position, hint(&branch.separator, &self.prefix));
         self.branches.insert(position, branch);
-        // An eighth at either end has no say: a few stray keys would make the hints of all others
-        // equal.
+        // The prefix ignores an eighth of the separators at either end. Otherwise a few stray keys
+        // would shorten it, and make the hints of all others equal.
         let strays = (self.branches.len() - 1) / 8;
         let low = &self.branches[1 + strays].separator;
-        let prefix =
-            &low[..common(low, &self.branches[self.branches.len() - 1 - strays].separator)];
+        let high = &self.branches[self.branches.len() - 1 - strays].separator;
+        let prefix = &low[..common_prefix_len(low, high)];
         if *prefix != *self.prefix {
             self.hints =
                 self.branches.iter().map(|branch| hint(&branch.separator, prefix)).collect();
@@ -178,15 +183,15 @@ impl Index {
         &self.branches[place.leaf].leaf.slots[place.slot]
     }
 
-    /// Adds a version of the key at `place` (as `find` returned it). It is newer than all others,
-    /// of which `before` is the newest.
+    /// Makes `at` the newest version of a key. `place` is the result of [`Index::find`], and
+    /// `before` is the newest version so far, if the index has the key.
     pub(crate) fn push(
         &mut self,
         arena: &Arena,
         place: Result<Place, Place>,
         key: &[u8],
         main: i64,
-        at: At,
+        at: RecordRef,
         before: Option<Version>,
     ) {
         match (place, before) {
@@ -204,19 +209,30 @@ impl Index {
         place: Place,
         earlier: usize,
         main: i64,
-        at: At,
+        at: RecordRef,
     ) {
         let slot = self.slot(place);
         if earlier == slot.len() {
             let before = Version { main: arena.main(slot.head), at: slot.head };
-            return self.push_version(arena, place, main, at, before);
+            self.push_version(arena, place, main, at, before);
+            return;
         }
+        // The key was put again after the deletion. Its newest version stays, and so does the
+        // leaf's summary.
         let slot = &mut Arc::make_mut(&mut self.branches[place.leaf].leaf).slots[place.slot];
         let older = slot.older.as_mut().expect("a tombstone follows a version");
         Arc::make_mut(older).insert(earlier, Version { main, at });
     }
 
-    fn push_version(&mut self, arena: &Arena, place: Place, main: i64, at: At, before: Version) {
+    /// Adds a version to a key that the index has, and updates the leaf's summary.
+    fn push_version(
+        &mut self,
+        arena: &Arena,
+        place: Place,
+        main: i64,
+        at: RecordRef,
+        before: Version,
+    ) {
         let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
         let slot = &mut leaf.slots[place.slot];
         debug_assert_eq!(slot.head, before.at, "what comes before is the newest");
@@ -229,7 +245,8 @@ impl Index {
         leaf.count_head(arena, main, at);
     }
 
-    fn insert(&mut self, arena: &Arena, mut place: Place, key: &[u8], main: i64, at: At) {
+    /// Adds a new key with its first version.
+    fn insert(&mut self, arena: &Arena, mut place: Place, key: &[u8], main: i64, at: RecordRef) {
         if self.branches[place.leaf].leaf.slots.len() >= LEAF_SLOTS_MAX {
             place = self.split(arena, place, key);
         }
@@ -241,8 +258,8 @@ impl Index {
     /// Splits a full leaf; returns the position that corresponds to `place` afterwards.
     fn split(&mut self, arena: &Arena, place: Place, key: &[u8]) -> Place {
         let full = &mut self.branches[place.leaf];
-        let seam = full.leaf.seam();
-        if seam.is_none() && place.slot == full.leaf.slots.len() {
+        let boundary = full.leaf.find_stray_boundary();
+        if boundary.is_none() && place.slot == full.leaf.slots.len() {
             // Keys that are inserted in ascending order fill their leaves: the new key starts a new
             // leaf.
             let last = arena.record(full.leaf.slots[place.slot - 1].head).key();
@@ -251,34 +268,32 @@ impl Index {
             return Place { leaf: place.leaf + 1, slot: 0 };
         }
         let leaf = Arc::make_mut(&mut full.leaf);
-        let seam = seam.unwrap_or(leaf.slots.len() / 2);
-        let right: Vec<Slot> = leaf.slots.drain(seam..).collect();
-        let hints: Vec<u32> = leaf.hints.drain(seam..).collect();
-        leaf.slots.shrink_to(seam + LEAF_SLOTS_MAX / 8);
-        leaf.hints.shrink_to(seam + LEAF_SLOTS_MAX / 8);
-        arena.touch(right.iter().map(|slot| slot.head));
-        let right_live = right.iter().map(|slot| Weight::of(&arena.record(slot.head))).sum();
-        leaf.live -= right_live;
-        let left_last = arena.record(leaf.slots[seam - 1].head).key();
-        let separator = separator(left_last, arena.record(right[0].head).key());
-        let (prefix, newest) = (leaf.prefix.clone(), leaf.newest);
-        let mut right =
-            Leaf { slots: right, hints, prefix, live: right_live, lease: leaf.lease, newest };
-        leaf.sharpen(arena);
-        right.sharpen(arena);
+        let boundary = boundary.unwrap_or(leaf.slots.len() / 2);
+        let mut right = leaf.split_off(arena, boundary);
+        let left_last = arena.record(leaf.slots[boundary - 1].head).key();
+        let separator = separator(left_last, arena.record(right.slots[0].head).key());
+        leaf.lengthen_prefix(arena);
+        right.lengthen_prefix(arena);
         // A key between the halves goes where the separator leads the next search.
-        let goes_left = place.slot < seam || (place.slot == seam && *key < *separator);
+        let goes_left =
+            if place.slot == boundary { *key < *separator } else { place.slot < boundary };
         self.insert_branch(place.leaf + 1, Branch { separator, leaf: Arc::new(right) });
-        if goes_left { place } else { Place { leaf: place.leaf + 1, slot: place.slot - seam } }
+        if goes_left { place } else { Place { leaf: place.leaf + 1, slot: place.slot - boundary } }
     }
 
-    /// Changes the slot at `place` with `change`. The newest version must stay live or deleted as
-    /// it was; `Emptied` removes the slot.
-    pub(crate) fn rework(&mut self, place: Place, change: impl FnOnce(&mut Slot) -> Trimmed) {
+    /// Lets `change` remove or move versions of the slot at `place`, and removes the slot if none
+    /// is left. The key must stay live or deleted as it was, because the leaf's summary is not
+    /// updated.
+    pub(crate) fn update_slot(
+        &mut self,
+        place: Place,
+        change: impl FnOnce(&mut Slot) -> TrimOutcome,
+    ) {
         let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
         let slot = &mut leaf.slots[place.slot];
         let was_live = !slot.head.is_tombstone();
-        if change(slot) != Trimmed::Emptied {
+        let outcome = change(slot);
+        if outcome != TrimOutcome::Emptied {
             assert_eq!(
                 was_live,
                 !slot.head.is_tombstone(),
@@ -294,23 +309,23 @@ impl Index {
         }
     }
 
-    /// The place of the first key that is not below the bound.
+    /// The place of the first key that is not below the bound. `Unbounded` means the end of the
+    /// index.
     pub(crate) fn lower_bound(&self, arena: &Arena, bound: Bound<&[u8]>) -> Place {
-        let end = Place { leaf: self.branches.len(), slot: 0 };
         match bound {
-            Bound::Unbounded => end,
+            Bound::Unbounded => self.end(),
             Bound::Included(key) => {
-                self.normal(self.find(arena, key).unwrap_or_else(|place| place))
+                self.normalize(self.find(arena, key).unwrap_or_else(|place| place))
             }
-            Bound::Excluded(key) => self.normal(match self.find(arena, key) {
-                Ok(place) => Place { slot: place.slot + 1, ..place },
+            Bound::Excluded(key) => self.normalize(match self.find(arena, key) {
+                Ok(place) => Place::after(place),
                 Err(place) => place,
             }),
         }
     }
 
     /// Turns a position past the end of a leaf into the beginning of the next.
-    pub(crate) fn normal(&self, place: Place) -> Place {
+    pub(crate) fn normalize(&self, place: Place) -> Place {
         match self.branches.get(place.leaf) {
             Some(branch) if place.slot >= branch.leaf.slots.len() => {
                 Place { leaf: place.leaf + 1, slot: 0 }
@@ -321,39 +336,43 @@ impl Index {
 
     /// The slots in a range of positions, with their positions.
     pub(crate) fn slots(&self, from: Place, to: Place) -> impl Iterator<Item = (Place, &Slot)> {
-        let mut next = self.normal(from);
+        let mut next = self.normalize(from);
         std::iter::from_fn(move || {
             if next >= to {
                 return None;
             }
             let place = next;
             let slot = self.branches.get(place.leaf)?.leaf.slots.get(place.slot)?;
-            next = self.normal(Place { slot: place.slot + 1, ..place });
+            next = self.normalize(Place::after(place));
             Some((place, slot))
         })
     }
 
-    /// The beginning.
+    /// The place of the first key.
     pub(crate) fn first(&self) -> Place {
         Place { leaf: 0, slot: 0 }
     }
 
-    /// The place behind everything.
+    /// The place after the last key.
     pub(crate) fn end(&self) -> Place {
         Place { leaf: self.branches.len(), slot: 0 }
     }
 
     /// The slots between two places, leaf by leaf.
-    pub(crate) fn runs(&self, from: Place, to: Place) -> impl Iterator<Item = Run<'_>> {
+    pub(crate) fn leaf_slices(
+        &self,
+        from: Place,
+        to: Place,
+    ) -> impl Iterator<Item = LeafSlice<'_>> {
         (from.leaf..self.branches.len().min(to.leaf + 1)).filter_map(move |number| {
             let leaf = &*self.branches[number].leaf;
             let low = if number == from.leaf { from.slot } else { 0 };
             let high = if number == to.leaf { to.slot } else { leaf.slots.len() };
-            (low < high).then(|| Run {
-                leaf,
-                slots: &leaf.slots[low..high],
-                first: Place { leaf: number, slot: low },
-            })
+            if low >= high {
+                return None;
+            }
+            let first = Place { leaf: number, slot: low };
+            Some(LeafSlice { leaf, slots: &leaf.slots[low..high], first })
         })
     }
 
@@ -361,11 +380,11 @@ impl Index {
     /// range's size. Stops counting above `enough`.
     pub(crate) fn breadth(&self, from: Place, to: Place, enough: usize) -> usize {
         let mut breadth = 0;
-        for run in self.runs(from, to) {
+        for slice in self.leaf_slices(from, to) {
             if breadth > enough {
                 break;
             }
-            breadth += run.slots.len();
+            breadth += slice.slots.len();
         }
         breadth
     }
@@ -398,7 +417,7 @@ impl Index {
 
 /// The shortest key above `left` and not above `right`.
 fn separator(left: &[u8], right: &[u8]) -> Arc<[u8]> {
-    Arc::from(&right[..right.len().min(common(left, right) + 1)])
+    Arc::from(&right[..right.len().min(common_prefix_len(left, right) + 1)])
 }
 
 #[cfg(test)]

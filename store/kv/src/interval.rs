@@ -2,7 +2,8 @@
 
 use std::ops::Bound;
 
-/// The end of a range in requests: empty for one key, one zero byte for an open end.
+/// The `range_end` that means "no upper end" in etcd's requests. An empty `range_end` means a
+/// single key.
 pub(crate) const NO_END: &[u8] = b"\0";
 
 /// The keys from `from` up to, and without, `to`.
@@ -28,7 +29,7 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Interval {
-    /// The interval of a request's key and range end, which must not be empty.
+    /// The interval of a request's key and range end. The end is not checked to be above the key.
     pub(crate) fn of(key: &[u8], range_end: &[u8]) -> Interval {
         let to = match range_end {
             [] => Some(successor(key)),
@@ -52,7 +53,10 @@ impl Interval {
     pub(crate) fn intersection(&self, other: &Interval) -> Option<Interval> {
         let from = (&self.from).max(&other.from);
         let to = self.to.iter().chain(&other.to).min();
-        to.is_none_or(|to| from < to).then(|| Interval { from: from.clone(), to: to.cloned() })
+        if to.is_some_and(|to| to <= from) {
+            return None;
+        }
+        Some(Interval { from: from.clone(), to: to.cloned() })
     }
 
     pub(crate) fn contains(&self, key: &[u8]) -> bool {

@@ -4,17 +4,18 @@
 //! number is the count of the bits before its own, so nothing is sorted or searched. The bits and
 //! their counts take a fiftieth of the arena.
 
-use crate::arena::{Arena, At, Record};
+use crate::arena::{Arena, Record, RecordRef};
 
 /// No record is shorter, so no two share a bit.
 const BYTES_PER_BIT: usize = 8;
 const WORD_BITS: usize = u64::BITS as usize;
 
 /// A set of an arena's records, numbered from 0 in the order of the history.
-pub(crate) struct Kept<'a> {
+pub(crate) struct KeptRecords<'a> {
     arena: &'a Arena,
     /// By the ID of a chunk.
     chunks: Vec<Chunk>,
+    /// The bitmap. Each chunk starts at a new word.
     words: Vec<u64>,
     /// For each word, the kept records before it in its chunk.
     before: Vec<u16>,
@@ -28,13 +29,17 @@ struct Chunk {
     number: usize,
 }
 
+/// The number of words that a chunk takes in the bitmap.
 fn words_of(chunk: &[u8]) -> usize {
     chunk.len().div_ceil(BYTES_PER_BIT * WORD_BITS)
 }
 
-impl<'a> Kept<'a> {
+impl<'a> KeptRecords<'a> {
     /// Numbers these records, which may come in any order.
-    pub(crate) fn of(arena: &'a Arena, records: impl Iterator<Item = At>) -> Kept<'a> {
+    pub(crate) fn of(
+        arena: &'a Arena,
+        records: impl Iterator<Item = RecordRef>,
+    ) -> KeptRecords<'a> {
         let ids = arena.chunks().map(|(id, _)| id as usize + 1).max().unwrap_or(0);
         let mut chunks = vec![Chunk::default(); ids];
         let mut words = 0;
@@ -42,7 +47,7 @@ impl<'a> Kept<'a> {
             chunks[id as usize].word = words;
             words += words_of(bytes);
         }
-        let mut kept = Kept {
+        let mut kept = KeptRecords {
             arena,
             chunks,
             words: vec![0; words],
@@ -53,6 +58,7 @@ impl<'a> Kept<'a> {
             let (word, bit) = kept.place(at);
             kept.words[word] |= bit;
         });
+        // Counts the bits in the order of the history, so that `number` has to read only one word.
         for (id, bytes) in arena.chunks() {
             let chunk = &mut kept.chunks[id as usize];
             chunk.number = kept.count;
@@ -66,12 +72,12 @@ impl<'a> Kept<'a> {
     }
 
     /// The word of a record, and its bit there.
-    fn place(&self, at: At) -> (usize, u64) {
+    fn place(&self, at: RecordRef) -> (usize, u64) {
         let bit = at.offset() as usize / BYTES_PER_BIT;
         (self.chunks[at.chunk() as usize].word + bit / WORD_BITS, 1 << (bit % WORD_BITS))
     }
 
-    fn contains(&self, at: At) -> bool {
+    fn contains(&self, at: RecordRef) -> bool {
         let (word, bit) = self.place(at);
         self.words[word] & bit != 0
     }
@@ -82,7 +88,7 @@ impl<'a> Kept<'a> {
     }
 
     /// The number of a kept record.
-    pub(crate) fn number(&self, at: At) -> usize {
+    pub(crate) fn number(&self, at: RecordRef) -> usize {
         let (word, bit) = self.place(at);
         let in_word = (self.words[word] & (bit - 1)).count_ones() as usize;
         self.chunks[at.chunk() as usize].number + usize::from(self.before[word]) + in_word
@@ -116,7 +122,7 @@ mod tests {
         for percent in [0, 3, 50, 97, 100] {
             let all = arena.chunks().flat_map(|(id, bytes)| Arena::records_of(id, bytes));
             let chosen: Vec<_> = all.filter(|_| rng.below(100) < percent).collect();
-            let kept = Kept::of(&arena, chosen.iter().rev().map(|(at, ..)| *at));
+            let kept = KeptRecords::of(&arena, chosen.iter().rev().map(|(at, ..)| *at));
             assert!(
                 chosen.iter().map(|(at, ..)| kept.number(*at)).eq(0..kept.count()),
                 "{percent} %"

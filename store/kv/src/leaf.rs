@@ -9,14 +9,15 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use crate::arena::{Arena, At};
+use crate::arena::{Arena, RecordRef};
 use crate::slot::Slot;
 use crate::weight::Weight;
 
 /// The number of slots above which a leaf is split.
 pub(crate) const LEAF_SLOTS_MAX: usize = 512;
 
-/// A run of keys.
+/// Neighbouring keys, with a summary (`lease`, `live`, `newest`) that lets counts and compares skip
+/// them.
 ///
 /// Invariants: all keys begin with `prefix`; `hints` has for each slot the four bytes of its key
 /// that follow the prefix.
@@ -28,7 +29,7 @@ pub(crate) struct Leaf {
     pub(crate) lease: i64,
     /// The keys whose newest version is no tombstone.
     pub(crate) live: Weight,
-    /// The newest main revision in it.
+    /// No version in the leaf has a higher main revision than this.
     pub(crate) newest: i64,
     pub(crate) slots: Vec<Slot>,
     /// For searching without reading records, which are scattered in memory.
@@ -46,18 +47,20 @@ fn hint(key: &[u8], skip: usize) -> u32 {
 }
 
 /// A binary search among the hints of a leaf, step by step.
-pub(crate) struct Search<'a> {
+pub(crate) struct HintSearch<'a> {
     hints: &'a [u32],
     wanted: u32,
-    /// The hint is among `length` from here on, if it is there.
+    /// If the leaf has the wanted hint, it is in `hints[from..from + length]`.
     from: usize,
     length: usize,
 }
 
-impl Search<'_> {
+impl HintSearch<'_> {
     /// Enough steps for a full leaf; further ones change nothing.
     pub(crate) const STEPS: u32 = LEAF_SLOTS_MAX.next_power_of_two().ilog2();
 
+    /// Halves the range without a branch, so that the CPU can overlap the steps of several
+    /// searches.
     #[inline]
     pub(crate) fn step(&mut self) {
         let half = self.length / 2;
@@ -74,9 +77,9 @@ impl Search<'_> {
 
 impl Leaf {
     /// Begins the search for a slot whose hint equals that of `key`.
-    pub(crate) fn search(&self, key: &[u8]) -> Search<'_> {
+    pub(crate) fn search(&self, key: &[u8]) -> HintSearch<'_> {
         let wanted = hint(key, self.prefix.len().min(key.len()));
-        Search { hints: &self.hints, wanted, from: 0, length: self.hints.len() }
+        HintSearch { hints: &self.hints, wanted, from: 0, length: self.hints.len() }
     }
 
     /// The position of `key`, or where it would be inserted.
@@ -93,13 +96,15 @@ impl Leaf {
         found.map(|slot| from + slot).map_err(|slot| from + slot)
     }
 
+    /// Inserts a slot, and shortens the prefix if the key lacks it. The caller updates the summary
+    /// with [`Leaf::count_head`].
     pub(crate) fn insert(&mut self, arena: &Arena, position: usize, key: &[u8], slot: Slot) {
         if self.slots.is_empty() {
             self.prefix = key.into();
         } else if !key.starts_with(&self.prefix) {
-            let common = common(key, &self.prefix);
+            let common = common_prefix_len(key, &self.prefix);
             self.prefix.truncate(common);
-            self.recompute(arena);
+            self.recompute_hints(arena);
         }
         if self.slots.len() == self.slots.capacity() {
             // Grows by an eighth instead of doubling: most of the index's memory is slots.
@@ -111,9 +116,23 @@ impl Leaf {
         self.hints.insert(position, hint(key, self.prefix.len()));
     }
 
-    /// Counts a version, of the write at `main`, that has become its key's newest.
+    /// Moves the slots from `position` on into a new leaf.
+    pub(crate) fn split_off(&mut self, arena: &Arena, position: usize) -> Leaf {
+        let slots: Vec<Slot> = self.slots.drain(position..).collect();
+        let hints: Vec<u32> = self.hints.drain(position..).collect();
+        self.slots.shrink_to(position + LEAF_SLOTS_MAX / 8);
+        self.hints.shrink_to(position + LEAF_SLOTS_MAX / 8);
+        arena.prefetch(slots.iter().map(|slot| slot.head));
+        let live = slots.iter().map(|slot| Weight::of(&arena.record(slot.head))).sum();
+        self.live -= live;
+        // What `lease` and `newest` say about the whole leaf also holds for each part.
+        let prefix = self.prefix.clone();
+        Leaf { slots, hints, prefix, live, lease: self.lease, newest: self.newest }
+    }
+
+    /// Updates the summary for a version of the revision `main` that has become its key's newest.
     #[inline]
-    pub(crate) fn count_head(&mut self, arena: &Arena, main: i64, at: At) {
+    pub(crate) fn count_head(&mut self, arena: &Arena, main: i64, at: RecordRef) {
         self.newest = self.newest.max(main);
         if !at.is_tombstone() {
             let record = arena.record(at);
@@ -126,7 +145,7 @@ impl Leaf {
         }
     }
 
-    fn recompute(&mut self, arena: &Arena) {
+    fn recompute_hints(&mut self, arena: &Arena) {
         let skip = self.prefix.len();
         self.hints.clear();
         self.hints.extend(self.slots.iter().map(|slot| hint(arena.record(slot.head).key(), skip)));
@@ -135,24 +154,24 @@ impl Leaf {
     /// Finds where to split off a few keys at one end that share a shorter prefix with the others
     /// than the others share among themselves. In one leaf they would make nearly all hints equal,
     /// and every search would have to read records.
-    pub(crate) fn seam(&self) -> Option<usize> {
-        let most = *self.hints.get(self.hints.len() / 2)?;
-        let from = self.hints.partition_point(|hint| *hint < most);
-        let to = self.hints.partition_point(|hint| *hint <= most);
-        let is_most = (to - from) * 8 >= self.hints.len() * 7;
-        let seam = if to < self.hints.len() { to } else { from };
-        (is_most && seam > 0).then_some(seam)
+    pub(crate) fn find_stray_boundary(&self) -> Option<usize> {
+        let median = *self.hints.get(self.hints.len() / 2)?;
+        let from = self.hints.partition_point(|hint| *hint < median);
+        let to = self.hints.partition_point(|hint| *hint <= median);
+        let nearly_all_equal = (to - from) * 8 >= self.hints.len() * 7;
+        let boundary = if to < self.hints.len() { to } else { from };
+        (nearly_all_equal && boundary > 0).then_some(boundary)
     }
 
     /// Lengthens the prefix if all keys continue with the same byte, which would make a useless
     /// hint.
-    pub(crate) fn sharpen(&mut self, arena: &Arena) {
+    pub(crate) fn lengthen_prefix(&mut self, arena: &Arena) {
         let (Some(first), Some(last)) = (self.slots.first(), self.slots.last()) else { return };
         let first = arena.record(first.head).key();
-        let common = common(first, arena.record(last.head).key());
+        let common = common_prefix_len(first, arena.record(last.head).key());
         if common > self.prefix.len() {
             self.prefix = first[..common].into();
-            self.recompute(arena);
+            self.recompute_hints(arena);
         }
     }
 }
@@ -172,6 +191,6 @@ pub(crate) fn equal_range<T: Copy + Ord>(hints: &[T], wanted: T) -> Range<usize>
 }
 
 /// The length of two keys' common prefix.
-pub(crate) fn common(a: &[u8], b: &[u8]) -> usize {
+pub(crate) fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }

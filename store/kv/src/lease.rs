@@ -38,20 +38,23 @@ impl Lease {
 }
 
 /// All leases.
+///
+/// Invariant: a key is attached to at most one lease, which its current record names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leases {
     leases: BTreeMap<i64, Lease>,
-    /// The sum over all leases; the digest of the records covers their keys.
+    /// The wrapping sum of the leases' digests. Their keys count in the digest of the records
+    /// instead.
     digest: u64,
     /// The deferred deletions of ranges, oldest first.
-    detaching: VecDeque<Detaching>,
+    detaching: VecDeque<DetachingRange>,
     /// Leases that an imported history names in a key, but does not have.
     missing: BTreeSet<i64>,
 }
 
 /// A deleted range whose keys are not all detached yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Detaching {
+struct DetachingRange {
     keys: Interval,
     /// Keys in it that were attached after the deletion.
     newer: BTreeSet<Box<[u8]>>,
@@ -78,13 +81,18 @@ impl Leases {
         self.leases.range((Bound::Excluded(id), Bound::Unbounded)).map(|(id, lease)| (*id, lease))
     }
 
-    /// How many there are.
+    /// The ID, TTL and remaining seconds of each lease: what a snapshot stores.
+    pub(crate) fn saved(&self) -> Vec<(i64, i64, i64)> {
+        self.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect()
+    }
+
+    /// The number of leases.
     #[must_use]
     pub fn len(&self) -> usize {
         self.leases.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no leases.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty()
@@ -107,6 +115,7 @@ impl Leases {
 
     /// Checks whether a lease could be granted.
     pub(crate) fn check_grant(&self, id: i64, ttl: i64) -> Result<(), OpError> {
+        // In a pair, 0 means "no lease".
         if id == 0 {
             return Err(OpError::LeaseNotFound);
         }
@@ -119,7 +128,7 @@ impl Leases {
         Ok(())
     }
 
-    /// Adds a lease from a snapshot.
+    /// Adds a lease whose ID the caller has checked to be free.
     pub(crate) fn insert(&mut self, id: i64, lease: Lease) {
         self.digest = self.digest.wrapping_add(digest_of(id, &lease));
         let before = self.leases.insert(id, lease);
@@ -133,7 +142,7 @@ impl Leases {
         Some(lease)
     }
 
-    /// Stores the remaining time of a lease; returns false if there is no such lease.
+    /// Stores the remaining seconds of a lease, and returns whether the lease exists.
     pub(crate) fn checkpoint(&mut self, id: i64, remaining: i64) -> bool {
         let Some(lease) = self.leases.get_mut(&id) else { return false };
         self.digest = self.digest.wrapping_sub(digest_of(id, lease));
@@ -162,8 +171,9 @@ impl Leases {
             loop {
                 let key = &**keys.next()?;
                 let Some(position) = self.stale_in(key) else { return Some(key) };
-                // Skips the whole run of stale keys.
-                let Detaching { keys: deleted, newer } = &self.detaching[position];
+                // There may be millions of stale keys. Jumps to the next key that was attached
+                // after the deletion, or else to the end of its range.
+                let DetachingRange { keys: deleted, newer } = &self.detaching[position];
                 let newer = newer.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next();
                 keys = match newer.or(deleted.to.as_ref()) {
                     Some(next) => {
@@ -177,7 +187,9 @@ impl Leases {
 
     /// The position of the first deletion that has made a lease's key stale.
     fn stale_in(&self, key: &[u8]) -> Option<usize> {
-        self.detaching.iter().position(|it| it.keys.contains(key) && !it.newer.contains(key))
+        self.detaching
+            .iter()
+            .position(|range| range.keys.contains(key) && !range.newer.contains(key))
     }
 
     /// The weight of a lease without its stale keys. Weighs the stale keys or the others, whichever
@@ -185,13 +197,16 @@ impl Leases {
     pub(crate) fn attached_weight(&self, lease: &Lease, weigh: impl Fn(&[u8]) -> Weight) -> Weight {
         let attached = || self.attached(lease, Bound::Unbounded);
         let stale = || {
-            self.detaching.iter().enumerate().flat_map(|(position, it)| {
-                let keys = lease.keys.range::<[u8], _>(it.keys.bounds()).map(|key| &**key);
+            self.detaching.iter().enumerate().flat_map(|(position, range)| {
+                let keys = lease.keys.range::<[u8], _>(range.keys.bounds()).map(|key| &**key);
+                // Ranges may overlap, so a key counts only for the first one.
                 keys.filter(move |key| self.stale_in(key) == Some(position))
             })
         };
-        let fewer = stale().zip(attached()).count();
-        if attached().nth(fewer).is_none() {
+        // `zip` stops with the shorter list, so the longer one is never walked to its end.
+        let shorter_length = stale().zip(attached()).count();
+        let attached_are_fewer = attached().nth(shorter_length).is_none();
+        if attached_are_fewer {
             return attached().map(weigh).sum();
         }
         let mut weight = lease.weight;
@@ -216,10 +231,12 @@ impl Leases {
             return;
         };
         let key = record.key();
-        if lease.keys.insert(key.into()) {
+        let is_new = lease.keys.insert(key.into());
+        if is_new {
             lease.weight += Weight::of(record);
         }
-        for detaching in self.detaching.iter_mut().filter(|it| it.keys.contains(key)) {
+        // Without this, the key would count as stale in a range that was deleted before its put.
+        for detaching in self.detaching.iter_mut().filter(|range| range.keys.contains(key)) {
             detaching.newer.insert(key.into());
         }
     }
@@ -228,25 +245,33 @@ impl Leases {
     #[inline]
     pub(crate) fn detach(&mut self, record: &Record<'_>) {
         let id = record.lease();
-        if id != 0
-            && let Some(lease) = self.leases.get_mut(&id)
-            && lease.keys.remove(record.key())
-        {
+        if id == 0 {
+            return;
+        }
+        let Some(lease) = self.leases.get_mut(&id) else { return };
+        let was_attached = lease.keys.remove(record.key());
+        if was_attached {
             lease.weight -= Weight::of(record);
         }
     }
 
-    /// A key's current version `old` is replaced by `new`.
+    /// Updates the leases when `new` replaces a key's version `old`. As in etcd, a put with another
+    /// lease moves the key, and a put without a lease detaches it.
     #[inline]
     pub(crate) fn replace(&mut self, old: &Record<'_>, new: &Record<'_>) {
         let id = old.lease();
         if id != new.lease() {
             self.detach(old);
             self.attach(new);
-        } else if id != 0
-            && let Some(lease) = self.leases.get_mut(&id)
-            && (self.missing.is_empty() || lease.keys.contains(old.key()))
-        {
+            return;
+        }
+        if id == 0 {
+            return;
+        }
+        let Some(lease) = self.leases.get_mut(&id) else { return };
+        // Only after an import can a key name a lease that it is not attached to.
+        let is_attached = self.missing.is_empty() || lease.keys.contains(old.key());
+        if is_attached {
             lease.weight += Weight::of(new);
             lease.weight -= Weight::of(old);
         }
@@ -254,10 +279,10 @@ impl Leases {
 
     /// Makes all keys of an interval stale, until [`Leases::end_detaching`].
     pub(crate) fn begin_detaching(&mut self, keys: Interval) {
-        self.detaching.push_back(Detaching { keys, newer: BTreeSet::new() });
+        self.detaching.push_back(DetachingRange { keys, newer: BTreeSet::new() });
     }
 
-    /// All keys of the oldest deferred deletion of a range are detached.
+    /// Forgets the oldest deleted range, once all its keys are detached.
     pub(crate) fn end_detaching(&mut self) {
         self.detaching.pop_front();
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use synod_core::{Renewal, Time};
+use synod_core::{Renewal, Time, mutant};
 
 use crate::lease::{Lease, Leases};
 use crate::mutants::Mutant;
@@ -30,24 +30,52 @@ pub const REVOKE_RETRY: Duration = Duration::from_secs(3);
 /// have them.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The minimum time to live: one and a half election timeouts, in whole seconds.
+/// The minimum time to live, as in etcd: one and a half election timeouts, rounded up to seconds.
 #[must_use]
 pub fn ttl_min(election_timeout: Duration) -> i64 {
     let millis = election_timeout.as_millis().saturating_mul(3).div_ceil(2);
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX).max(1)
 }
 
+/// The bound of a lease that exists, until [`Lessor::advance`] sets the real one.
+const NOT_STARTED: Time = Time(u64::MAX);
+
+/// The leader's deadlines for one lease.
 #[derive(Clone, Copy, Debug)]
 struct LeaseTimer {
+    /// The granted time to live, in seconds.
     ttl: i64,
-    /// When it expires; `None` until it starts to run.
+    /// When the lease expires; `None` until it starts to run.
     end: Option<Time>,
-    /// When to propose its revocation (again).
+    /// When to propose the revocation: at `end`, and later for each retry.
     due: Time,
-    /// When to propose a checkpoint.
+    /// When to propose the next checkpoint.
     checkpoint: Time,
-    /// Whether the log holds a checkpoint of it.
-    noted: bool,
+    /// Whether a checkpoint is in the log or in flight. A renewal must then go through the log too,
+    /// or the next leader would expire the lease by the outdated checkpoint.
+    has_checkpoint: bool,
+}
+
+impl LeaseTimer {
+    /// A timer that does not run yet.
+    fn new(lease: &Lease) -> LeaseTimer {
+        LeaseTimer {
+            ttl: lease.ttl,
+            end: None,
+            due: Time::ZERO,
+            checkpoint: Time::ZERO,
+            has_checkpoint: lease.remaining > 0,
+        }
+    }
+
+    /// Whether an applied grant or renewal may set the lease's end to `new_end`.
+    fn can_extend_to(&self, new_end: Time) -> bool {
+        let Some(end) = self.end else { return true };
+        // A renewal may be inherited from the previous leader. It cannot save a lease whose
+        // revocation was proposed already.
+        let is_being_revoked = self.due != end;
+        end < new_end && !is_being_revoked
+    }
 }
 
 /// Upper bounds for the ends of leases, from the times at which this replica applied their grants
@@ -55,34 +83,56 @@ struct LeaseTimer {
 #[derive(Debug, Default)]
 struct Bounds {
     ends: HashMap<i64, Time, FixedState>,
-    /// Leases that were granted or renewed since the last call with the time, with their TTLs.
+    /// The IDs and TTLs of the leases that were granted or renewed since the last
+    /// [`Lessor::advance`].
     fresh: Vec<(i64, i64)>,
-    /// Leases that are not in `ends` may have been renewed until this time; `None`: until the next
-    /// call with the time.
+    /// Leases that are not in `ends` may have been renewed until this time. It is `None` before the
+    /// first [`Lessor::advance`].
     unknown_until: Option<Time>,
 }
 
 impl Bounds {
+    /// The latest time until which a lease can have been promised to its client, and at least
+    /// `now`.
     fn end(&self, id: i64, lease: &Lease, now: Time) -> Time {
-        let otherwise = || self.unknown_until.unwrap_or(now) + seconds(lease.ttl);
-        self.ends.get(&id).copied().unwrap_or_else(otherwise).clamp(now, now + seconds(left(lease)))
+        let bound = match self.ends.get(&id) {
+            Some(end) => *end,
+            None => self.unknown_until.unwrap_or(now) + seconds(lease.ttl),
+        };
+        // A checkpoint limits the time left even if this replica has just started.
+        let seconds_left_max = if lease.remaining > 0 { lease.remaining } else { lease.ttl };
+        bound.clamp(now, now + seconds(seconds_left_max))
+    }
+
+    /// Gives a lease its full TTL from the next [`Lessor::advance`] on.
+    fn restart(&mut self, id: i64, lease: &Lease) {
+        self.ends.insert(id, NOT_STARTED);
+        self.fresh.push((id, lease.ttl));
     }
 }
 
-/// The expiry times of all leases while this replica leads, and their bounds at all times.
+/// The expiry times of all leases while this replica is the leader, and their bounds at all times.
+///
+/// Invariants: only a leader has timers. Each running timer is in `by_due` once, and also in
+/// `by_checkpoint` if its TTL exceeds [`CHECKPOINT_INTERVAL`].
 #[derive(Debug, Default)]
 pub struct Lessor {
     leading: bool,
-    leases: HashMap<i64, LeaseTimer, FixedState>,
-    /// By the time at which to propose their revocation.
+    timers: HashMap<i64, LeaseTimer, FixedState>,
+    /// Lease IDs by the time at which to propose their revocation.
     by_due: BTreeSet<(Time, i64)>,
-    /// By the time of the next checkpoint; only long leases.
+    /// Lease IDs by the time of their next checkpoint.
     by_checkpoint: BTreeSet<(Time, i64)>,
     bounds: Bounds,
 }
 
 fn seconds(count: i64) -> Duration {
     Duration::from_secs(u64::try_from(count).unwrap_or(0))
+}
+
+/// The first entries of a schedule that are due at `now`.
+fn due_entries(schedule: &BTreeSet<(Time, i64)>, now: Time, count_max: usize) -> Vec<(Time, i64)> {
+    schedule.iter().take_while(|(due, _)| *due <= now).take(count_max).copied().collect()
 }
 
 impl Lessor {
@@ -92,40 +142,46 @@ impl Lessor {
         self.leading
     }
 
-    /// Starts to lead: every lease ends `extension` after its bound.
+    /// Starts the timers on a new leader. Every lease ends `extension` after its bound, because
+    /// clients could not renew during the election.
     pub fn promote(&mut self, leases: &Leases, now: Time, extension: Duration) {
         self.demote();
         self.advance(now);
         self.leading = true;
-        let share = if Mutant::LeaseHalfOver.is_on() { 2 } else { 1 };
-        let end = |(id, lease)| {
-            (now + self.bounds.end(id, lease, now).since(now) / share + extension, id)
-        };
-        let mut ends: Vec<(Time, i64)> = leases.iter().map(end).collect();
+        let mut ends: Vec<(Time, i64)> = Vec::with_capacity(leases.len());
+        for (id, lease) in leases.iter() {
+            let left = self.bounds.end(id, lease, now).since(now);
+            mutant!(LeaseHalfOver => let left = left / 2);
+            ends.push((now + left + extension, id));
+        }
         ends.sort_unstable();
-        // Leases that expire in the same second, beyond the maximum for a second, are delayed by
+
+        // Many leases may now end together, and their revocations would crowd out clients' writes.
+        // As in etcd they are spread out: those beyond the maximum for one second are delayed by
         // whole seconds.
-        let mut window = Time::ZERO;
-        let mut inside = 0;
+        let mut window_start = Time::ZERO;
+        let mut in_window = 0;
         for (end, id) in ends {
-            if end.since(window) >= Duration::from_secs(1) && end > window {
-                window = end;
-                inside = 0;
+            if end.since(window_start) >= Duration::from_secs(1) {
+                window_start = end;
+                in_window = 0;
             }
-            let end = end + Duration::from_secs((inside / EXPIRIES_PER_SECOND_MAX) as u64);
-            inside += 1;
+            let end = end + Duration::from_secs((in_window / EXPIRIES_PER_SECOND_MAX) as u64);
+            in_window += 1;
             let lease = leases.get(id).expect("the names come from the leases");
-            self.leases.insert(id, soft(lease));
+            self.timers.insert(id, LeaseTimer::new(lease));
             self.start(id, end, now);
         }
     }
 
-    /// Stops leading: no lease expires here any more.
+    /// Stops all timers, because this replica is no longer the leader. The bounds stay for a later
+    /// promotion.
     pub fn demote(&mut self) {
         *self = Lessor { bounds: std::mem::take(&mut self.bounds), ..Lessor::default() };
     }
 
-    /// Any lease may have been renewed until now, without a command in the log.
+    /// Forgets all bounds, because any lease may have been renewed until `now` without this
+    /// replica's knowledge.
     pub fn assume_renewed(&mut self, now: Time) {
         self.bounds.ends.clear();
         self.bounds.unknown_until = Some(now);
@@ -136,65 +192,62 @@ impl Lessor {
         self.bounds.ends.insert(id, end);
     }
 
-    /// A lease was granted; it starts to run at the next call with the time.
+    /// Registers an applied grant. The lease starts to run at the next [`Lessor::advance`].
     pub(crate) fn granted(&mut self, id: i64, lease: &Lease) {
         if self.leading {
-            self.leases.insert(id, soft(lease));
+            self.timers.insert(id, LeaseTimer::new(lease));
         }
-        // Marks the lease as existing, until `advance` sets its bound.
-        self.bounds.ends.insert(id, Time(u64::MAX));
-        self.bounds.fresh.push((id, lease.ttl));
+        self.bounds.restart(id, lease);
     }
 
-    /// A lease was revoked.
+    /// Forgets a lease whose revocation was applied.
     pub(crate) fn revoked(&mut self, id: i64) {
         self.bounds.ends.remove(&id);
-        if let Some(soft) = self.leases.remove(&id) {
-            self.by_due.remove(&(soft.due, id));
-            self.by_checkpoint.remove(&(soft.checkpoint, id));
+        if let Some(timer) = self.timers.remove(&id) {
+            self.by_due.remove(&(timer.due, id));
+            self.by_checkpoint.remove(&(timer.checkpoint, id));
         }
     }
 
-    /// A checkpoint of a lease was applied. One without a remaining time is a renewal.
-    pub(crate) fn noted(&mut self, id: i64, lease: &Lease) {
-        if let Some(soft) = self.leases.get_mut(&id) {
-            soft.noted = lease.remaining > 0;
+    /// Registers an applied checkpoint. A checkpoint without a remaining time is a renewal.
+    pub(crate) fn checkpointed(&mut self, id: i64, lease: &Lease) {
+        if let Some(timer) = self.timers.get_mut(&id) {
+            timer.has_checkpoint = lease.remaining > 0;
         }
         if lease.remaining == 0 {
-            self.bounds.ends.insert(id, Time(u64::MAX));
-            self.bounds.fresh.push((id, lease.ttl));
+            self.bounds.restart(id, lease);
         }
     }
 
-    /// Passes the time: leases granted or renewed since the last call start to run now.
+    /// Starts the leases that were granted or renewed since the last call. Applying a command
+    /// cannot do that, because it has no clock.
     pub fn advance(&mut self, now: Time) {
         self.bounds.unknown_until.get_or_insert(now);
         for (id, ttl) in std::mem::take(&mut self.bounds.fresh) {
             let end = now + seconds(ttl);
-            self.bounds.ends.entry(id).and_modify(|bound| *bound = end);
-            // A renewal may be inherited from the previous leader. It cannot save a lease that is
-            // being revoked.
-            let is_extended = |soft: &LeaseTimer| {
-                soft.end.is_none_or(|before| before < end && soft.due == before)
-            };
-            if self.leases.get(&id).is_some_and(is_extended) {
+            // The lease may have been revoked since.
+            if let Some(bound) = self.bounds.ends.get_mut(&id) {
+                *bound = end;
+            }
+            if self.timers.get(&id).is_some_and(|timer| timer.can_extend_to(end)) {
                 self.start(id, end, now);
             }
         }
     }
 
+    /// Starts or restarts a lease's timer, so that the lease expires at `end`.
     fn start(&mut self, id: i64, end: Time, now: Time) {
-        let Some(soft) = self.leases.get_mut(&id) else { return };
-        if soft.end.is_some() {
-            self.by_due.remove(&(soft.due, id));
-            self.by_checkpoint.remove(&(soft.checkpoint, id));
+        let Some(timer) = self.timers.get_mut(&id) else { return };
+        if timer.end.is_some() {
+            self.by_due.remove(&(timer.due, id));
+            self.by_checkpoint.remove(&(timer.checkpoint, id));
         }
-        soft.end = Some(end);
-        soft.due = end;
+        timer.end = Some(end);
+        timer.due = end;
         self.by_due.insert((end, id));
-        if seconds(soft.ttl) > CHECKPOINT_INTERVAL {
-            soft.checkpoint = now + CHECKPOINT_INTERVAL;
-            self.by_checkpoint.insert((soft.checkpoint, id));
+        if seconds(timer.ttl) > CHECKPOINT_INTERVAL {
+            timer.checkpoint = now + CHECKPOINT_INTERVAL;
+            self.by_checkpoint.insert((timer.checkpoint, id));
         }
     }
 
@@ -202,21 +255,25 @@ impl Lessor {
     /// does not lead.
     pub fn renew(&mut self, id: i64, now: Time) -> Option<Renewal> {
         self.advance(now);
-        let soft = *self.leases.get(&id)?;
-        if soft.end.is_none_or(|end| end <= now) && !Mutant::LeaseRenewsWhenOver.is_on() {
+        let timer = *self.timers.get(&id)?;
+        // The revocation of an expired lease may be in flight. A successful renewal would promise
+        // the client keys that are about to be deleted.
+        let has_expired = timer.end.is_none_or(|end| end <= now);
+        mutant!(LeaseRenewsWhenOver => let has_expired = false);
+        if has_expired {
             return None;
         }
-        self.start(id, now + seconds(soft.ttl), now);
-        Some(Renewal { ttl: soft.ttl, has_checkpoint: soft.noted })
+        self.start(id, now + seconds(timer.ttl), now);
+        Some(Renewal { ttl: timer.ttl, has_checkpoint: timer.has_checkpoint })
     }
 
     /// The remaining time of a lease, zero if it has expired; `None` if this replica does not know.
     #[must_use]
     pub fn remaining(&self, id: i64, now: Time) -> Option<Duration> {
-        let soft = self.leases.get(&id)?;
-        Some(match soft.end {
+        let timer = self.timers.get(&id)?;
+        Some(match timer.end {
             Some(end) => end.since(now),
-            None => seconds(soft.ttl),
+            None => seconds(timer.ttl),
         })
     }
 
@@ -224,72 +281,47 @@ impl Lessor {
     /// Each is returned again after [`REVOKE_RETRY`] if it still exists.
     pub fn expired(&mut self, now: Time, count_max: usize) -> Vec<i64> {
         self.advance(now);
-        let due: Vec<(Time, i64)> = self
-            .by_due
-            .iter()
-            .take_while(|(due, _)| *due <= now)
-            .take(count_max)
-            .copied()
-            .collect();
-        for entry in &due {
-            self.by_due.remove(entry);
-            let soft = self.leases.get_mut(&entry.1).expect("what is due exists");
-            soft.due = now + REVOKE_RETRY;
-            self.by_due.insert((soft.due, entry.1));
+        let due = due_entries(&self.by_due, now, count_max);
+        for &(time, id) in &due {
+            self.by_due.remove(&(time, id));
+            let timer = self.timers.get_mut(&id).expect("what is due exists");
+            timer.due = now + REVOKE_RETRY;
+            self.by_due.insert((timer.due, id));
         }
         due.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// The remaining times of at most `count_max` long leases, to be proposed as a checkpoint.
+    /// Builds the checkpoint that is due for at most `count_max` long leases. Without checkpoints,
+    /// a leader that has just started would give each lease its full TTL again.
     pub fn checkpoint(&mut self, now: Time, count_max: usize) -> Option<Op> {
         self.advance(now);
-        let due: Vec<(Time, i64)> = self
-            .by_checkpoint
-            .iter()
-            .take_while(|(due, _)| *due <= now)
-            .take(count_max)
-            .copied()
-            .collect();
         let mut remaining = Vec::new();
-        for entry in &due {
-            self.by_checkpoint.remove(entry);
-            let soft = self.leases.get_mut(&entry.1).expect("what is due exists");
-            soft.checkpoint = now + CHECKPOINT_INTERVAL;
-            self.by_checkpoint.insert((soft.checkpoint, entry.1));
+        for (time, id) in due_entries(&self.by_checkpoint, now, count_max) {
+            self.by_checkpoint.remove(&(time, id));
+            let timer = self.timers.get_mut(&id).expect("what is due exists");
+            timer.checkpoint = now + CHECKPOINT_INTERVAL;
+            self.by_checkpoint.insert((timer.checkpoint, id));
             // Rounded up, so that a lease never ends early by a checkpoint.
             let left =
-                soft.end.map_or(soft.ttl, |end| end.since(now).as_millis().div_ceil(1000) as i64);
+                timer.end.map_or(timer.ttl, |end| end.since(now).as_millis().div_ceil(1000) as i64);
+            // A checkpoint of 0 seconds would be a renewal.
             if left > 0 {
-                // A renewal must follow it in the log, also while it is in flight.
-                soft.noted = true;
-                remaining.push((entry.1, left));
+                // Set before the checkpoint is applied, because a renewal may come while it is in
+                // flight.
+                timer.has_checkpoint = true;
+                remaining.push((id, left));
             }
         }
         (!remaining.is_empty()).then_some(Op::LeaseCheckpoint { remaining })
     }
 
-    /// When the next call is due.
+    /// When [`Lessor::expired`] or [`Lessor::checkpoint`] next has something to propose.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         let due = self.by_due.first().map(|(due, _)| *due);
         let checkpoint = self.by_checkpoint.first().map(|(due, _)| *due);
         due.into_iter().chain(checkpoint).min()
     }
-}
-
-fn soft(lease: &Lease) -> LeaseTimer {
-    LeaseTimer {
-        ttl: lease.ttl,
-        end: None,
-        due: Time::ZERO,
-        checkpoint: Time::ZERO,
-        noted: lease.remaining > 0,
-    }
-}
-
-/// The most seconds that a lease has left.
-fn left(lease: &Lease) -> i64 {
-    if lease.remaining > 0 { lease.remaining } else { lease.ttl }
 }
 
 #[cfg(test)]
@@ -362,7 +394,7 @@ mod tests {
                 EXPIRIES_PER_SECOND_MAX
             );
             let named: Vec<i64> = lessor
-                .leases
+                .timers
                 .iter()
                 .filter(|(_, it)| it.due > it.end.unwrap())
                 .map(|(id, _)| *id)
@@ -405,7 +437,7 @@ mod tests {
         let (mut lessor, at) = (Lessor::default(), |seconds| Time::ZERO + SECOND * seconds);
         leases.iter().for_each(|(id, lease)| lessor.granted(id, lease));
         lessor.advance(at(0));
-        lessor.noted(2, leases.get(2).unwrap());
+        lessor.checkpointed(2, leases.get(2).unwrap());
         lessor.advance(at(5));
         lessor.promote(&leases, at(8), SECOND);
         assert_eq!(

@@ -12,8 +12,11 @@ use crate::{OpError, Store};
 /// users, but they cannot be distinguished from the others.
 #[must_use]
 pub fn of_command(payload: &[u8]) -> Level {
+    // Checked first, because this command needs the higher level also inside a signed one.
+    if let Some([PREFIX_QUOTA, ..]) = unsigned(payload) {
+        return Level::QUOTAS;
+    }
     match payload.first() {
-        _ if matches!(unsigned(payload), Some([PREFIX_QUOTA, ..])) => Level::QUOTAS,
         Some(&(AUTH | SIGNED)) => Level::USERS,
         Some(&MARK) => Level::HISTORIES,
         _ => Level::UNANNOUNCED,
@@ -36,7 +39,9 @@ impl Store {
     }
 }
 
-/// Every release refuses a command over a limit alike, so a client cannot stop members with one.
+/// A member must stop at a command that it cannot decode, because a newer release may have applied
+/// it. But every release refuses a command over a limit, so that is only malformed: a client cannot
+/// stop members with one.
 impl From<WireError> for OpError {
     fn from(error: WireError) -> OpError {
         if error.is_over_limit() { OpError::Malformed } else { OpError::UnknownCommand }

@@ -4,27 +4,46 @@
 //! protobuf services, clocks and threads. Commands come in as [`op::Op`]s, in order. Only the
 //! expiry of leases and logins depends on time, which is an argument; neither is replicated.
 //!
-//! From the outside in:
-//! - [`op`], [`validate`], [`error`]: requests, their checks and their errors
-//! - `op_wire`, `txn_wire`, `reply_wire`: their encoding, and that of the replies; `fields`: what
-//!   these share
-//! - [`once`]: exactly-once requests of clients that trust no single replica
-//! - [`store`]: the state machine, also without a total order; [`snapshot`]: the encoding of its
-//!   state
-//! - [`history`]: export and import, version by version
-//! - [`range`], [`hash`], [`usage`]: reading a [`view::View`]; `txn`, `compare`: writing
-//! - [`auth`]: users, roles and authorisation; [`quota`]: limits by key prefix
-//! - [`lease`] and [`lessor`]: the replicated part of leases, and their expiry on the leader
-//! - [`watch`]: the watch hub
-//! - `deletion`, `tombstones`, `live`, `weight`, `interval`: large deletions, whose tombstones are
-//!   written later
-//! - `marks`: which of two writes wins where there is no total order
-//! - `mvcc`, `index` (`leaf`, `slot`), `arena`, `version`, [`record`]: versions, their index and
-//!   their storage; `scrub`: freeing memory after compaction
-//! - [`values`]: long values, in files; [`operands`], `prefetched`: writes that wait for them;
-//!   `copier`, [`holes`]: replies that do; [`linked`]: snapshots that name them; [`repair`]:
-//!   replacing damaged ones; `search`: finding their copies
-//! - [`salvage`]: a store from damaged files that no peer can repair
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | revision | The number of a write (*main*), and of a change within that write (*sub*). |
+//! | pair | A key with its value, lease and revisions: etcd's `KeyValue`. |
+//! | version | The pair that one change wrote. A *record* is its stored form. |
+//! | tombstone | The version that a deletion writes. |
+//! | stub | A record whose long value is stored apart, in a file. |
+//! | history | All kept versions, in the order of their revisions. |
+//! | compaction | Makes old revisions unreadable. The *scrub* frees their memory later. |
+//! | view | The versions as reads see them. A *frozen* view is a cheap copy for another thread. |
+//!
+//! # The rule behind most of the code
+//!
+//! Replicas that have applied the same commands must give the same answers. But each replica frees
+//! memory, writes the tombstones of large deletions and moves values to files at its own pace. So a
+//! command has its logical effect at once, and no result may depend on the progress of that work.
+//!
+//! # Reading order
+//!
+//! The first four steps follow a write and a read. The others can be read in any order.
+//!
+//! 1. Requests: [`op`], [`validate`], [`error`].
+//! 2. Applying them: [`store`], `txn`, `compare`, `mvcc`.
+//! 3. Storage in memory: [`view`], `arena`, `version`, [`record`], then `index`, `leaf`, `slot` and
+//!    `lookahead`. `scrub` frees it.
+//! 4. Reads: [`range`] with `live`, [`pairs`] and `by_value`; [`hash`] with `crc`; [`usage`].
+//! 5. Watches: [`watch`].
+//! 6. Leases: [`lease`] is replicated, and [`lessor`] expires them on the leader.
+//! 7. Snapshots: [`snapshot`] with `kept`. [`history`] exports and imports version by version.
+//! 8. Users and roles: [`auth`]. Limits by key prefix: [`quota`].
+//! 9. Large deletions: `deletion`, `tombstones`, `weight`, `interval`.
+//! 10. Long values in files: [`values`]. Writes wait for them in [`operands`] and `prefetched`, and
+//!     replies in `copier`, [`holes`] and `unread`. [`linked`] snapshots name their files.
+//! 11. Damaged files: [`repair`], `search`, and [`salvage`] if no peer can help.
+//! 12. Other protocols: [`once`] for clients that trust no single replica, and `marks` for writes
+//!     without a total order.
+//! 13. Encodings: `op_wire`, `txn_wire`, `reply_wire`, `fields`. [`level`] says which release knows
+//!     which command.
 
 mod arena;
 pub mod auth;

@@ -4,9 +4,9 @@
 //! Ranges are judged leaf by leaf, so that counting or skipping millions of deleted keys reads few
 //! records.
 
-use crate::arena::{At, Record};
+use crate::arena::{Record, RecordRef};
 use crate::deletion::Deletion;
-use crate::index::{Place, Run};
+use crate::index::{LeafSlice, Place};
 use crate::leaf::Leaf;
 use crate::slot::Slot;
 use crate::view::View;
@@ -15,15 +15,16 @@ use crate::weight::Weight;
 /// Above every revision: includes the changes of a write in progress.
 pub(crate) const LATEST: i64 = i64::MAX;
 
-/// The number of keys counted for the work of reading one record.
+/// Counting this many keys is about as much work as reading one record.
 pub(crate) const COUNTED_AT_ONCE: usize = 8;
 
-/// How the keys of a leaf that exist at a revision are found.
+/// The cheapest correct way to find the keys of a leaf that exist at a revision.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Liveness {
-    /// There are none.
+    /// No key of the leaf exists.
     None,
-    /// They are those whose newest version is no tombstone.
+    /// The leaf has not changed since the revision, so a key exists unless its newest version is a
+    /// tombstone.
     Heads,
     /// Each key's versions are searched.
     Versions,
@@ -32,10 +33,10 @@ enum Liveness {
 }
 
 impl View {
-    /// The oldest deferred deletion up to a main revision that hides this version, which is its
-    /// key's newest then.
+    /// Finds the oldest deferred deletion that hides the version `at` from a read at the revision
+    /// `main`. The version must be its key's newest at that revision.
     #[inline]
-    pub(crate) fn hidden_by(&self, at: At, main: i64) -> Option<&Deletion> {
+    pub(crate) fn hidden_by(&self, at: RecordRef, main: i64) -> Option<&Deletion> {
         if self.deletions.is_empty() {
             return None;
         }
@@ -48,11 +49,12 @@ impl View {
     }
 
     /// A slot's version at a main revision, if its key existed then.
-    pub(crate) fn live_in(&self, slot: &Slot, main: i64) -> Option<At> {
-        let at = match main >= self.arena.newest() {
+    pub(crate) fn live_in(&self, slot: &Slot, main: i64) -> Option<RecordRef> {
+        let at = if main >= self.arena.newest() {
             // The newest version is the right one, and its record need not be read.
-            true => (!slot.head.is_tombstone()).then_some(slot.head),
-            false => slot.live_at(&self.arena, main),
+            slot.live_head()
+        } else {
+            slot.live_at(&self.arena, main)
         };
         at.filter(|at| self.hidden_by(*at, main).is_none())
     }
@@ -69,7 +71,11 @@ impl View {
     }
 
     /// The current versions of the keys in a request's interval.
-    pub(crate) fn live_span(&self, key: &[u8], range_end: &[u8]) -> impl Iterator<Item = At> {
+    pub(crate) fn live_span(
+        &self,
+        key: &[u8],
+        range_end: &[u8],
+    ) -> impl Iterator<Item = RecordRef> {
         let (from, to) = self.span(key, range_end);
         self.live_between(from, to, LATEST).map(|(_, at)| at)
     }
@@ -80,11 +86,12 @@ impl View {
         key: &[u8],
         range_end: &[u8],
         one_is_enough: impl Fn(&Leaf) -> bool,
-    ) -> impl Iterator<Item = At> {
+    ) -> impl Iterator<Item = RecordRef> {
         let (from, to) = self.span(key, range_end);
-        self.index.runs(from, to).flat_map(move |run| {
-            let live = self.live_of(run, self.liveness(run.leaf, LATEST), LATEST).map(|(_, at)| at);
-            live.take(if one_is_enough(run.leaf) { 1 } else { usize::MAX })
+        self.index.leaf_slices(from, to).flat_map(move |slice| {
+            let live =
+                self.live_of(slice, self.liveness(slice.leaf, LATEST), LATEST).map(|(_, at)| at);
+            live.take(if one_is_enough(slice.leaf) { 1 } else { usize::MAX })
         })
     }
 
@@ -94,38 +101,38 @@ impl View {
         from: Place,
         to: Place,
         main: i64,
-    ) -> impl Iterator<Item = (Place, At)> {
+    ) -> impl Iterator<Item = (Place, RecordRef)> {
         self.index
-            .runs(from, to)
-            .flat_map(move |run| self.live_of(run, self.liveness(run.leaf, main), main))
+            .leaf_slices(from, to)
+            .flat_map(move |slice| self.live_of(slice, self.liveness(slice.leaf, main), main))
     }
 
+    /// The keys in a part of one leaf that exist at a main revision, found as `liveness` says.
     fn live_of<'a>(
         &'a self,
-        run: Run<'a>,
+        slice: LeafSlice<'a>,
         liveness: Liveness,
         main: i64,
-    ) -> impl Iterator<Item = (Place, At)> {
-        let slots = if liveness == Liveness::None { &[] } else { run.slots };
+    ) -> impl Iterator<Item = (Place, RecordRef)> {
+        let slots = if liveness == Liveness::None { &[] } else { slice.slots };
         slots.iter().enumerate().filter_map(move |(number, slot)| {
             let at = match liveness {
-                Liveness::None | Liveness::Heads => {
-                    (!slot.head.is_tombstone()).then_some(slot.head)
-                }
+                Liveness::None | Liveness::Heads => slot.live_head(),
                 Liveness::Versions => slot.live_at(&self.arena, main),
                 Liveness::Records => self.live_in(slot, main),
             };
-            Some((run.place(number), at?))
+            Some((slice.place(number), at?))
         })
     }
 
+    /// Chooses how to read a leaf at a main revision.
     #[inline]
     fn liveness(&self, leaf: &Leaf, main: i64) -> Liveness {
-        let stored = match leaf.newest <= main {
-            true if leaf.live.keys == 0 => return Liveness::None,
-            true => Liveness::Heads,
-            false => Liveness::Versions,
-        };
+        let is_unchanged = leaf.newest <= main;
+        if is_unchanged && leaf.live.keys == 0 {
+            return Liveness::None;
+        }
+        let stored = if is_unchanged { Liveness::Heads } else { Liveness::Versions };
         if self.deletions.is_empty() {
             stored
         } else {
@@ -133,15 +140,19 @@ impl View {
         }
     }
 
-    /// `None` if no deferred deletion up to a main revision reaches the leaf.
+    /// Chooses how to read a leaf that a deferred deletion up to `main` overlaps. Returns `None` if
+    /// none does.
     #[cold]
     fn liveness_if_hidden(&self, leaf: &Leaf, main: i64) -> Option<Liveness> {
         let key = |slot: &Slot| self.arena.record(slot.head).key();
-        let (first, last) = (key(leaf.slots.first()?), key(leaf.slots.last()?));
+        let first = key(leaf.slots.first()?);
+        let last = key(leaf.slots.last()?);
         let mut liveness = None;
         for Deletion { rev, keys, lease, .. } in self.deletions_until(main) {
-            let is_whole = keys.contains(first) && keys.ends_after(last);
-            if is_whole && leaf.newest < rev.main && (*lease == 0 || *lease == leaf.lease) {
+            let covers_leaf = keys.contains(first) && keys.ends_after(last);
+            let matches_all_leases = *lease == 0 || *lease == leaf.lease;
+            let follows_all_writes = leaf.newest < rev.main;
+            if covers_leaf && matches_all_leases && follows_all_writes {
                 return Some(Liveness::None);
             }
             if *keys.from <= *last && keys.ends_after(first) {
@@ -153,25 +164,25 @@ impl View {
 
     /// How many keys between two places exist at a main revision.
     pub(crate) fn count(&self, from: Place, to: Place, main: i64) -> usize {
-        let count = |run: Run<'_>| match self.liveness(run.leaf, main) {
+        let count = |slice: LeafSlice<'_>| match self.liveness(slice.leaf, main) {
             Liveness::None => 0,
-            Liveness::Heads if run.is_whole() => run.leaf.live.keys,
-            liveness => self.live_of(run, liveness, main).count(),
+            Liveness::Heads if slice.is_whole() => slice.leaf.live.keys,
+            liveness => self.live_of(slice, liveness, main).count(),
         };
-        self.index.runs(from, to).map(count).sum()
+        self.index.leaf_slices(from, to).map(count).sum()
     }
 
     /// The work of [`View::count`], in leaves and slots. Stops counting above `enough`.
-    pub(crate) fn counting(&self, from: Place, to: Place, main: i64, enough: usize) -> usize {
+    pub(crate) fn count_cost(&self, from: Place, to: Place, main: i64, enough: usize) -> usize {
         let mut work = 0;
-        for run in self.index.runs(from, to) {
+        for slice in self.index.leaf_slices(from, to) {
             if work > enough {
                 break;
             }
-            work += match self.liveness(run.leaf, main) {
+            work += match self.liveness(slice.leaf, main) {
                 Liveness::None | Liveness::Heads => 1,
-                Liveness::Versions => run.slots.len(),
-                Liveness::Records => run.slots.len() * COUNTED_AT_ONCE,
+                Liveness::Versions => slice.slots.len(),
+                Liveness::Records => slice.slots.len() * COUNTED_AT_ONCE,
             };
         }
         work
@@ -180,13 +191,13 @@ impl View {
     /// The weight of the existing keys in a request's interval.
     pub(crate) fn weigh(&self, key: &[u8], range_end: &[u8]) -> Weight {
         let (from, to) = self.span(key, range_end);
-        let weigh = |run: Run<'_>| match self.liveness(run.leaf, LATEST) {
-            Liveness::Heads if run.is_whole() => run.leaf.live,
+        let weigh = |slice: LeafSlice<'_>| match self.liveness(slice.leaf, LATEST) {
+            Liveness::Heads if slice.is_whole() => slice.leaf.live,
             liveness => self
-                .live_of(run, liveness, LATEST)
+                .live_of(slice, liveness, LATEST)
                 .map(|(_, at)| Weight::of(&self.arena.record(at)))
                 .sum(),
         };
-        self.index.runs(from, to).map(weigh).sum()
+        self.index.leaf_slices(from, to).map(weigh).sum()
     }
 }

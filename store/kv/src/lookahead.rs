@@ -35,7 +35,7 @@ impl Lookahead {
         let older: Few<_> = slots.iter().filter_map(|slot| slot.older.as_ref()).collect();
         black_box(older.iter().fold(0, |sum, older| sum ^ older.len() ^ Arc::strong_count(older)));
         black_box(older.iter().fold(0, |sum, older| sum ^ older[older.len() - 1].main));
-        view.arena.touch(slots.iter().map(|slot| slot.head));
+        view.arena.prefetch(slots.iter().map(|slot| slot.head));
     }
 
     /// The position of the key that is written now, or where it would be inserted.

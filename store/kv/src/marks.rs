@@ -35,13 +35,19 @@ pub(crate) struct DeletedRange {
 
 impl DeletedRange {
     fn covers(&self, key: &[u8]) -> bool {
-        self.key <= key && (self.range_end == NO_END || key < &self.range_end[..])
+        if key < &self.key[..] {
+            return false;
+        }
+        self.range_end == NO_END || key < &self.range_end[..]
     }
 
     fn contains(&self, other: &DeletedRange) -> bool {
-        let reaches = self.range_end == NO_END
-            || other.range_end != NO_END && other.range_end <= self.range_end;
-        self.key <= other.key && reaches
+        let ends_no_earlier = match (&self.range_end[..], &other.range_end[..]) {
+            (NO_END, _) => true,
+            (_, NO_END) => false,
+            (end, other_end) => end >= other_end,
+        };
+        self.key <= other.key && ends_no_earlier
     }
 }
 
@@ -58,13 +64,17 @@ pub(crate) struct Convergent {
     /// The number of delivered commands of each origin; with the first revision they add up to the
     /// store's revision.
     pub(crate) commands: Vector,
+    /// A clock that every future delivery exceeds.
     pub(crate) floor: u64,
+    /// The last put or deletion of each recently written key.
     pub(crate) keys: HashMap<Bytes, Mark, FixedState>,
+    /// The same marks, oldest first, to drop them as the floor rises.
     ages: BTreeSet<(Mark, Bytes)>,
     pub(crate) ranges: Vec<DeletedRange>,
     /// The last write of each member's attributes: one small entry for each member that ever
     /// existed.
     pub(crate) members: BTreeMap<u64, Mark>,
+    /// The estimated memory of `keys` and `ages`.
     bytes: u64,
 }
 
@@ -103,8 +113,8 @@ impl Convergent {
             .max()
     }
 
-    /// Whether a write wins against the present state; two writes of one command are ordered by
-    /// their place in it.
+    /// Whether a write wins against the last write of its key. Equal marks come from one
+    /// transaction, whose later operation must win.
     pub(crate) fn wins(&self, key: &[u8], mark: Mark) -> bool {
         self.mark(key).is_none_or(|known| mark >= known)
     }
@@ -118,7 +128,9 @@ impl Convergent {
             && !self.ranges.iter().any(|range| range.mark > mark && overlaps(range))
     }
 
-    pub(crate) fn note(&mut self, key: Bytes, mark: Mark) {
+    /// Records the last write of a key. A mark at or below the floor is not needed: every future
+    /// write wins against it.
+    pub(crate) fn mark_key(&mut self, key: Bytes, mark: Mark) {
         if mark.clock <= self.floor {
             return;
         }
@@ -130,11 +142,13 @@ impl Convergent {
         self.ages.insert((mark, key));
     }
 
-    pub(crate) fn sweep(&mut self, swept: DeletedRange) {
-        if swept.mark.clock > self.floor {
-            self.ranges.retain(|older| !(swept.contains(older) && swept.mark >= older.mark));
-            self.ranges.push(swept);
+    /// Records the deletion of a range, and drops the earlier ranges that it contains.
+    pub(crate) fn mark_range(&mut self, deleted: DeletedRange) {
+        if deleted.mark.clock <= self.floor {
+            return;
         }
+        self.ranges.retain(|known| known.mark > deleted.mark || !deleted.contains(known));
+        self.ranges.push(deleted);
     }
 
     /// Raises the floor: no write at or below this clock can arrive any more.

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::arena::{Accounts, Arena, At, Record, Rev, tombstone_size};
+use crate::arena::{Arena, Record, RecordRef, Rev, Totals, tombstone_size};
 use crate::deletion::Deletion;
 use crate::interval::Interval;
 use crate::live::LATEST;
@@ -37,12 +37,16 @@ struct Garbage {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Change {
     /// The new version.
-    pub(crate) at: At,
+    pub(crate) at: RecordRef,
     /// The previous version, if the key existed.
-    pub(crate) before: Option<At>,
+    pub(crate) before: Option<RecordRef>,
 }
 
 /// The versions, with their total size and digest.
+///
+/// Invariants, once all tombstones are written: `size` and `digest` equal [`Mvcc::audit`], and each
+/// superseded version and each tombstone that is not compacted counts in exactly one entry of
+/// `garbage`.
 #[derive(Debug)]
 pub(crate) struct Mvcc {
     pub(crate) view: View,
@@ -53,8 +57,8 @@ pub(crate) struct Mvcc {
     digest: u64,
     /// The number of keys that exist.
     keys: usize,
-    /// By ascending revision.
-    doomed: VecDeque<Garbage>,
+    /// What future compactions will subtract from the sums, by ascending revision.
+    garbage: VecDeque<Garbage>,
     lookahead: Lookahead,
     /// The same sums for each prefix with a quota.
     pub(crate) quotas: Ledger,
@@ -62,26 +66,27 @@ pub(crate) struct Mvcc {
 
 /// The superseded version's fields that a write needs, so that its record is parsed only once.
 #[derive(Clone, Copy)]
-struct Superseded {
+struct PreviousVersion {
     version: Version,
     tombstone: bool,
-    /// The key's creation revision and version, if it exists.
+    /// The revision that created the key, or 0 for a tombstone.
     create: i64,
+    /// The number of puts since then, which etcd calls the key's version.
     count: i64,
-    accounts: Accounts,
+    totals: Totals,
 }
 
-impl Superseded {
-    fn of(arena: &Arena, at: At) -> Superseded {
+impl PreviousVersion {
+    fn of(arena: &Arena, at: RecordRef) -> PreviousVersion {
         let record = arena.record(at);
         let pair = if record.tombstone { KeyValue::default() } else { record.numbers() };
         let main = if record.tombstone { record.main() } else { pair.modified };
-        Superseded {
+        PreviousVersion {
             version: Version { main, at },
             tombstone: record.tombstone,
             create: pair.create,
             count: pair.version,
-            accounts: record.accounts_at(main),
+            totals: record.totals_at(main),
         }
     }
 }
@@ -93,7 +98,7 @@ impl Mvcc {
             size: 0,
             digest: 0,
             keys: 0,
-            doomed: VecDeque::new(),
+            garbage: VecDeque::new(),
             lookahead: Lookahead::default(),
             quotas: Ledger::default(),
         }
@@ -101,19 +106,19 @@ impl Mvcc {
 
     /// Takes over versions from a snapshot, whose sizes and digests sum up to `sum`, and notes
     /// which are superseded.
-    pub(crate) fn of(view: View, sum: Accounts, quotas: Option<QuotaTable>) -> Mvcc {
-        let doomed = view.superseded((view.index.first(), view.index.end()));
+    pub(crate) fn of(view: View, sum: Totals, quotas: Option<QuotaTable>) -> Mvcc {
+        let garbage = view.superseded((view.index.first(), view.index.end()));
         let mut mvcc = Mvcc {
             quotas: Ledger::of(quotas, &view),
             keys: view.count(view.index.first(), view.index.end(), LATEST),
             view,
             size: sum.size,
             digest: sum.digest,
-            doomed: VecDeque::new(),
+            garbage: VecDeque::new(),
             lookahead: Lookahead::default(),
         };
-        for (revision, accounts) in doomed {
-            mvcc.note(revision, accounts);
+        for (revision, totals) in garbage {
+            mvcc.add_garbage(revision, totals);
         }
         mvcc
     }
@@ -129,14 +134,13 @@ impl Mvcc {
     }
 
     /// The size and digest of all kept versions. Completes deferred deletions in a copy.
-    pub(crate) fn accounts(&self) -> Accounts {
+    pub(crate) fn totals(&self) -> Totals {
         if self.view.deletions.is_empty() {
-            return Accounts { size: self.size, digest: self.digest };
+            return Totals { size: self.size, digest: self.digest };
         }
-        let (view, doomed) = (self.view.clone(), self.doomed.clone());
         let mut copy = Mvcc {
-            view,
-            doomed,
+            view: self.view.clone(),
+            garbage: self.garbage.clone(),
             lookahead: Lookahead::default(),
             quotas: Ledger::default(),
             ..*self
@@ -144,72 +148,75 @@ impl Mvcc {
         while !copy.view.deletions.is_empty() {
             copy.write_tombstones(usize::MAX, None, |_| {});
         }
-        copy.accounts()
+        copy.totals()
     }
 
-    /// The same, computed afresh from all versions: the running sums must equal it.
-    pub(crate) fn audit(&self) -> Accounts {
+    /// Recomputes the size and the digest from all versions. The running sums must equal the
+    /// result.
+    pub(crate) fn audit(&self) -> Totals {
         let view = self.view.completed();
-        let mut sum = Accounts::default();
+        let mut sum = Totals::default();
         for (_, slot) in view.index.slots(view.index.first(), view.index.end()) {
-            let doomed = slot.doomed(&view.arena, view.compacted);
-            for at in slot.versions().skip(doomed) {
+            for at in slot.kept_versions(&view.arena, view.compacted) {
                 let record = view.arena.record(at);
-                let accounts = record.accounts_at(record.main());
-                sum.size += accounts.size;
-                sum.digest = sum.digest.wrapping_add(accounts.digest);
+                sum += record.totals_at(record.main());
             }
         }
         sum
     }
 
-    /// A hint that these keys are written next, in this order.
+    /// Prefetches the index entries of the keys that are written next, in this order.
     pub(crate) fn expect<'a>(&mut self, keys: impl Iterator<Item = &'a [u8]>) {
         self.lookahead.prepare(&self.view, keys);
     }
 
     /// Sets a key. `pair` has the key, value and lease; the other fields follow from the previous
-    /// version. Also returns the previous version if a deferred deletion hides it.
-    pub(crate) fn put(&mut self, rev: Rev, mut pair: KeyValue<'_>) -> (Change, Option<At>) {
+    /// version. Also returns the previous version if a deferred deletion hides it: the caller must
+    /// detach it from its lease.
+    pub(crate) fn put(&mut self, rev: Rev, mut pair: KeyValue<'_>) -> (Change, Option<RecordRef>) {
         let place = self.lookahead.find(&self.view, pair.key);
         let head = place
             .ok()
-            .map(|place| Superseded::of(&self.view.arena, self.view.index.slot(place).head));
-        let deleted_at = head
-            .and_then(|head| self.view.hidden_by(head.version.at, LATEST))
-            .map(|it| it.rev.main);
-        // The deletion has noted a hidden version as superseded already.
-        let (old, hidden) = if deleted_at.is_some() { (None, head) } else { (head, None) };
-        let before = old.filter(|old| !old.tombstone).map(|old| old.version.at);
-        (pair.create, pair.version) = match old {
-            Some(old) if !old.tombstone => (old.create, old.count + 1),
-            _ => (rev.main, 1),
-        };
+            .map(|place| PreviousVersion::of(&self.view.arena, self.view.index.slot(place).head));
+        // A deferred deletion may have removed the key, although the index has no tombstone yet.
+        let deletion = head.and_then(|head| self.view.hidden_by(head.version.at, LATEST));
+        let hidden_at = deletion.map(|deletion| deletion.rev.main);
+        let hidden = if hidden_at.is_some() { head } else { None };
+        // The deletion has counted a hidden version as garbage already.
+        let superseded = if hidden_at.is_some() { None } else { head };
+        let live = superseded.filter(|old| !old.tombstone);
+
+        // As in etcd, a key that was deleted starts again with version 1.
+        pair.create = live.map_or(rev.main, |old| old.create);
+        pair.version = live.map_or(1, |old| old.count + 1);
         pair.modified = rev.main;
         let View { arena, index, .. } = &mut self.view;
-        let (at, accounts) = arena.append(rev, false, &pair);
+        let (at, totals) = arena.append(rev, false, &pair);
         index.push(arena, place, pair.key, rev.main, at, head.map(|head| head.version));
-        self.settle(old, rev.main, false, accounts);
-        self.keys += usize::from(before.is_none());
+
+        self.count_version(superseded, rev.main, false, totals);
+        if live.is_none() {
+            self.keys += 1;
+        }
+        // One transaction can delete a key and put it again; see `validate`.
+        let is_hidden_by_this_write = hidden_at == Some(rev.main);
         self.quotas.update(pair.key, |account| {
-            account.put(
-                rev.main,
-                accounts.size,
-                old.filter(|old| !old.tombstone).map(|old| old.accounts.size),
-            );
-            if deleted_at.or(old.filter(|old| old.tombstone).map(|old| old.version.main))
-                == Some(rev.main)
-            {
+            account.put(rev.main, totals.size, live.map(|old| old.totals.size));
+            let follows_own_tombstone =
+                superseded.is_some_and(|old| old.tombstone && old.version.main == rev.main);
+            if is_hidden_by_this_write || follows_own_tombstone {
                 account.supersede_tombstone(rev.main, tombstone_size(pair.key));
             }
         });
-        if deleted_at == Some(rev.main) {
-            // As in `settle`: its own write supersedes the tombstone.
-            let tombstone = Accounts { size: tombstone_size(pair.key), digest: 0 };
-            self.unnote(rev.main + 1, tombstone);
-            self.note(rev.main, tombstone);
+        if is_hidden_by_this_write {
+            // As in `count_version`, but for a tombstone that is not written yet and so has no
+            // digest.
+            let tombstone = Totals { size: tombstone_size(pair.key), digest: 0 };
+            self.remove_garbage(rev.main + 1, tombstone);
+            self.add_garbage(rev.main, tombstone);
         }
-        (Change { at, before }, hidden.map(|hidden| hidden.version.at))
+        let change = Change { at, before: live.map(|old| old.version.at) };
+        (change, hidden.map(|hidden| hidden.version.at))
     }
 
     /// Deletes the existing keys of an interval that have `lease`, or all for 0, without writing
@@ -220,46 +227,54 @@ impl Mvcc {
         self.quotas.defer(&self.view, rev.main, &keys, lease, weight);
         self.view.arena.leave_gap(Rev { main: rev.main, sub: last });
         self.view.deletions.push_back(Deletion { rev, left: weight.keys, keys, lease });
+        // The size decides which writes the quota refuses, so it cannot wait for the tombstones.
         self.keys -= weight.keys;
         self.size += weight.tombstone_bytes;
-        self.note(rev.main, Accounts { size: weight.bytes, digest: 0 });
-        self.note(rev.main + 1, Accounts { size: weight.tombstone_bytes, digest: 0 });
+        self.add_garbage(rev.main, Totals { size: weight.bytes, digest: 0 });
+        self.add_garbage(rev.main + 1, Totals { size: weight.tombstone_bytes, digest: 0 });
     }
 
-    /// As [`View::write_tombstones`]; `gone` gets the deleted version of each key that was not put
-    /// again since.
+    /// Runs [`View::write_tombstones`], and adds the digests that [`Mvcc::defer`] has left out.
+    /// Calls `on_deleted` with the deleted version of each key that was not put again since.
     pub(crate) fn write_tombstones(
         &mut self,
         budget: usize,
         candidates: Option<&mut BTreeSet<Box<[u8]>>>,
-        mut gone: impl FnMut(&Record<'_>),
+        mut on_deleted: impl FnMut(&Record<'_>),
     ) {
         let Some(main) = self.view.deletions.front().map(|deletion| deletion.rev.main) else {
             return;
         };
-        // The digests that go when `main` is compacted, and when the next revision is.
-        let mut doomed = [0u64; 2];
-        self.view.write_tombstones(
-            budget,
-            candidates,
-            |Tombstone { accounts, deleted, next_main }| {
-                self.digest = self.digest.wrapping_add(accounts.digest);
-                doomed[0] = doomed[0].wrapping_add(deleted.accounts_at(deleted.main()).digest);
-                let end = usize::from(next_main != Some(main));
-                doomed[end] = doomed[end].wrapping_add(accounts.digest);
-                if next_main.is_none() {
-                    gone(&deleted);
-                }
-            },
-        );
-        for (revision, digest) in (main..).zip(doomed) {
-            match self.doomed.binary_search_by_key(&revision, |note| note.revision) {
-                Ok(place) => {
-                    self.doomed[place].digest = self.doomed[place].digest.wrapping_add(digest)
-                }
-                // That revision was compacted in the meantime.
-                Err(_) => self.digest = self.digest.wrapping_sub(digest),
+        // The digests that become garbage when `main` is compacted, and when the next revision is.
+        let mut at_main = 0u64;
+        let mut after_main = 0u64;
+        self.view.write_tombstones(budget, candidates, |tombstone| {
+            let Tombstone { totals, deleted, next_main } = tombstone;
+            self.digest = self.digest.wrapping_add(totals.digest);
+            at_main = at_main.wrapping_add(deleted.totals_at(deleted.main()).digest);
+            if next_main == Some(main) {
+                // The same write has put the key again, and so superseded the tombstone.
+                at_main = at_main.wrapping_add(totals.digest);
+            } else {
+                after_main = after_main.wrapping_add(totals.digest);
             }
+            if next_main.is_none() {
+                on_deleted(&deleted);
+            }
+        });
+        self.add_garbage_digest(main, at_main);
+        self.add_garbage_digest(main + 1, after_main);
+    }
+
+    /// Completes an entry of the garbage for which [`Mvcc::defer`] knew only the size.
+    fn add_garbage_digest(&mut self, revision: i64, digest: u64) {
+        match self.garbage.binary_search_by_key(&revision, |entry| entry.revision) {
+            Ok(place) => {
+                let entry = &mut self.garbage[place];
+                entry.digest = entry.digest.wrapping_add(digest);
+            }
+            // The revision was compacted in the meantime.
+            Err(_) => self.digest = self.digest.wrapping_sub(digest),
         }
     }
 
@@ -268,63 +283,71 @@ impl Mvcc {
         let place = self.lookahead.find(&self.view, key).ok()?;
         let head = self.view.live_in(self.view.index.slot(place), LATEST)?;
         let View { arena, index, .. } = &mut self.view;
-        let old = Superseded::of(arena, head);
+        let old = PreviousVersion::of(arena, head);
         self.keys -= 1;
-        let (at, accounts) = arena.append(rev, true, &KeyValue { key, ..KeyValue::default() });
+        let (at, totals) = arena.append(rev, true, &KeyValue { key, ..KeyValue::default() });
         index.push(arena, Ok(place), key, rev.main, at, Some(old.version));
-        self.settle(Some(old), rev.main, true, accounts);
-        let deleted = Weight { keys: 1, bytes: old.accounts.size, tombstone_bytes: accounts.size };
+        self.count_version(Some(old), rev.main, true, totals);
+        let deleted = Weight { keys: 1, bytes: old.totals.size, tombstone_bytes: totals.size };
         self.quotas.update(key, |account| account.delete(rev.main, deleted));
         Some(Change { at, before: Some(old.version.at) })
     }
 
     /// Updates the sums for a new version, of the write at `main`, and for the one that it
     /// supersedes.
-    fn settle(&mut self, old: Option<Superseded>, main: i64, tombstone: bool, accounts: Accounts) {
-        self.size += accounts.size;
-        self.digest = self.digest.wrapping_add(accounts.digest);
+    fn count_version(
+        &mut self,
+        old: Option<PreviousVersion>,
+        main: i64,
+        tombstone: bool,
+        totals: Totals,
+    ) {
+        self.size += totals.size;
+        self.digest = self.digest.wrapping_add(totals.digest);
         if let Some(old) = old {
-            let noted = old.tombstone.then(|| old.version.main + 1);
-            match noted {
-                None => self.note(main, old.accounts),
-                // A tombstone was noted when it was written. If its own write supersedes it, it
-                // goes earlier.
-                Some(end) if end > main => {
-                    self.unnote(end, old.accounts);
-                    self.note(main, old.accounts);
-                }
-                Some(_) => {}
+            if !old.tombstone {
+                self.add_garbage(main, old.totals);
+            } else if old.version.main >= main {
+                // A tombstone counts as garbage from the start. If its own write supersedes it, it
+                // is removed one revision earlier.
+                self.remove_garbage(old.version.main + 1, old.totals);
+                self.add_garbage(main, old.totals);
             }
         }
+        // As in etcd, a tombstone survives the compaction of its own revision, so that a watch from
+        // that revision still reports the deletion.
         if tombstone {
-            self.note(main + 1, accounts);
+            self.add_garbage(main + 1, totals);
         }
     }
 
-    fn note(&mut self, revision: i64, accounts: Accounts) {
-        let garbage = Garbage { revision, bytes: accounts.size, digest: accounts.digest };
-        if self.doomed.back().is_none_or(|last| last.revision < revision) {
-            return self.doomed.push_back(garbage);
+    /// Records that the compaction of `revision` removes versions of this size and digest.
+    fn add_garbage(&mut self, revision: i64, totals: Totals) {
+        let garbage = Garbage { revision, bytes: totals.size, digest: totals.digest };
+        if self.garbage.back().is_none_or(|last| last.revision < revision) {
+            self.garbage.push_back(garbage);
+            return;
         }
-        // Notes are for this revision or the next, so at most two steps from the back.
-        let mut place = self.doomed.len();
-        while place > 0 && self.doomed[place - 1].revision > revision {
+        // A write adds garbage only at its own revision or the next, so this search is short.
+        let mut place = self.garbage.len();
+        while place > 0 && self.garbage[place - 1].revision > revision {
             place -= 1;
         }
-        if place > 0 && self.doomed[place - 1].revision == revision {
-            let note = &mut self.doomed[place - 1];
-            note.bytes += accounts.size;
-            note.digest = note.digest.wrapping_add(accounts.digest);
+        if place > 0 && self.garbage[place - 1].revision == revision {
+            let entry = &mut self.garbage[place - 1];
+            entry.bytes += totals.size;
+            entry.digest = entry.digest.wrapping_add(totals.digest);
         } else {
-            self.doomed.insert(place, garbage);
+            self.garbage.insert(place, garbage);
         }
     }
 
-    fn unnote(&mut self, revision: i64, accounts: Accounts) {
-        let note = self.doomed.iter_mut().rev().find(|note| note.revision == revision);
-        let note = note.expect("a tombstone's end was noted when it was written");
-        note.bytes -= accounts.size;
-        note.digest = note.digest.wrapping_sub(accounts.digest);
+    /// Undoes [`Mvcc::add_garbage`].
+    fn remove_garbage(&mut self, revision: i64, totals: Totals) {
+        let entry = self.garbage.iter_mut().rev().find(|entry| entry.revision == revision);
+        let entry = entry.expect("a tombstone's end was noted when it was written");
+        entry.bytes -= totals.size;
+        entry.digest = entry.digest.wrapping_sub(totals.digest);
     }
 
     /// Compacts: subtracts the removed versions at once; their memory is freed later. Returns their
@@ -337,13 +360,15 @@ impl Mvcc {
         self.view.compacted = revision;
         self.quotas.compact(revision);
         let before = self.size;
-        while let Some(note) = self.doomed.front().filter(|note| note.revision <= revision) {
-            self.size -= note.bytes;
-            self.digest = self.digest.wrapping_sub(note.digest);
-            self.doomed.pop_front();
+        while let Some(entry) = self.garbage.front()
+            && entry.revision <= revision
+        {
+            self.size -= entry.bytes;
+            self.digest = self.digest.wrapping_sub(entry.digest);
+            self.garbage.pop_front();
         }
-        if self.doomed.len() < self.doomed.capacity() / 4 {
-            self.doomed.shrink_to(2 * self.doomed.len());
+        if self.garbage.len() < self.garbage.capacity() / 4 {
+            self.garbage.shrink_to(2 * self.garbage.len());
         }
         before - self.size
     }

@@ -48,9 +48,10 @@ pub struct Answered {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Clients(BTreeMap<ClientId, AppliedRequests>);
 
+/// One client's entry in the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct AppliedRequests {
-    wishes: Taken,
+    numbers: Taken,
     /// The log position of its last applied request.
     last: u64,
 }
@@ -60,19 +61,21 @@ impl Clients {
         self.0.is_empty()
     }
 
-    /// Records a request, and returns whether it is new.
+    /// Records a request at the log position `at`, and returns whether it is new. Numbers start
+    /// at 1.
     pub(crate) fn enter(&mut self, client: ClientId, number: u64, at: u64) -> bool {
         if number == 0 {
             return false;
         }
         if !self.0.contains_key(&client) && self.0.len() >= CLIENTS_MAX {
-            let silent = self.0.iter().min_by_key(|(client, seen)| (seen.last, **client));
-            if let Some(silent) = silent.map(|(client, _)| *client) {
-                self.0.remove(&silent);
+            // Log positions and IDs decide, so that every replica drops the same client.
+            let least_recent = self.0.iter().min_by_key(|(client, seen)| (seen.last, **client));
+            if let Some((&dropped, _)) = least_recent {
+                self.0.remove(&dropped);
             }
         }
         let seen = self.0.entry(client).or_default();
-        let is_first = seen.wishes.take(number, ABOVE_MAX);
+        let is_first = seen.numbers.take(number, ABOVE_MAX);
         if is_first {
             seen.last = at;
         }
@@ -83,10 +86,11 @@ impl Clients {
     pub(crate) fn digest(&self) -> u64 {
         let mut sum = 0;
         for (client, seen) in &self.0 {
-            for part in [(client.0 >> 64) as u64, client.0 as u64, seen.wishes.floor(), seen.last] {
+            for part in [(client.0 >> 64) as u64, client.0 as u64, seen.numbers.floor(), seen.last]
+            {
                 sum = mix(sum ^ part);
             }
-            sum = seen.wishes.above().fold(sum, |sum, number| mix(sum ^ number));
+            sum = seen.numbers.above().fold(sum, |sum, number| mix(sum ^ number));
         }
         sum
     }
@@ -98,7 +102,7 @@ impl Wire for Clients {
         for (client, seen) in &self.0 {
             client.encode(out);
             put_u64(out, seen.last);
-            seen.wishes.encode(out);
+            seen.numbers.encode(out);
         }
     }
 
@@ -107,8 +111,8 @@ impl Wire for Clients {
         for _ in 0..from.count("clients", CLIENTS_MAX as u64)? {
             let client = ClientId::decode(from)?;
             let last = from.u64("position")?;
-            let wishes = Taken::decode(from, ABOVE_MAX, |from| from.u64("wish's number"))?;
-            clients.insert(client, AppliedRequests { wishes, last });
+            let numbers = Taken::decode(from, ABOVE_MAX, |from| from.u64("wish's number"))?;
+            clients.insert(client, AppliedRequests { numbers, last });
         }
         Ok(Clients(clients))
     }
@@ -126,7 +130,7 @@ mod tests {
         for number in 1..3 * ABOVE_MAX as u64 {
             assert!(clients.enter(ClientId(0), number * 2, number));
         }
-        assert!(clients.0[&ClientId(0)].wishes.above().len() <= ABOVE_MAX);
+        assert!(clients.0[&ClientId(0)].numbers.above().len() <= ABOVE_MAX);
         assert!(!clients.enter(ClientId(0), 3, 9_999), "what lies far below is void");
         for client in 1..2 * CLIENTS_MAX as u128 {
             assert!(clients.enter(ClientId(client), 1, 100_000 + client as u64));

@@ -295,21 +295,21 @@ pub enum Op {
     Once(Box<Once>),
     /// Changes users and roles.
     Auth(AuthOp),
-    /// An operation with the name of who wants it; what a client asks for has one while
-    /// authentication is enabled.
+    /// An operation with its user's name. Every client's operation is wrapped so while
+    /// authentication is enabled. No cryptographic signature is involved.
     Signed(Box<Signed>),
 }
 
-/// Those who request an operation.
+/// Who may request an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Every client may.
+    /// Clients, also in an exactly-once request.
     Clients,
     /// Administrators of users, roles and quotas.
     Administrators,
-    /// Only members, so that it needs no user name.
+    /// Members, for their own purposes. Such an operation needs no user name.
     Members,
-    /// Those of the operation inside.
+    /// The operation only wraps another one, which decides.
     Wrapped,
 }
 
@@ -357,7 +357,7 @@ pub struct Once {
     pub request: ClientRequest,
 }
 
-/// The requests of such a client.
+/// What an exactly-once request asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientRequest {
     /// An operation that every client may request: a put, a deletion, a transaction (also a
@@ -429,13 +429,13 @@ pub struct TxnReply {
 /// The result of one operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnOpReply {
-    /// Of a range.
+    /// The result of a range.
     Range(RangeReply),
-    /// Of a put.
+    /// The result of a put.
     Put(PutReply),
-    /// Of a deletion.
+    /// The result of a deletion.
     DeleteRange(DeleteReply),
-    /// Of a nested transaction (etcd leaves its header empty and ignores `revision`).
+    /// The result of a nested transaction. Its `revision` is unused: etcd leaves that header empty.
     Txn(TxnReply),
     /// A deferred read of many keys; only from a store with
     /// [`Store::put_off_reads`](crate::Store::put_off_reads).
@@ -447,34 +447,34 @@ pub enum TxnOpReply {
 pub enum OpReply {
     /// No client waits for the reply, so there is none.
     Silent,
-    /// Of [`Op::Put`].
+    /// The result of [`Op::Put`].
     Put(PutReply),
-    /// Of [`Op::DeleteRange`].
+    /// The result of [`Op::DeleteRange`].
     DeleteRange(DeleteReply),
-    /// Of [`Op::Txn`].
+    /// The result of [`Op::Txn`].
     Txn(TxnReply),
-    /// Of [`Op::Compact`].
+    /// The result of [`Op::Compact`].
     Compact,
-    /// Of [`Op::LeaseGrant`].
+    /// The result of [`Op::LeaseGrant`].
     LeaseGrant {
         /// Its ID.
         id: i64,
         /// Its time to live in seconds.
         ttl: i64,
     },
-    /// Of [`Op::LeaseRevoke`].
+    /// The result of [`Op::LeaseRevoke`].
     LeaseRevoke,
-    /// Of [`Op::LeaseCheckpoint`].
+    /// The result of [`Op::LeaseCheckpoint`].
     LeaseCheckpoint,
-    /// Of [`Op::Alarm`]: the alarms that this request changed, as in etcd.
+    /// The result of [`Op::Alarm`]: the alarms that this request changed, as in etcd.
     Alarm(Vec<Alarm>),
-    /// Of [`Op::MemberPublish`], [`Op::MemberForget`], [`Op::SetQuota`], [`Op::PrefixQuota`] and
-    /// [`Op::Auth`].
+    /// The result of [`Op::MemberPublish`], [`Op::MemberForget`], [`Op::SetQuota`],
+    /// [`Op::PrefixQuota`] and [`Op::Auth`].
     Done,
-    /// Of [`ClientRequest::Lease`]: the granted seconds and the keys; `None` if it does not
-    /// exist.
+    /// The result of [`ClientRequest::Lease`]: the granted seconds and the keys; `None` if it does
+    /// not exist.
     Lease(Option<(i64, Vec<Bytes>)>),
-    /// Of [`ClientRequest::Leases`]: by ascending id.
+    /// The result of [`ClientRequest::Leases`]: by ascending id.
     Leases(Vec<i64>),
 }
 
@@ -492,6 +492,8 @@ pub struct Reply {
 pub struct Unread {
     pub(crate) view: Arc<View>,
     pub(crate) request: RangeRequest,
+    /// The revision to read at.
     pub(crate) revision: i64,
+    /// The revision for the response header.
     pub(crate) now: i64,
 }

@@ -20,7 +20,7 @@ use crate::txn_wire::{
     encode_put, encode_txn, txn_size_hint,
 };
 
-// The tags of operations; the others are in `txn_wire`.
+// The tags of operations; the others are in `txn_wire`. Logs store them, so none may be renumbered.
 const COMPACT: u8 = 4;
 const LEASE_GRANT: u8 = 5;
 const LEASE_REVOKE: u8 = 6;
@@ -180,7 +180,8 @@ impl Wire for Op {
     }
 }
 
-/// An operation that is no wish and has no name: those do not hold one another.
+/// Decodes an operation other than [`Op::Once`] and [`Op::Signed`]. Those two cannot contain each
+/// other or themselves, which bounds the recursion.
 pub(crate) fn decode_simple(from: &mut Reader) -> Result<Op, WireError> {
     let tag = from.u8("operation")?;
     decode_tagged(tag, from)
@@ -298,7 +299,8 @@ impl Wire for Signed {
     }
 }
 
-/// The payload of an operation without the name of its caller.
+/// Strips the caller from the payload of an [`Op::Signed`], and returns other payloads unchanged.
+/// Returns `None` if the caller is malformed.
 pub(crate) fn unsigned(payload: &[u8]) -> Option<&[u8]> {
     let Some((&SIGNED, mut rest)) = payload.split_first() else { return Some(payload) };
     take_slice(&mut rest)?;
@@ -307,8 +309,8 @@ pub(crate) fn unsigned(payload: &[u8]) -> Option<&[u8]> {
 }
 
 impl Op {
-    /// The key that the command with this payload writes, if there is exactly one and it is cheap
-    /// to find.
+    /// The key of a put, or the first key of a deletion, found without decoding the payload. It is
+    /// a hint for prefetching.
     #[must_use]
     pub fn key_of(payload: &[u8]) -> Option<&[u8]> {
         match unsigned(payload)?.split_first()? {
@@ -321,8 +323,10 @@ impl Op {
     /// option.
     pub(crate) fn plain_put(payload: &[u8]) -> Option<KeyValue<'_>> {
         let mut rest = payload.strip_prefix(&[PUT])?;
-        let (key, value) = (take_slice(&mut rest)?, take_slice(&mut rest)?);
-        (rest == [0, 0]).then_some(KeyValue { key, value, ..KeyValue::default() })
+        let key = take_slice(&mut rest)?;
+        let value = take_slice(&mut rest)?;
+        let has_no_lease_or_flags = rest == [0, 0];
+        has_no_lease_or_flags.then_some(KeyValue { key, value, ..KeyValue::default() })
     }
 
     /// The payload of a command with this operation.

@@ -12,7 +12,7 @@ use crate::arena::Record;
 use crate::copier::Copier;
 use crate::error::OpError;
 use crate::op::{ClientRequest, Compare, CompareTarget, Op, Put, Txn, TxnOp};
-use crate::prefetched::Prefetched;
+use crate::prefetched::PrefetchedValues;
 use crate::view::View;
 
 /// The compares of values, and the keys whose values are kept, of some writes.
@@ -23,7 +23,7 @@ pub struct Operands {
 }
 
 impl Operands {
-    /// Those of an operation; `None` if it has none.
+    /// Collects the operands of an operation; `None` if it has none.
     #[must_use]
     pub fn of(op: &Op) -> Option<Operands> {
         let mut operands = Operands::default();
@@ -50,7 +50,9 @@ impl Operands {
     }
 
     fn add_put(&mut self, put: &Put) {
-        self.kept.extend(put.flags.ignore_value.then(|| put.key.clone()));
+        if put.flags.ignore_value {
+            self.kept.push(put.key.clone());
+        }
     }
 
     fn add_txn(&mut self, txn: &Txn) {
@@ -66,13 +68,13 @@ impl Operands {
         }
     }
 
-    /// Whether reading them may wait for the disk, or take long.
+    /// Whether reading the operands may wait for the disk, or take long.
     #[must_use]
     pub fn are_cold(&self, view: &View) -> bool {
         view.has_values_on_disk() && self.try_read(view).is_none()
     }
 
-    /// Reads them into the caches, waiting for the disk.
+    /// Reads the operands into the caches, waiting for the disk.
     ///
     /// # Errors
     /// [`OpError::Unreadable`].
@@ -81,33 +83,36 @@ impl Operands {
     }
 
     /// The values, unless they are [cold](Operands::are_cold).
-    pub(crate) fn try_read(&self, view: &View) -> Option<Prefetched> {
-        let are_few = self.compares.iter().all(|compare| compare.range_end.is_empty());
-        are_few.then(|| self.read_with(view, Copier::default())).flatten()
+    pub(crate) fn try_read(&self, view: &View) -> Option<PrefetchedValues> {
+        // A compare of a range may read any number of values.
+        if self.compares.iter().any(|compare| !compare.range_end.is_empty()) {
+            return None;
+        }
+        self.read_with(view, Copier::default())
     }
 
     /// The values, after waiting for the disk; `None` if one cannot be read.
-    pub(crate) fn read(&self, view: &View) -> Option<Prefetched> {
+    pub(crate) fn read(&self, view: &View) -> Option<PrefetchedValues> {
         self.read_with(view, Copier::waiting(Reader::default()))
     }
 
-    fn read_with(&self, view: &View, mut copier: Copier) -> Option<Prefetched> {
-        let mut found = Prefetched::default();
+    fn read_with(&self, view: &View, mut copier: Copier) -> Option<PrefetchedValues> {
+        let mut found = PrefetchedValues::default();
         let mut read = |record: &Record<'_>| {
-            let value = copier
-                .value(record, &view.arena.values.find(record.rev()))
-                .ok_or(OpError::Unreadable)?;
+            let place = view.arena.values.find(record.rev());
+            let value = copier.value(record, &place).ok_or(OpError::Unreadable)?;
             found.hold(record.rev(), &value);
             Ok(value)
         };
-        for record in self
-            .kept
-            .iter()
-            .filter_map(|key| view.live(key))
-            .filter(|record| record.inline().is_none())
-        {
-            read(&record).ok()?;
+        for key in &self.kept {
+            if let Some(record) = view.live(key)
+                && record.inline().is_none()
+            {
+                read(&record).ok()?;
+            }
         }
+        // Evaluating a compare reads exactly the values that it needs. Its result does not matter
+        // yet.
         for compare in &self.compares {
             crate::compare::holds(view, compare, &mut read).ok()?;
         }

@@ -3,7 +3,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::arena::{Arena, At};
+use crate::arena::{Arena, RecordRef};
 use crate::copier::Copier;
 use crate::op::Content;
 use crate::record::{KeyValue, KvList, put_varint, varint_len};
@@ -15,9 +15,11 @@ const SHARED_BYTES_MIN: usize = 32 << 10;
 /// Encoded pairs, each as an element of a RangeResponse.
 #[derive(Debug)]
 pub struct Pairs {
-    /// What comes before `bytes`.
+    /// The finished pieces of the output. Copied and shared ones alternate.
     parts: Vec<Bytes>,
+    /// The total length of `parts`.
     parts_bytes: usize,
+    /// The output after the last shared piece.
     bytes: BytesMut,
     may_share: bool,
     pub(crate) copier: Copier,
@@ -63,24 +65,35 @@ impl Pairs {
     }
 
     /// Appends a version's pair.
-    pub(crate) fn put(&mut self, arena: &Arena, at: At, content: Content) {
-        let (record, out) = (arena.record(at), &mut self.bytes);
+    pub(crate) fn put(&mut self, arena: &Arena, at: RecordRef, content: Content) {
+        let record = arena.record(at);
+        let out = &mut self.bytes;
         if content != Content::Full {
             let bare = KeyValue { value: b"", ..record.stored() };
             out.put_u8(KvList::RANGE_KVS);
             put_varint(out, bare.encoded_len() as u64);
-            return bare.encode(out);
+            bare.encode(out);
+            return;
         }
-        let (length, mut after) = (record.pair_len(), &[][..]);
-        let shared = match record.inline() {
-            _ if !self.may_share || length < SHARED_BYTES_MIN => None,
-            Some(_) => arena.shared_pair(at),
-            None => self.copier.value(&record, &arena.values.find(record.rev())),
+        let length = record.pair_len();
+        let shared = if !self.may_share || length < SHARED_BYTES_MIN {
+            None
+        } else if record.inline().is_some() {
+            arena.shared_pair(at)
+        } else {
+            self.copier.value(&record, &arena.values.find(record.rev()))
         };
-        out.reserve(if shared.is_some() { 0 } else { length } + 6);
+        let copied_bytes = if shared.is_some() { 0 } else { length };
+        // The tag and the length take at most six bytes.
+        out.reserve(copied_bytes + 6);
         out.put_u8(KvList::RANGE_KVS);
         put_varint(out, length as u64);
-        let Some(shared) = shared else { return self.copier.put(arena, &record, out) };
+        let Some(shared) = shared else {
+            self.copier.put(arena, &record, out);
+            return;
+        };
+        // A stub shares only its value, so the fields around the value are copied.
+        let mut after: &[u8] = &[];
         if record.inline().is_none() {
             record.put_before_value(out);
             after = record.after_value();
@@ -93,7 +106,7 @@ impl Pairs {
 }
 
 /// The length that [`Pairs::put`] adds.
-pub(crate) fn pair_len(arena: &Arena, at: At, content: Content) -> usize {
+pub(crate) fn pair_len(arena: &Arena, at: RecordRef, content: Content) -> usize {
     let record = arena.record(at);
     let length = match content {
         Content::Full => record.pair_len(),

@@ -14,22 +14,23 @@ const OPERAND_BYTES_MAX: usize = 16 << 20;
 
 /// The long values among the operands of a batch, by the revisions that wrote them.
 #[derive(Debug, Default)]
-pub(crate) struct Prefetched {
+pub(crate) struct PrefetchedValues {
     values: BTreeMap<Rev, Bytes>,
     bytes: usize,
 }
 
-impl Prefetched {
-    pub(crate) const NONE: &Prefetched = &Prefetched { values: BTreeMap::new(), bytes: 0 };
+impl PrefetchedValues {
+    pub(crate) const NONE: &PrefetchedValues =
+        &PrefetchedValues { values: BTreeMap::new(), bytes: 0 };
 
+    /// Keeps a copy of a value, unless the limit is reached.
     pub(crate) fn hold(&mut self, rev: Rev, value: &[u8]) {
-        if self.bytes < OPERAND_BYTES_MAX {
-            self.values.entry(rev).or_insert_with(|| {
-                self.bytes += value.len();
-                // A slice would keep its whole block in memory.
-                Bytes::copy_from_slice(value)
-            });
+        if self.bytes >= OPERAND_BYTES_MAX || self.values.contains_key(&rev) {
+            return;
         }
+        self.bytes += value.len();
+        // A slice would keep its whole block in memory.
+        self.values.insert(rev, Bytes::copy_from_slice(value));
     }
 
     /// A version's value; waits for the disk if it is long and was not read ahead.

@@ -14,7 +14,7 @@ use bytes::BytesMut;
 use smallvec::SmallVec;
 use synod_values::Reader;
 
-use crate::arena::At;
+use crate::arena::RecordRef;
 use crate::copier::Copier;
 use crate::error::OpError;
 use crate::index::Place;
@@ -39,6 +39,22 @@ pub struct RangeSummary {
     pub count: i64,
     /// The number of pairs in the result.
     pub pairs: usize,
+}
+
+impl RangeRequest {
+    /// The maximum number of pairs in the result. In etcd, zero or less means no limit.
+    fn pairs_max(&self) -> usize {
+        match usize::try_from(self.limit) {
+            Ok(0) | Err(_) => usize::MAX,
+            Ok(limit) => limit,
+        }
+    }
+
+    /// Whether all keys of the interval must be read despite a limit, which applies after filters
+    /// and sorting.
+    fn reads_all_keys(&self) -> bool {
+        self.sorts() || self.filters_revisions()
+    }
 }
 
 impl View {
@@ -94,7 +110,7 @@ impl View {
             return Ok(None);
         }
         let summary = self.range_as_of(request, revision, self.revision, bytes_max, out)?;
-        Ok(summary.filter(|_| !out.copier.has_holes()))
+        if out.copier.has_holes() { Ok(None) } else { Ok(summary) }
     }
 
     /// Whether a range may have to wait for the disk before it knows the order of its pairs.
@@ -112,9 +128,8 @@ impl View {
         }
         let (from, to) = self.span(&request.key, &request.range_end);
         let found = self.live_between(from, to, revision).map(|(_, at)| at);
-        let limited = !request.sorts() && !request.filters_revisions();
-        let limit = usize::try_from(request.limit).ok().filter(|limit| limited && *limit > 0);
-        let pairs = found.take(limit.unwrap_or(usize::MAX));
+        let pairs_max = if request.reads_all_keys() { usize::MAX } else { request.pairs_max() };
+        let pairs = found.take(pairs_max);
         pairs.map(|at| pair_len(&self.arena, at, request.content) as u64).sum()
     }
 
@@ -126,22 +141,21 @@ impl View {
             return 1;
         }
         let (from, to) = self.span(&request.key, &request.range_end);
-        let counting = || {
+        let count_cost = || {
             let revision = self.resolve(request.revision).unwrap_or(self.revision);
-            self.counting(from, to, revision, enough.saturating_mul(COUNTED_AT_ONCE))
+            self.count_cost(from, to, revision, enough.saturating_mul(COUNTED_AT_ONCE))
                 / COUNTED_AT_ONCE
         };
         if request.content == Content::CountOnly {
-            return counting();
+            return count_cost();
         }
         let all = self.index.breadth(from, to, enough);
-        match usize::try_from(request.limit) {
-            // The other keys are only counted.
-            Ok(limit @ 1..) if !request.sorts() && !request.filters_revisions() && limit < all => {
-                limit.max(counting())
-            }
-            _ => all,
+        let limit = request.pairs_max();
+        if limit >= all || request.reads_all_keys() {
+            return all;
         }
+        // The keys beyond the limit are only counted.
+        limit.max(count_cost())
     }
 
     /// Reads a range at a readable revision; `now` is the revision in the header. Unless it `waits`
@@ -168,6 +182,12 @@ impl View {
         })
     }
 
+    /// Appends the pairs of a range at a readable `revision` to `out`; `now` is the revision for
+    /// the header. Gives up and returns `None` if a further pair is due after more than `bytes_max`
+    /// bytes.
+    ///
+    /// As in etcd, `count` ignores the limit and the filters, while `more` refers to the pairs that
+    /// pass the filters.
     fn range_as_of(
         &self,
         request: &RangeRequest,
@@ -190,52 +210,62 @@ impl View {
             }
             return Ok(Some(summary));
         }
-        let start = out.len();
         let (from, to) = self.span(&request.key, &request.range_end);
-        let count = |view: &View| view.count(from, to, revision) as i64;
         if request.content == Content::CountOnly {
-            summary.count = count(self);
+            summary.count = self.count(from, to, revision) as i64;
             return Ok(Some(summary));
         }
-        let limit = usize::try_from(request.limit).unwrap_or(0);
-        if request.sorts() || request.filters_revisions() {
+        let limit = request.pairs_max();
+        let length_max = out.len().saturating_add(bytes_max);
+        if request.reads_all_keys() {
             let (mut chosen, all) = self.choose(request, from, to, revision)?;
             summary.count = all as i64;
-            summary.more = limit > 0 && chosen.len() > limit;
-            if summary.more {
-                chosen.truncate(limit);
-            }
+            summary.more = chosen.len() > limit;
+            chosen.truncate(limit);
             summary.pairs = chosen.len();
-            for at in chosen {
-                if out.len() - start > bytes_max {
-                    return Ok(None);
-                }
-                out.put(&self.arena, at, request.content);
-            }
-            return Ok(Some(summary));
+            let is_complete = self.put_pairs(&chosen, request.content, length_max, out);
+            return Ok(is_complete.then_some(summary));
         }
+
+        // The index has the requested order, so reading can stop at the limit.
         let mut found = self.live_between(from, to, revision).map(|(_, at)| at);
-        let mut ahead = SmallVec::<[At; AHEAD]>::new();
-        let mut left = if limit > 0 { limit } else { usize::MAX };
-        loop {
+        let mut ahead = SmallVec::<[RecordRef; AHEAD]>::new();
+        while summary.pairs < limit {
             ahead.clear();
-            ahead.extend(found.by_ref().take(left.min(AHEAD)));
-            self.arena.touch(ahead.iter().copied());
-            for at in &ahead {
-                if out.len() - start > bytes_max {
-                    return Ok(None);
-                }
-                out.put(&self.arena, *at, request.content);
-            }
-            summary.pairs += ahead.len();
-            left -= ahead.len();
-            if left == 0 || ahead.is_empty() {
+            ahead.extend(found.by_ref().take(AHEAD.min(limit - summary.pairs)));
+            if ahead.is_empty() {
                 break;
             }
+            self.arena.prefetch(ahead.iter().copied());
+            let is_complete = self.put_pairs(&ahead, request.content, length_max, out);
+            if !is_complete {
+                return Ok(None);
+            }
+            summary.pairs += ahead.len();
         }
-        summary.more = left == 0 && found.next().is_some();
-        summary.count = if summary.more { count(self) } else { summary.pairs as i64 };
+        summary.more = summary.pairs == limit && found.next().is_some();
+        let count = if summary.more { self.count(from, to, revision) } else { summary.pairs };
+        summary.count = count as i64;
         Ok(Some(summary))
+    }
+
+    /// Appends the pairs of `versions`, but none after `out` has grown beyond `length_max` bytes.
+    /// Returns whether all were appended.
+    #[inline]
+    fn put_pairs(
+        &self,
+        versions: &[RecordRef],
+        content: Content,
+        length_max: usize,
+        out: &mut Pairs,
+    ) -> bool {
+        for at in versions {
+            if out.len() > length_max {
+                return false;
+            }
+            out.put(&self.arena, *at, content);
+        }
+        true
     }
 
     /// The versions that pass the filters, sorted; and the number of keys before filtering.
@@ -245,7 +275,7 @@ impl View {
         from: Place,
         to: Place,
         revision: i64,
-    ) -> Result<(Vec<At>, usize), OpError> {
+    ) -> Result<(Vec<RecordRef>, usize), OpError> {
         let mut all = 0;
         let mut chosen = Vec::new();
         for (_, at) in self.live_between(from, to, revision) {
@@ -254,32 +284,33 @@ impl View {
                 chosen.push(at);
             }
         }
-        let number: fn(&KeyValue<'_>) -> i64 = match request.sort_target {
+        self.sort(request, &mut chosen)?;
+        Ok((chosen, all))
+    }
+
+    /// Sorts versions that are in the order of their keys. As in etcd, a sort target without a sort
+    /// order means ascending.
+    fn sort(&self, request: &RangeRequest, versions: &mut [RecordRef]) -> Result<(), OpError> {
+        let descends = request.sort_order == SortOrder::Descend;
+        let field: fn(&KeyValue<'_>) -> i64 = match request.sort_target {
             SortTarget::Key => {
-                if request.sort_order == SortOrder::Descend {
-                    chosen.reverse();
+                if descends {
+                    versions.reverse();
                 }
-                return Ok((chosen, all));
+                return Ok(());
             }
-            SortTarget::Value => {
-                crate::by_value::sort(
-                    &self.arena,
-                    &mut chosen,
-                    request.sort_order == SortOrder::Descend,
-                )?;
-                return Ok((chosen, all));
-            }
+            SortTarget::Value => return crate::by_value::sort(&self.arena, versions, descends),
             SortTarget::Version => |pair| pair.version,
             SortTarget::Create => |pair| pair.create,
             SortTarget::Mod => |pair| pair.modified,
         };
-        match request.sort_order {
-            SortOrder::Descend => {
-                chosen.sort_by_cached_key(|at| Reverse(number(&self.arena.record(*at).numbers())))
-            }
-            _ => chosen.sort_by_cached_key(|at| number(&self.arena.record(*at).numbers())),
+        let number = |at: &RecordRef| field(&self.arena.record(*at).numbers());
+        if descends {
+            versions.sort_by_cached_key(|at| Reverse(number(at)));
+        } else {
+            versions.sort_by_cached_key(number);
         }
-        Ok((chosen, all))
+        Ok(())
     }
 }
 
@@ -295,22 +326,22 @@ fn passes(request: &RangeRequest, pair: &KeyValue<'_>) -> bool {
 
 /// The source of a cursor's pairs.
 #[derive(Clone, Debug)]
-enum Source {
+enum PairSource {
     /// Directly from the index.
     Walk { next: Place, to: Place },
     /// Selected and sorted in advance; eight bytes each.
-    Chosen { list: Arc<Vec<At>>, next: usize },
+    Chosen { list: Arc<Vec<RecordRef>>, next: usize },
 }
 
 /// The result of a range in pieces, from a frozen view.
 #[derive(Clone, Debug)]
 pub struct RangeCursor {
     view: Arc<View>,
-    source: Source,
+    source: PairSource,
     /// The number of remaining pairs.
     left: usize,
-    /// The prefetched ones, in reverse order.
-    ahead: SmallVec<[At; AHEAD]>,
+    /// The next versions, whose records were prefetched, in reverse order.
+    ahead: SmallVec<[RecordRef; AHEAD]>,
     revision: i64,
     content: Content,
     summary: RangeSummary,
@@ -324,17 +355,18 @@ impl RangeCursor {
     pub fn new(view: Arc<View>, request: &RangeRequest) -> Result<RangeCursor, OpError> {
         let revision = view.resolve(request.revision)?;
         let (from, to) = view.span(&request.key, &request.range_end);
-        let limit =
-            usize::try_from(request.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let limit = request.pairs_max();
+        // `found` is the number of pairs without a limit, and `count` the number of keys without
+        // filters.
         let (source, found, count) = if request.content == Content::CountOnly {
-            (Source::Walk { next: to, to }, 0, view.count(from, to, revision))
-        } else if request.sorts() || request.filters_revisions() {
+            (PairSource::Walk { next: to, to }, 0, view.count(from, to, revision))
+        } else if request.reads_all_keys() {
             let (list, count) = view.choose(request, from, to, revision)?;
             let found = list.len();
-            (Source::Chosen { list: Arc::new(list), next: 0 }, found, count)
+            (PairSource::Chosen { list: Arc::new(list), next: 0 }, found, count)
         } else {
             let count = view.count(from, to, revision);
-            (Source::Walk { next: from, to }, count, count)
+            (PairSource::Walk { next: from, to }, count, count)
         };
         let left = found.min(limit);
         let summary = RangeSummary {
@@ -357,8 +389,8 @@ impl RangeCursor {
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         match &self.source {
-            Source::Walk { .. } => 0,
-            Source::Chosen { list, .. } => list.capacity() * size_of::<At>(),
+            PairSource::Walk { .. } => 0,
+            PairSource::Chosen { list, .. } => list.capacity() * size_of::<RecordRef>(),
         }
     }
 
@@ -390,7 +422,8 @@ impl RangeCursor {
         bytes_max: usize,
         out: &mut BytesMut,
     ) -> Result<usize, OpError> {
-        let (start, mut pairs) = (out.len(), 0);
+        let start = out.len();
+        let mut pairs = 0;
         let mut written = Pairs::copied(std::mem::take(out), Copier::waiting(Reader::default()));
         while pairs < pairs_max && written.len() - start < bytes_max {
             let Some(at) = self.next() else { break };
@@ -402,7 +435,7 @@ impl RangeCursor {
         Ok(pairs)
     }
 
-    fn next(&mut self) -> Option<At> {
+    fn next(&mut self) -> Option<RecordRef> {
         if self.left == 0 {
             return None;
         }
@@ -418,11 +451,11 @@ impl RangeCursor {
         let view = &self.view;
         let wanted = self.left.min(AHEAD);
         match &mut self.source {
-            Source::Chosen { list, next } => {
+            PairSource::Chosen { list, next } => {
                 self.ahead.extend(list[*next..].iter().take(wanted).copied());
                 *next += self.ahead.len();
             }
-            Source::Walk { next, to } => {
+            PairSource::Walk { next, to } => {
                 for (place, at) in view.live_between(*next, *to, self.revision) {
                     *next = Place::after(place);
                     self.ahead.push(at);
@@ -432,14 +465,14 @@ impl RangeCursor {
                 }
             }
         }
-        view.arena.touch(self.ahead.iter().copied());
+        view.arena.prefetch(self.ahead.iter().copied());
         // They are taken from the back.
         self.ahead.reverse();
     }
 }
 
-/// The number of pairs in each message of a RangeStream: ten at first, doubled while messages are
-/// small, halved when they are large.
+/// The number of pairs in each message of a RangeStream, as in etcd: ten at first, doubled while
+/// messages are small, halved when they are large.
 #[derive(Clone, Copy, Debug)]
 pub struct StreamPace {
     pairs: usize,

@@ -60,6 +60,7 @@ pub fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
 fn take_long_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0u64;
     for (i, &byte) in bytes.iter().enumerate().take(10) {
+        // Nine bytes hold 63 bits, so the tenth may add only one.
         if i == 9 && byte > 1 {
             return None;
         }
@@ -81,6 +82,7 @@ pub(crate) fn take_slice<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(taken)
 }
 
+/// The encoded length of a numeric field with its tag. Protobuf omits a field that is 0.
 fn number_len(value: i64) -> usize {
     if value == 0 { 0 } else { 1 + varint_len(value as u64) }
 }
@@ -92,6 +94,7 @@ fn put_number(out: &mut impl BufMut, tag: u8, value: i64) {
     }
 }
 
+/// Takes the field with this tag from the front of `bytes`. An absent field is 0.
 fn take_number(bytes: &mut &[u8], tag: u8) -> Option<i64> {
     if bytes.first() != Some(&tag) {
         return Some(0);
@@ -128,7 +131,8 @@ impl<'a> KeyValue<'a> {
         put_number(out, TAG_LEASE, self.lease);
     }
 
-    /// Decodes a pair; `None` unless [`KeyValue::encode`] would produce these bytes.
+    /// Decodes a pair; `None` unless its fields come in the order in which [`KeyValue::encode`]
+    /// writes them.
     #[must_use]
     pub fn parse(mut bytes: &'a [u8]) -> Option<KeyValue<'a>> {
         let head = KeyValue::parse_head(&mut bytes)?;
@@ -160,6 +164,7 @@ pub struct KvList {
     bytes: Bytes,
     /// Replaces `bytes` in a long list, which is encoded by the first thread that reads it.
     deferred: Option<Arc<LazyLock<KvList, Encoder>>>,
+    /// The values that `bytes` lacks until [`KvList::read`] fetches them from the disk.
     holes: Holes,
     count: usize,
 }
@@ -237,13 +242,13 @@ impl KvList {
         &list.bytes
     }
 
-    /// How many pairs.
+    /// The number of pairs.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether the list has no pairs.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -258,7 +263,7 @@ impl KvList {
         })
     }
 
-    /// The pairs, taken apart.
+    /// The decoded pairs.
     pub fn iter(&self) -> impl Iterator<Item = KeyValue<'_>> {
         self.encoded().filter_map(KeyValue::parse)
     }

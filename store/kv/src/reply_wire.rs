@@ -139,7 +139,8 @@ fn decode_txn(from: &mut Reader, depth: usize) -> Result<TxnReply, WireError> {
     if depth > TXN_DEPTH_MAX {
         return Err(unknown("depth", depth as u64));
     }
-    let (revision, succeeded) = (i64_from(from, "revision")?, from.flag("succeeded")?);
+    let revision = i64_from(from, "revision")?;
+    let succeeded = from.flag("succeeded")?;
     let mut responses = Vec::new();
     for _ in 0..from.count("responses", LIST_MAX)? {
         responses.push(match from.u8("response")? {
@@ -158,13 +159,25 @@ fn decode_txn(from: &mut Reader, depth: usize) -> Result<TxnReply, WireError> {
     Ok(TxnReply { revision, succeeded, responses })
 }
 
+/// Decodes a lease's TTL and keys, or that the lease does not exist.
+fn decode_lease(from: &mut Reader) -> Result<OpReply, WireError> {
+    let exists = from.flag("lease")?;
+    if !exists {
+        return Ok(OpReply::Lease(None));
+    }
+    let ttl = i64_from(from, "seconds")?;
+    let count = from.count("keys", LIST_MAX)?;
+    let keys: Result<Vec<Bytes>, _> = (0..count).map(|_| from.bytes("key")).collect();
+    Ok(OpReply::Lease(Some((ttl, keys?))))
+}
+
 impl Wire for Reply {
     fn encode(&self, out: &mut BytesMut) {
         put_u64(out, self.revision as u64);
         match &self.result {
             Err(error) => {
                 out.put_u8(FAILED);
-                // The other errors do not occur with a total order.
+                // An error that is not listed gets a number that no receiver accepts.
                 let place = ERRORS.iter().position(|known| known == error);
                 put_u64(out, place.unwrap_or(ERRORS.len()) as u64);
             }
@@ -219,13 +232,7 @@ impl Wire for Reply {
                 ttl: i64_from(from, "seconds")?,
             }),
             LEASE_REVOKE => Ok(OpReply::LeaseRevoke),
-            LEASE if !from.flag("lease")? => Ok(OpReply::Lease(None)),
-            LEASE => {
-                let ttl = i64_from(from, "seconds")?;
-                let count = from.count("keys", LIST_MAX)?;
-                let keys: Result<Vec<Bytes>, _> = (0..count).map(|_| from.bytes("key")).collect();
-                Ok(OpReply::Lease(Some((ttl, keys?))))
-            }
+            LEASE => Ok(decode_lease(from)?),
             LEASES => {
                 let count = from.count("leases", LIST_MAX)?;
                 let ids: Result<Vec<i64>, _> =

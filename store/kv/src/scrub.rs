@@ -7,9 +7,10 @@
 
 use std::ops::Bound;
 
-use crate::arena::{Arena, At, CHUNK_BYTES};
+use crate::arena::{Arena, CHUNK_BYTES, RecordRef};
 use crate::mvcc::Mvcc;
-use crate::slot::Trimmed;
+use crate::slot::TrimOutcome;
+use crate::view::View;
 
 /// The number of neighbouring chunks that are replaced by one at a time.
 const RUN_MAX: usize = 8;
@@ -21,11 +22,12 @@ const VERSIONS_PER_KEY: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct Scrub {
     phase: Phase,
-    /// Another compaction came during the sweep: sweep once more.
-    again: bool,
-    /// The last compaction came before the removal for the one before it had ended.
+    /// Whether another compaction came during the sweep. The keys that were swept before it need a
+    /// second sweep.
+    sweeps_again: bool,
+    /// Whether the last compaction came while the previous one was still being scrubbed.
     is_behind: bool,
-    /// The dead bytes of each chunk.
+    /// The bytes of removed records in each chunk, by chunk ID.
     dead: Vec<usize>,
 }
 
@@ -44,7 +46,7 @@ impl Scrub {
     pub(crate) fn begin(&mut self) {
         self.is_behind = !self.is_idle();
         match self.phase {
-            Phase::Sweep(_) => self.again = true,
+            Phase::Sweep(_) => self.sweeps_again = true,
             _ => self.phase = Phase::Sweep(None),
         }
     }
@@ -66,7 +68,10 @@ impl Scrub {
                 let done = done.take();
                 self.phase = match self.sweep(mvcc, done, budget.max(1)) {
                     Some(reached) => Phase::Sweep(Some(reached)),
-                    None if std::mem::take(&mut self.again) => Phase::Sweep(None),
+                    None if self.sweeps_again => {
+                        self.sweeps_again = false;
+                        Phase::Sweep(None)
+                    }
                     None => Phase::Replace(0),
                 };
             }
@@ -102,22 +107,25 @@ impl Scrub {
             }
             seen += slot.len().div_ceil(VERSIONS_PER_KEY);
             last = Some(slot.head);
+            // A key's only live version is never removed.
             if slot.older.is_some() || slot.head.is_tombstone() {
                 work.push(place);
             }
         }
-        let reached = (seen >= budget)
-            .then(|| last.map(|at| Box::from(view.arena.record(at).key())))
-            .flatten();
+        // The next step continues from a key, because writes in between invalidate places.
+        let reached = match last {
+            Some(at) if seen >= budget => Some(Box::from(view.arena.record(at).key())),
+            _ => None,
+        };
         // From the back, so that removing a slot does not move the remaining ones.
         for place in work.into_iter().rev() {
             let slot = view.index.slot(place);
-            if slot.doomed(&view.arena, view.compacted) == 0 {
+            if slot.compacted_count(&view.arena, view.compacted) == 0 {
                 continue;
             }
-            let (arena, dead, compacted) = (&view.arena, &mut self.dead, view.compacted);
+            let count_dead = |at| add_dead_bytes(&mut self.dead, &view.arena, at);
             view.index
-                .rework(place, |slot| slot.trim(arena, compacted, |at| bury(dead, arena, at)));
+                .update_slot(place, |slot| slot.trim(&view.arena, view.compacted, count_dead));
         }
         reached
     }
@@ -128,14 +136,17 @@ impl Scrub {
         let arena = &mvcc.view.arena;
         for start in position..arena.sealed() {
             let (first, chunk) = arena.chunk_at(start);
-            let mut live = self.live(first, chunk.len());
-            if live > worth_moving(chunk.len()) && chunk.len() > CHUNK_BYTES / 8 {
+            let mut live = self.live_bytes(first, chunk.len());
+            let is_mostly_dead = live <= worth_moving(chunk.len());
+            // A small chunk is cheap to move, and can take in what is left of its successors.
+            let is_small = chunk.len() <= CHUNK_BYTES / 8;
+            if !is_mostly_dead && !is_small {
                 continue;
             }
             let mut end = start + 1;
             while end < arena.sealed() && end - start < RUN_MAX {
                 let (next, chunk) = arena.chunk_at(end);
-                let more = self.live(next, chunk.len());
+                let more = self.live_bytes(next, chunk.len());
                 if more > worth_moving(chunk.len()) || live + more > CHUNK_BYTES {
                     break;
                 }
@@ -153,36 +164,43 @@ impl Scrub {
         None
     }
 
-    fn live(&self, chunk: u32, bytes: usize) -> usize {
+    /// The bytes of the records that are still needed in a chunk of length `bytes`.
+    fn live_bytes(&self, chunk: u32, bytes: usize) -> usize {
         bytes - self.dead.get(chunk as usize).copied().unwrap_or(0).min(bytes)
     }
 
+    /// Replaces the chunks at the positions `start..end` by one chunk of their live records.
     fn move_run(&mut self, mvcc: &mut Mvcc, start: usize, end: usize) {
         let run: Vec<_> = (start..end).map(|position| mvcc.view.arena.chunk_at(position)).collect();
         let view = &mut mvcc.view;
         view.arena.begin_move();
         for (id, chunk) in &run {
-            let all_dead = self.live(*id, chunk.len()) == 0;
-            for (at, record, raw) in Arena::records_of(*id, chunk) {
-                if all_dead {
-                    break;
-                }
-                let Ok(place) = view.index.find(&view.arena, record.key()) else { continue };
-                let main = record.main();
-                if !view.index.slot(place).holds(at, main) {
-                    continue;
-                }
-                let moved = view.arena.move_record(&record, raw);
-                view.index.rework(place, |slot| {
-                    slot.relocate(at, moved, main);
-                    Trimmed::Kept
-                });
+            if self.live_bytes(*id, chunk.len()) > 0 {
+                move_live_records(view, *id, chunk);
             }
+            // The ID will be reused.
             if let Some(dead) = self.dead.get_mut(*id as usize) {
                 *dead = 0;
             }
         }
         view.arena.end_move(start..end);
+    }
+}
+
+/// Copies the records of a chunk that the index still refers to into the open chunk, and updates
+/// the index.
+fn move_live_records(view: &mut View, id: u32, chunk: &[u8]) {
+    for (at, record, raw) in Arena::records_of(id, chunk) {
+        let Ok(place) = view.index.find(&view.arena, record.key()) else { continue };
+        let main = record.main();
+        if !view.index.slot(place).holds(at, main) {
+            continue;
+        }
+        let moved = view.arena.move_record(&record, raw);
+        view.index.update_slot(place, |slot| {
+            slot.relocate(at, moved, main);
+            TrimOutcome::Kept
+        });
     }
 }
 
@@ -193,7 +211,8 @@ fn worth_moving(bytes: usize) -> usize {
     bytes / 2
 }
 
-fn bury(dead: &mut Vec<usize>, arena: &Arena, at: At) {
+/// Adds a removed record to the dead bytes of its chunk.
+fn add_dead_bytes(dead: &mut Vec<usize>, arena: &Arena, at: RecordRef) {
     let chunk = at.chunk() as usize;
     if dead.len() <= chunk {
         dead.resize(chunk + 1, 0);

@@ -25,18 +25,23 @@ const NUMBERS_BYTES: u64 = 64;
 /// A CRC is linear: a value changes the checksum that each of them has with zeros by the same bits.
 /// So one checksum compares a candidate with all of them.
 struct SimilarStubs<'a> {
+    /// Any one of the stubs.
     sample: Record<'a>,
+    /// The checksum that `sample` would have if its value were all zeros.
     sample_with_zeros: u32,
+    /// The stubs, by the bits in which their checksum differs from their checksum with zeros.
     by_change: BTreeMap<u32, Vec<Record<'a>>>,
 }
 
 /// A search for some values.
 pub(crate) struct Search<'a> {
+    /// The stubs by key, and then by the length of the value and the number of bytes after it.
     wanted: BTreeMap<&'a [u8], BTreeMap<(usize, usize), SimilarStubs<'a>>>,
     /// The bytes with which the encoded length of a wanted key begins.
     first_bytes: [bool; 256],
+    /// The bytes of the longest wanted pair.
     longest: usize,
-    /// `None` if candidates contradict each other.
+    /// The copies so far. An entry is `None` if two different candidates match.
     found: BTreeMap<Rev, Option<Bytes>>,
 }
 
@@ -49,9 +54,11 @@ impl<'a> Search<'a> {
             found: BTreeMap::new(),
         };
         for stub in stubs {
-            let (key, with_zeros) = (stub.key(), stub.crc_with(&vec![0; stub.value_len()]));
-            search.first_bytes
-                [if key.len() < 0x80 { key.len() } else { key.len() & 0x7f | 0x80 }] = true;
+            let key = stub.key();
+            let with_zeros = stub.crc_with(&vec![0; stub.value_len()]);
+            let first_varint_byte =
+                if key.len() < 0x80 { key.len() } else { key.len() & 0x7f | 0x80 };
+            search.first_bytes[first_varint_byte] = true;
             search.longest = search.longest.max(stub.pair_len());
             let shape = (stub.value_len(), stub.after_value().len());
             let new = SimilarStubs {
@@ -71,10 +78,10 @@ impl<'a> Search<'a> {
         for (_, similar) in shapes.range((value.len(), 0)..=(value.len(), usize::MAX)) {
             let change = similar.sample.crc_with(value) ^ similar.sample_with_zeros;
             let Some(stubs) = similar.by_change.get(&change) else { continue };
-            // They all have the same value, and a key that is always put with it has many
-            // candidates.
+            // These stubs all have the same value, so the first one stands for them all.
             let copy = match self.found.get(&stubs[0].rev()) {
                 None => Some(Bytes::copy_from_slice(value)),
+                // The checksums collide. Reporting a loss is better than restoring a wrong value.
                 Some(Some(earlier)) if earlier != value => None,
                 Some(_) => continue,
             };
@@ -90,32 +97,36 @@ impl<'a> Search<'a> {
         if self.wanted.is_empty() {
             return Ok(());
         }
+        // Windows overlap, so that a pair at the boundary is whole in one of them.
+        let overlap = self.longest as u64 + NUMBERS_BYTES;
         for mut file in RawFile::log_and_snapshots(disk)? {
             for start in (0..file.length()).step_by(WINDOW_BYTES as usize) {
-                self.scan(
-                    &file
-                        .read(start..start + WINDOW_BYTES + self.longest as u64 + NUMBERS_BYTES)?,
-                );
+                let window = file.read(start..start + WINDOW_BYTES + overlap)?;
+                self.scan(&window);
             }
         }
         Ok(())
     }
 
+    /// Offers every value that follows a wanted key in `bytes`.
     fn scan(&mut self, bytes: &[u8]) {
         for at in 1..bytes.len() {
             if !self.first_bytes[usize::from(bytes[at])] {
                 continue;
             }
-            let (mut put, mut pair) = (&bytes[at..], &bytes[at - 1..]);
-            let Some(key) = take_slice(&mut put).filter(|key| self.wanted.contains_key(key)) else {
+            let mut put = &bytes[at..];
+            let Some(key) = take_slice(&mut put) else { continue };
+            if !self.wanted.contains_key(key) {
                 continue;
-            };
-            let in_pair = KeyValue::parse_head(&mut pair)
-                .and_then(|_| take_slice(&mut pair.strip_prefix(&[TAG_VALUE])?));
-            take_slice(&mut put)
-                .into_iter()
-                .chain(in_pair)
-                .for_each(|value| self.offer(key, value));
+            }
+            // In a put of the log, the value follows the key directly.
+            if let Some(value) = take_slice(&mut put) {
+                self.offer(key, value);
+            }
+            // A pair of a snapshot begins one byte earlier, with the key's tag.
+            if let Some(value) = value_of_pair(&bytes[at - 1..]) {
+                self.offer(key, value);
+            }
         }
     }
 
@@ -123,4 +134,11 @@ impl<'a> Search<'a> {
     pub(crate) fn finish(self) -> BTreeMap<Rev, Bytes> {
         self.found.into_iter().filter_map(|(rev, value)| Some((rev, value?))).collect()
     }
+}
+
+/// The value of the encoded pair at the start of `bytes`, if there is such a pair.
+fn value_of_pair(mut bytes: &[u8]) -> Option<&[u8]> {
+    KeyValue::parse_head(&mut bytes)?;
+    let mut field = bytes.strip_prefix(&[TAG_VALUE])?;
+    take_slice(&mut field)
 }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::arena::{Arena, At, Rev};
+use crate::arena::{Arena, RecordRef, Rev};
 
 /// An older version: its main revision and its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Version {
     pub(crate) main: i64,
-    pub(crate) at: At,
+    pub(crate) at: RecordRef,
 }
 
 /// A key's versions.
@@ -17,15 +17,15 @@ pub(crate) struct Version {
 #[derive(Clone, Debug)]
 pub(crate) struct Slot {
     /// The newest version.
-    pub(crate) head: At,
+    pub(crate) head: RecordRef,
     /// The older versions that are kept.
     pub(crate) older: Option<Arc<Vec<Version>>>,
 }
 
 /// What trimming did to a slot.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) enum Trimmed {
-    /// Nothing.
+pub(crate) enum TrimOutcome {
+    /// No version was removed.
     #[default]
     Kept,
     /// Some versions were removed.
@@ -35,7 +35,7 @@ pub(crate) enum Trimmed {
 }
 
 impl Slot {
-    pub(crate) fn one(head: At) -> Slot {
+    pub(crate) fn one(head: RecordRef) -> Slot {
         Slot { head, older: None }
     }
 
@@ -45,15 +45,31 @@ impl Slot {
     }
 
     /// All versions, oldest first.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = At> + '_ {
+    pub(crate) fn versions(&self) -> impl Iterator<Item = RecordRef> + '_ {
         self.older
             .iter()
             .flat_map(|older| older.iter().map(|version| version.at))
             .chain([self.head])
     }
 
+    /// The versions that a compaction at `compacted` keeps, oldest first. The others stay in the
+    /// slot until they are scrubbed.
+    pub(crate) fn kept_versions(
+        &self,
+        arena: &Arena,
+        compacted: i64,
+    ) -> impl Iterator<Item = RecordRef> {
+        self.versions().skip(self.compacted_count(arena, compacted))
+    }
+
+    /// The newest version, unless it is a tombstone.
+    #[inline]
+    pub(crate) fn live_head(&self) -> Option<RecordRef> {
+        if self.head.is_tombstone() { None } else { Some(self.head) }
+    }
+
     /// The newest version at or before a main revision.
-    pub(crate) fn version_at(&self, arena: &Arena, main: i64) -> Option<At> {
+    pub(crate) fn version_at(&self, arena: &Arena, main: i64) -> Option<RecordRef> {
         if arena.main(self.head) <= main {
             return Some(self.head);
         }
@@ -63,12 +79,12 @@ impl Slot {
     }
 
     /// The newest version at or before a main revision, if the key existed then.
-    pub(crate) fn live_at(&self, arena: &Arena, main: i64) -> Option<At> {
+    pub(crate) fn live_at(&self, arena: &Arena, main: i64) -> Option<RecordRef> {
         self.version_at(arena, main).filter(|at| !at.is_tombstone())
     }
 
     /// The newest version before a full revision, and the number of versions before it.
-    pub(crate) fn last_before(&self, arena: &Arena, rev: Rev) -> Option<(usize, At)> {
+    pub(crate) fn last_before(&self, arena: &Arena, rev: Rev) -> Option<(usize, RecordRef)> {
         if arena.record(self.head).rev() < rev {
             return Some((self.len() - 1, self.head));
         }
@@ -80,54 +96,55 @@ impl Slot {
 
     /// The main revision of the version with this number, counted from the oldest.
     pub(crate) fn main_of(&self, arena: &Arena, number: usize) -> Option<i64> {
-        let older = self.older.as_ref().and_then(|older| older.get(number));
-        older
-            .map(|version| version.main)
-            .or_else(|| (number + 1 == self.len()).then(|| arena.main(self.head)))
+        if number + 1 == self.len() {
+            return Some(arena.main(self.head));
+        }
+        Some(self.older.as_ref()?.get(number)?.main)
     }
 
-    /// The number of versions, oldest first, that a compaction at `compacted` removes: all before
-    /// the newest at or before it, and that one too if it is a tombstone below it.
-    pub(crate) fn doomed(&self, arena: &Arena, compacted: i64) -> usize {
+    /// Counts the oldest versions that a compaction at `compacted` removes.
+    ///
+    /// As in etcd, the version that is current at `compacted` stays, because that revision is still
+    /// readable. If that version is a tombstone, it stays only if it was written exactly at
+    /// `compacted`: a watch from there must report the deletion.
+    pub(crate) fn compacted_count(&self, arena: &Arena, compacted: i64) -> usize {
+        // The common cases need no record.
         match &self.older {
             None if !self.head.is_tombstone() => return 0,
             Some(older) if older[0].main > compacted => return 0,
             _ => {}
         }
-        let mut doomed = 0;
+        let mut removed = 0;
         let mut last = None;
         for (i, at) in self.versions().enumerate() {
             let main = arena.main(at);
             if main > compacted {
                 break;
             }
-            doomed = i;
+            removed = i;
             last = Some((at, main));
         }
         match last {
-            Some((at, main)) if at.is_tombstone() && main < compacted => doomed + 1,
-            _ => doomed,
+            Some((at, main)) if at.is_tombstone() && main < compacted => removed + 1,
+            _ => removed,
         }
     }
 
     /// Whether the key still has this version.
-    pub(crate) fn holds(&self, at: At, main: i64) -> bool {
+    pub(crate) fn holds(&self, at: RecordRef, main: i64) -> bool {
         self.head == at || self.position(at, main).is_some()
     }
 
     /// The position of an older version.
-    fn position(&self, at: At, main: i64) -> Option<usize> {
+    fn position(&self, at: RecordRef, main: i64) -> Option<usize> {
         let older = self.older.as_ref()?;
         let from = older.partition_point(|version| version.main < main);
-        older[from..]
-            .iter()
-            .take_while(|version| version.main == main)
-            .position(|it| it.at == at)
-            .map(|i| from + i)
+        let mut same_write = older[from..].iter().take_while(|version| version.main == main);
+        Some(from + same_write.position(|version| version.at == at)?)
     }
 
     /// Updates the reference to a version that was moved in memory.
-    pub(crate) fn relocate(&mut self, from: At, to: At, main: i64) {
+    pub(crate) fn relocate(&mut self, from: RecordRef, to: RecordRef, main: i64) {
         if self.head == from {
             self.head = to;
         } else if let Some(position) = self.position(from, main)
@@ -142,23 +159,24 @@ impl Slot {
         &mut self,
         arena: &Arena,
         compacted: i64,
-        mut gone: impl FnMut(At),
-    ) -> Trimmed {
-        let doomed = self.doomed(arena, compacted);
-        if doomed == 0 {
-            return Trimmed::Kept;
+        mut gone: impl FnMut(RecordRef),
+    ) -> TrimOutcome {
+        let removed = self.compacted_count(arena, compacted);
+        if removed == 0 {
+            return TrimOutcome::Kept;
         }
-        self.versions().take(doomed).for_each(&mut gone);
-        let Some(older) = &mut self.older else { return Trimmed::Emptied };
-        match doomed {
-            all if all > older.len() => return Trimmed::Emptied,
-            all if all == older.len() => self.older = None,
-            some => {
-                let older = Arc::make_mut(older);
-                older.drain(..some);
-                older.shrink_to_fit();
-            }
+        self.versions().take(removed).for_each(&mut gone);
+        let Some(older) = &mut self.older else { return TrimOutcome::Emptied };
+        if removed > older.len() {
+            return TrimOutcome::Emptied;
         }
-        Trimmed::Thinned
+        if removed == older.len() {
+            self.older = None;
+        } else {
+            let older = Arc::make_mut(older);
+            older.drain(..removed);
+            older.shrink_to_fit();
+        }
+        TrimOutcome::Thinned
     }
 }

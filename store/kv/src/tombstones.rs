@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use crate::arena::{Accounts, CHUNK_BYTES, Record};
+use crate::arena::{CHUNK_BYTES, Record, Totals};
 use crate::index::Place;
 use crate::interval::successor;
 use crate::view::View;
@@ -21,7 +21,7 @@ const DEFERRED_MAX: usize = 1024;
 
 /// A tombstone of a deferred deletion that was just written.
 pub(crate) struct Tombstone<'a> {
-    pub(crate) accounts: Accounts,
+    pub(crate) totals: Totals,
     /// The version that it deletes.
     pub(crate) deleted: Record<'a>,
     /// The main revision of the key's next version, if it was put again since.
@@ -55,6 +55,7 @@ impl View {
     ) {
         let View { arena, index, deletions, .. } = self;
         let Some(deletion) = deletions.front_mut() else { return };
+        // The tombstones go into a new chunk, in the gap that the deletion has left in the history.
         let position = arena.position_of(deletion.rev);
         let mut place = index.lower_bound(arena, Bound::Included(&deletion.keys.from));
         let mut key = Vec::new();
@@ -69,21 +70,24 @@ impl View {
             let slot = index.slot(place);
             key.clear();
             key.extend_from_slice(arena.record(slot.head).key());
+            // The key may have been put again since, so the tombstone is not always its newest
+            // version.
             if let Some((earlier, deleted)) = slot.last_before(arena, deletion.rev)
                 && deletion.deletes(&arena.record(deleted))
             {
                 let next_main = slot.main_of(arena, earlier + 1);
-                let (at, accounts) = arena.insert_tombstone(deletion.rev, &key);
+                let (at, totals) = arena.insert_tombstone(deletion.rev, &key);
                 index.insert_tombstone(arena, place, earlier + 1, deletion.rev.main, at);
-                written(Tombstone { accounts, deleted: arena.record(deleted), next_main });
+                written(Tombstone { totals, deleted: arena.record(deleted), next_main });
                 deletion.rev.sub += 1;
                 deletion.left -= 1;
             }
             if deletion.left == 0 || arena.moved_bytes() >= CHUNK_BYTES / 2 {
                 break;
             }
-            place = index.normal(Place::after(place));
+            place = index.normalize(Place::after(place));
         }
+        // The range is empty, so the new chunk replaces no other.
         arena.end_move(position..position);
         deletion.keys.from = successor(&key);
         if deletion.left == 0 {

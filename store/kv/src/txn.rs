@@ -1,10 +1,10 @@
 //! Applies writes, alone and in transactions.
 //!
-//! A transaction is decided completely before its first write. All compares, nested ones too, read
-//! the state before it; then every operation on the chosen path is checked against that same state;
-//! only then the operations run, in order, and cannot fail any more. Both decisions depend on
-//! replicated state alone, so every replica decides alike, with or without a client that waits.
-//! Replicas without one skip the transaction's reads.
+//! As in etcd, a transaction is decided completely before its first write. All compares, nested
+//! ones too, read the state before it; then every operation on the chosen path is checked against
+//! that same state; only then the operations run, in order, and cannot fail any more. Both
+//! decisions depend on replicated state alone, so every replica decides alike, with or without a
+//! client that waits. Replicas without one skip the transaction's reads.
 //!
 //! Long values that are compared or kept were read ahead (`operands`); those of replies are read
 //! later (`unread`).
@@ -15,7 +15,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use synod_core::Audience;
 use synod_values::Reader;
 
-use crate::arena::{At, Record, Rev};
+use crate::arena::{RecordRef, Rev};
 use crate::compare::all_hold;
 use crate::copier::Copier;
 use crate::error::OpError;
@@ -27,7 +27,7 @@ use crate::op::{
     CompareTarget, DeleteRange, DeleteReply, Put, PutReply, RangeRequest, Txn, TxnOp, TxnOpReply,
     TxnReply, Unread,
 };
-use crate::prefetched::Prefetched;
+use crate::prefetched::PrefetchedValues;
 use crate::quota::check::Writes;
 use crate::record::{KeyValue, KvList, put_varint};
 use crate::view::View;
@@ -36,14 +36,14 @@ use crate::weight::Weight;
 /// The number of keys above which a transaction's read is deferred, if that is enabled.
 const READ_AT_ONCE: usize = 512;
 
-/// Once a write has deleted all that it may at once, only deletions of this fraction of that are
-/// still immediate.
+/// After a write has deleted `keys_max` keys at once, it still executes deletions of up to
+/// `keys_max` divided by this number at once.
 const SMALL_DELETION_DIVISOR: usize = 16;
 
-/// What a put adds to the store's size, for the quota, without its key and value.
+/// The room below the quota that a put needs in addition to its key and value, as in etcd.
 const PUT_COST_BYTES: u64 = 256;
 
-/// As [`Put::cost`].
+/// Computes [`Put::cost`] for a put that is not decoded.
 pub(crate) fn put_cost(key: &[u8], value: &[u8]) -> u64 {
     PUT_COST_BYTES + key.len() as u64 + value.len() as u64
 }
@@ -58,19 +58,21 @@ pub(crate) fn cost_of(writes: &Writes<'_>) -> u64 {
 }
 
 impl Put {
-    /// The most that this can add to the store's size, for the quota.
+    /// The bytes of room below the quota that this put needs.
     #[must_use]
     pub fn cost(&self) -> u64 {
         put_cost(&self.key, &self.value)
     }
 
+    /// Whether the put keeps the value or the lease of its key, so that the key must exist.
     fn must_exist(&self) -> bool {
         self.flags.ignore_value || self.flags.ignore_lease
     }
 }
 
 impl Txn {
-    /// The most that the larger branch can add to the store's size, for the quota.
+    /// The bytes of room below the quota that the larger branch needs. The quota is checked before
+    /// the compares choose a branch.
     #[must_use]
     pub fn cost(&self) -> u64 {
         let cost = |ops: &[TxnOp]| {
@@ -85,13 +87,19 @@ impl Txn {
     }
 }
 
-/// The chosen branch of a transaction and of each nested one, in execution order.
+/// The chosen branch of a transaction and of each nested one, in execution order: true for
+/// `success`. Every walk over the transaction takes one element when it enters a level.
 #[derive(Debug, Default)]
 pub(crate) struct Path(Vec<bool>);
 
 /// Decides the branches of a transaction.
-pub(crate) fn decide(view: &View, values: &Prefetched, txn: &Txn) -> Result<Path, OpError> {
-    fn walk(view: &View, values: &Prefetched, txn: &Txn, path: &mut Path) -> Result<(), OpError> {
+pub(crate) fn decide(view: &View, values: &PrefetchedValues, txn: &Txn) -> Result<Path, OpError> {
+    fn walk(
+        view: &View,
+        values: &PrefetchedValues,
+        txn: &Txn,
+        path: &mut Path,
+    ) -> Result<(), OpError> {
         let holds = all_hold(view, values, &txn.compare)?;
         path.0.push(holds);
         for op in txn.branch(holds) {
@@ -109,13 +117,13 @@ pub(crate) fn decide(view: &View, values: &Prefetched, txn: &Txn) -> Result<Path
 /// The values that the puts on a checked path keep (`ignore_value`), in execution order.
 pub(crate) fn kept_values(
     view: &View,
-    values: &Prefetched,
+    values: &PrefetchedValues,
     txn: &Txn,
     path: &Path,
 ) -> Result<Vec<Bytes>, OpError> {
     fn walk(
         view: &View,
-        values: &Prefetched,
+        values: &PrefetchedValues,
         txn: &Txn,
         branches: &mut impl Iterator<Item = bool>,
         kept: &mut Vec<Bytes>,
@@ -159,14 +167,17 @@ pub(crate) fn writes<'a>(txn: &'a Txn, path: &Path, kept: &[Bytes]) -> Writes<'a
     writes
 }
 
-/// The value that a checked put keeps, if it does.
+/// Reads the current value for a checked put with `ignore_value`. Returns `None` for other puts.
 pub(crate) fn kept_value(
     view: &View,
-    values: &Prefetched,
+    values: &PrefetchedValues,
     put: &Put,
 ) -> Result<Option<Bytes>, OpError> {
-    let value = |before: Record<'_>| values.value(view, &before);
-    put.flags.ignore_value.then(|| view.live(&put.key).map_or(Ok(Bytes::new()), value)).transpose()
+    if !put.flags.ignore_value {
+        return Ok(None);
+    }
+    let Some(current) = view.live(&put.key) else { return Ok(Some(Bytes::new())) };
+    values.value(view, &current).map(Some)
 }
 
 impl Txn {
@@ -175,7 +186,8 @@ impl Txn {
     }
 }
 
-/// Checks a single put: first the lease, then the key.
+/// Checks a put outside a transaction. If both its lease and its key are missing, the error names
+/// the lease; [`check`] names the key.
 pub(crate) fn check_put(view: &View, leases: &Leases, put: &Put) -> Result<(), OpError> {
     if put.lease != 0 && leases.get(put.lease).is_none() {
         return Err(OpError::LeaseNotFound);
@@ -188,8 +200,6 @@ pub(crate) fn check_put(view: &View, leases: &Leases, put: &Put) -> Result<(), O
 
 /// Checks every operation on a transaction's path against the state before it.
 pub(crate) fn check(view: &View, leases: &Leases, txn: &Txn, path: &Path) -> Result<(), OpError> {
-    /// A deletion without an upper end may be combined with a put of a key that it deletes; such a
-    /// put finds no previous pair.
     fn walk<'a>(
         view: &View,
         leases: &Leases,
@@ -202,6 +212,7 @@ pub(crate) fn check(view: &View, leases: &Leases, txn: &Txn, path: &Path) -> Res
                 TxnOp::Range(range) => drop(view.resolve(range.revision)?),
                 TxnOp::DeleteRange(delete) => deleted.push(delete),
                 TxnOp::Txn(inner) => walk(view, leases, inner, branches, deleted)?,
+                // etcd has this error for an operation without content.
                 TxnOp::Empty => return Err(OpError::KeyNotFound),
                 TxnOp::Put(put) => {
                     if put.must_exist() && view.live(&put.key).is_none() {
@@ -210,6 +221,8 @@ pub(crate) fn check(view: &View, leases: &Leases, txn: &Txn, path: &Path) -> Res
                     if put.lease != 0 && leases.get(put.lease).is_none() {
                         return Err(OpError::LeaseNotFound);
                     }
+                    // As in etcd, validation lets a deletion without an upper end precede a put of
+                    // a key in its range. Such a put has no value or lease to keep.
                     if put.must_exist() && deleted.iter().any(|delete| delete.covers(&put.key)) {
                         return Err(OpError::KeyNotFound);
                     }
@@ -222,6 +235,7 @@ pub(crate) fn check(view: &View, leases: &Leases, txn: &Txn, path: &Path) -> Res
 }
 
 impl DeleteRange {
+    /// Whether `key` is in the range that this request deletes.
     pub(crate) fn covers(&self, key: &[u8]) -> bool {
         match &self.range_end[..] {
             [] => self.key == key,
@@ -232,8 +246,13 @@ impl DeleteRange {
 }
 
 /// Encodes deleted versions for a DeleteRangeResponse.
-fn previous_pairs(view: &View, versions: impl Iterator<Item = At>, mut copier: Copier) -> KvList {
-    let (mut out, mut count) = (BytesMut::new(), 0);
+fn previous_pairs(
+    view: &View,
+    versions: impl Iterator<Item = RecordRef>,
+    mut copier: Copier,
+) -> KvList {
+    let mut out = BytesMut::new();
+    let mut count = 0;
     for record in versions.map(|at| view.arena.record(at)) {
         out.put_u8(KvList::DELETE_PREV_KVS);
         put_varint(&mut out, record.pair_len() as u64);
@@ -243,21 +262,23 @@ fn previous_pairs(view: &View, versions: impl Iterator<Item = At>, mut copier: C
     KvList::new(out, count, copier.finish())
 }
 
-/// A write in progress: all its changes get the same main revision.
+/// A write in progress. All its changes get the same main revision, and sub revisions from 0 in the
+/// order of execution. The caller raises the store's revision afterwards.
 pub(crate) struct Writer<'a> {
     mvcc: &'a mut Mvcc,
     leases: &'a mut Leases,
     changes: &'a mut Vec<Change>,
     /// The number of changes whose tombstones are deferred; they are not in `changes`.
     deferred: usize,
-    /// Keys that a deletion removes at once.
+    /// The number of keys above which a deletion is deferred.
     keys_max: usize,
     audience: Audience,
     /// Whether reads of many keys are deferred.
     puts_off: bool,
     /// The state for deferred reads, and the number of changes before it.
     frozen: Option<(usize, Arc<View>)>,
-    /// The values that the remaining puts keep.
+    /// The values for the remaining puts with `ignore_value`. They were read in advance, because
+    /// reading can fail and a write must not.
     kept: std::vec::IntoIter<Bytes>,
 }
 
@@ -270,7 +291,6 @@ impl<'a> Writer<'a> {
         audience: Audience,
     ) -> Writer<'a> {
         assert!(changes.is_empty(), "one write at a time");
-        let kept = Default::default();
         Writer {
             mvcc,
             leases,
@@ -280,11 +300,11 @@ impl<'a> Writer<'a> {
             audience,
             puts_off: false,
             frozen: None,
-            kept,
+            kept: Default::default(),
         }
     }
 
-    /// Takes the values that the puts of this write keep.
+    /// Supplies the result of [`kept_values`] for this write.
     pub(crate) fn keeping(&mut self, kept: Vec<Bytes>) -> &mut Writer<'a> {
         self.kept = kept.into_iter();
         self
@@ -306,25 +326,31 @@ impl<'a> Writer<'a> {
         view.live_span(&delete.key, &delete.range_end).map(|at| view.arena.record(at).key())
     }
 
-    /// Reads a range in the middle of this write, or defers that.
+    /// Reads a range, including this write's changes so far. A slow read is left to the receiver of
+    /// the reply, so that it does not delay later commands.
     pub(crate) fn range(&mut self, range: &RangeRequest) -> TxnOpReply {
-        let (view, now) = (&self.mvcc.view, self.now());
+        let now = self.visible_revision();
         let revision = if range.revision > 0 { range.revision } else { now };
-        let is_long = view.sorts_from_disk(range)
-            || self.puts_off && view.breadth(range, READ_AT_ONCE) > READ_AT_ONCE;
-        match (!is_long).then(|| view.range_reply(range, revision, now, false)) {
-            Some(Ok(reply)) => TxnOpReply::Range(reply),
-            _ => TxnOpReply::Unread(Unread {
-                view: self.freeze(),
-                request: range.clone(),
-                revision,
-                now,
-            }),
+        if !self.defers_read(range)
+            && let Ok(reply) = self.mvcc.view.range_reply(range, revision, now, false)
+        {
+            return TxnOpReply::Range(reply);
         }
+        // A failed read is deferred too: an error of this replica's disk must not stop the write
+        // halfway.
+        TxnOpReply::Unread(Unread { view: self.freeze(), request: range.clone(), revision, now })
+    }
+
+    fn defers_read(&self, range: &RangeRequest) -> bool {
+        let view = &self.mvcc.view;
+        if view.sorts_from_disk(range) {
+            return true;
+        }
+        self.puts_off && view.breadth(range, READ_AT_ONCE) > READ_AT_ONCE
     }
 
     /// The store's revision as the operations of this write see it.
-    pub(crate) fn now(&self) -> i64 {
+    pub(crate) fn visible_revision(&self) -> i64 {
         self.mvcc.view.revision + i64::from(self.count() > 0)
     }
 
@@ -333,20 +359,25 @@ impl<'a> Writer<'a> {
         self.changes.len() + self.deferred
     }
 
-    fn next(&self) -> Rev {
+    /// The main and sub revision of the next change.
+    fn next_change(&self) -> Rev {
         let sub = u32::try_from(self.count())
             .expect("fewer changes than four thousand million in one write");
         Rev { main: self.mvcc.view.revision + 1, sub }
     }
 
-    fn wants(&self, prev_kv: bool) -> bool {
+    /// Whether to encode previous pairs: the request asks for them, and a client waits at this
+    /// replica.
+    fn returns_previous(&self, prev_kv: bool) -> bool {
         prev_kv && self.audience == Audience::Client
     }
 
     /// Sets a key; the put was checked before.
     pub(crate) fn put(&mut self, put: &Put) -> PutReply {
-        let kept =
-            put.flags.ignore_value.then(|| self.kept.next().expect("it was read with the check"));
+        let mut kept = None;
+        if put.flags.ignore_value {
+            kept = Some(self.kept.next().expect("it was read with the check"));
+        }
         let value = kept.as_ref().unwrap_or(&put.value);
         let mut pair = KeyValue { key: &put.key, value, lease: put.lease, ..KeyValue::default() };
         if put.flags.ignore_lease
@@ -354,22 +385,30 @@ impl<'a> Writer<'a> {
         {
             pair.lease = before.lease();
         }
-        let before = self.set(pair).filter(|_| self.wants(put.flags.prev_kv));
-        let (arena, mut copier) = (&self.mvcc.view.arena, Copier::default());
-        let prev_kv = before.map(|at| {
-            let mut pair = BytesMut::new();
-            copier.put(arena, &arena.record(at), &mut pair);
-            pair.freeze()
-        });
-        PutReply { revision: self.next_revision(), prev_kv, holes: copier.finish() }
+        let before = self.set(pair);
+
+        let mut reply = PutReply { revision: self.next_revision(), ..PutReply::default() };
+        if self.returns_previous(put.flags.prev_kv)
+            && let Some(before) = before
+        {
+            let arena = &self.mvcc.view.arena;
+            let mut copier = Copier::default();
+            let mut encoded = BytesMut::new();
+            copier.put(arena, &arena.record(before), &mut encoded);
+            reply.prev_kv = Some(encoded.freeze());
+            reply.holes = copier.finish();
+        }
+        reply
     }
 
     /// Gives a key the value and the lease of `pair`; returns its previous version, if it existed.
-    pub(crate) fn set(&mut self, pair: KeyValue<'_>) -> Option<At> {
-        let (change, hidden) = self.mvcc.put(self.next(), pair);
+    pub(crate) fn set(&mut self, pair: KeyValue<'_>) -> Option<RecordRef> {
+        let (change, hidden) = self.mvcc.put(self.next_change(), pair);
         // Without leases there is nothing to attach to, and no record has to be read.
         if !self.leases.is_empty() {
             let arena = &self.mvcc.view.arena;
+            // A deferred deletion does not detach a key that was put again. Revoking the old lease
+            // would then delete the new version.
             if let Some(hidden) = hidden {
                 self.leases.detach(&arena.record(hidden));
             }
@@ -384,40 +423,42 @@ impl<'a> Writer<'a> {
         change.before
     }
 
-    /// Deletes the keys of an interval.
+    /// Deletes the keys of an interval, in sorted order as etcd does.
     pub(crate) fn delete_range(&mut self, delete: &DeleteRange) -> DeleteReply {
         let first = self.changes.len();
         if delete.range_end.is_empty() {
             self.delete(&delete.key);
-        } else if let Some(reply) = self.defer_range(delete) {
-            return reply;
-        } else {
-            let doomed: Vec<At> =
-                self.mvcc.view.live_span(&delete.key, &delete.range_end).collect();
-            let mut key = Vec::new();
-            for at in doomed {
-                key.clear();
-                key.extend_from_slice(self.mvcc.view.arena.record(at).key());
-                self.delete(&key);
-            }
+            return self.delete_reply(first, delete.prev_kv);
         }
-        self.deleted(first, delete.prev_kv)
+        let weight = self.mvcc.view.weigh(&delete.key, &delete.range_end);
+        if self.defers_deletion(weight) {
+            return self.defer_range(delete, weight);
+        }
+        let versions: Vec<RecordRef> =
+            self.mvcc.view.live_span(&delete.key, &delete.range_end).collect();
+        let mut key = Vec::new();
+        for at in versions {
+            key.clear();
+            key.extend_from_slice(self.mvcc.view.arena.record(at).key());
+            self.delete(&key);
+        }
+        self.delete_reply(first, delete.prev_kv)
     }
 
-    /// Deletes the keys of an interval without writing their tombstones; `None`, with nothing
-    /// changed, if they are few.
-    fn defer_range(&mut self, delete: &DeleteRange) -> Option<DeleteReply> {
-        let weight = self.mvcc.view.weigh(&delete.key, &delete.range_end);
-        let keys_max = self
-            .keys_max
-            .saturating_sub(self.changes.len())
-            .max(self.keys_max / SMALL_DELETION_DIVISOR);
-        if !self.mvcc.view.defers(weight, keys_max) {
-            return None;
-        }
+    /// Whether a deletion is too large to execute at once. The deletions of a transaction share one
+    /// budget, or many medium ones would stall the event loop as a large one does.
+    fn defers_deletion(&self, weight: Weight) -> bool {
+        let keys_left = self.keys_max.saturating_sub(self.changes.len());
+        let keys_max = keys_left.max(self.keys_max / SMALL_DELETION_DIVISOR);
+        self.mvcc.view.defers(weight, keys_max)
+    }
+
+    /// Deletes the keys of an interval, which have `weight`, without writing their tombstones.
+    fn defer_range(&mut self, delete: &DeleteRange, weight: Weight) -> DeleteReply {
         let mut prev_kvs = KvList::default();
-        if self.wants(delete.prev_kv) {
-            let (view, delete) = (self.freeze(), delete.clone());
+        if self.returns_previous(delete.prev_kv) {
+            let view = self.freeze();
+            let delete = delete.clone();
             prev_kvs = KvList::deferred(weight.keys, move || {
                 let copier = Copier::waiting(Reader::default());
                 previous_pairs(&view, view.live_span(&delete.key, &delete.range_end), copier)
@@ -426,38 +467,40 @@ impl<'a> Writer<'a> {
         let keys = Interval::of(&delete.key, &delete.range_end);
         self.leases.begin_detaching(keys.clone());
         self.defer(keys, 0, weight);
-        Some(DeleteReply { revision: self.now(), deleted: weight.keys as i64, prev_kvs })
+        DeleteReply { revision: self.visible_revision(), deleted: weight.keys as i64, prev_kvs }
     }
 
-    /// As [`Mvcc::defer`].
+    /// Adds a deferred deletion to this write, and reserves the sub revisions of its tombstones.
     pub(crate) fn defer(&mut self, keys: Interval, lease: i64, weight: Weight) {
-        self.mvcc.defer(self.next(), keys, lease, weight);
+        self.mvcc.defer(self.next_change(), keys, lease, weight);
         self.deferred += weight.keys;
     }
 
     /// Deletes those of these keys that exist.
     pub(crate) fn delete_keys(&mut self, keys: &[Bytes], prev_kv: bool) -> DeleteReply {
         let first = self.changes.len();
-        keys.iter().for_each(|key| self.delete(key));
-        self.deleted(first, prev_kv)
+        for key in keys {
+            self.delete(key);
+        }
+        self.delete_reply(first, prev_kv)
     }
 
     /// The reply for the deletions since change number `first`.
-    fn deleted(&self, first: usize, prev_kv: bool) -> DeleteReply {
+    fn delete_reply(&self, first: usize, prev_kv: bool) -> DeleteReply {
         let gone = &self.changes[first..];
         let mut prev_kvs = KvList::default();
-        if self.wants(prev_kv) {
+        if self.returns_previous(prev_kv) {
             let before = gone
                 .iter()
                 .map(|change| change.before.expect("a deletion has something before it"));
             prev_kvs = previous_pairs(&self.mvcc.view, before, Copier::default());
         }
-        DeleteReply { revision: self.now(), deleted: gone.len() as i64, prev_kvs }
+        DeleteReply { revision: self.visible_revision(), deleted: gone.len() as i64, prev_kvs }
     }
 
     /// Deletes one key, if it exists.
     pub(crate) fn delete(&mut self, key: &[u8]) {
-        let rev = self.next();
+        let rev = self.next_change();
         let Some(change) = self.mvcc.delete(rev, key) else { return };
         let before = change.before.expect("a deletion has something before it");
         self.leases.detach(&self.mvcc.view.arena.record(before));
@@ -467,11 +510,12 @@ impl<'a> Writer<'a> {
     /// Runs a transaction whose path was decided and checked.
     pub(crate) fn txn(&mut self, txn: &Txn, path: &Path) -> TxnReply {
         let mut reply = self.txn_level(txn, &mut path.0.iter().copied());
-        reply.revision = self.now();
+        reply.revision = self.visible_revision();
         reply
     }
 
-    /// The state in the middle of this write.
+    /// Copies the state in the middle of this write. Reads without a change between them share one
+    /// copy.
     fn freeze(&mut self) -> Arc<View> {
         let changes = self.count();
         match &self.frozen {
@@ -484,20 +528,22 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Runs the chosen branch of one transaction. The reply's revision stays 0, because etcd leaves
+    /// the header of a nested transaction empty.
     fn txn_level(&mut self, txn: &Txn, branches: &mut impl Iterator<Item = bool>) -> TxnReply {
         let succeeded = branches.next().unwrap_or(false);
         let ops = txn.branch(succeeded);
-        let listened = self.audience == Audience::Client;
-        let mut responses = Vec::with_capacity(if listened { ops.len() } else { 0 });
+        let has_client = self.audience == Audience::Client;
+        let mut responses = Vec::with_capacity(if has_client { ops.len() } else { 0 });
         for op in ops {
             let response = match op {
                 TxnOp::Put(put) => TxnOpReply::Put(self.put(put)),
                 TxnOp::DeleteRange(delete) => TxnOpReply::DeleteRange(self.delete_range(delete)),
                 TxnOp::Txn(inner) => TxnOpReply::Txn(self.txn_level(inner, branches)),
-                TxnOp::Range(range) if listened => self.range(range),
+                TxnOp::Range(range) if has_client => self.range(range),
                 TxnOp::Range(_) | TxnOp::Empty => continue,
             };
-            if listened {
+            if has_client {
                 responses.push(response);
             }
         }
@@ -522,26 +568,24 @@ impl View {
         let compares_values =
             txn.compare.iter().any(|compare| matches!(compare.target, CompareTarget::Value(_)));
         let sorts = |op: &TxnOp| matches!(op, TxnOp::Range(range) if self.sorts_from_disk(range));
-        if compares_values && self.has_values_on_disk()
-            || txn.success.iter().chain(&txn.failure).any(sorts)
-        {
+        let compares_from_disk = compares_values && self.has_values_on_disk();
+        if compares_from_disk || txn.success.iter().chain(&txn.failure).any(sorts) {
             return Ok(None);
         }
-        Ok(Some(self.read_branch(txn, false)?).filter(|reply| !reply.is_unread()))
+        let reply = self.read_branch(txn, false)?;
+        if reply.is_unread() { Ok(None) } else { Ok(Some(reply)) }
     }
 
+    /// Evaluates the compares, and runs the ranges of the chosen branch. Unless it `waits` for the
+    /// disk, the reply may lack values.
     fn read_branch(&self, txn: &Txn, waits: bool) -> Result<TxnReply, OpError> {
-        let holds = all_hold(self, Prefetched::NONE, &txn.compare)?;
+        let holds = all_hold(self, PrefetchedValues::NONE, &txn.compare)?;
         let mut responses = Vec::new();
         for op in txn.branch(holds) {
             let TxnOp::Range(range) = op else { return Err(OpError::Malformed) };
             let revision = self.resolve(range.revision)?;
-            responses.push(TxnOpReply::Range(self.range_reply(
-                range,
-                revision,
-                self.revision,
-                waits,
-            )?));
+            let reply = self.range_reply(range, revision, self.revision, waits)?;
+            responses.push(TxnOpReply::Range(reply));
         }
         Ok(TxnReply { revision: self.revision, succeeded: holds, responses })
     }

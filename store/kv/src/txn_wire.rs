@@ -16,15 +16,13 @@ use crate::op::{
 /// Elements of one list in a command; more are malformed, independent of the server's limits.
 pub(crate) const LIST_MAX: u64 = 1 << 20;
 
-/// The tag of a put, alone or in a transaction.
+// The tags of operations that occur alone or in a transaction. Logs store them, so none may be
+// renumbered.
 pub(crate) const PUT: u8 = 1;
-/// Likewise of a deletion.
 pub(crate) const DELETE_RANGE: u8 = 2;
-/// Likewise of a transaction.
 pub(crate) const TXN: u8 = 3;
-/// Only inside a transaction: no operation has this tag.
+// The tags that occur only in a transaction.
 const RANGE: u8 = 12;
-/// Likewise.
 const EMPTY: u8 = 13;
 
 pub(crate) fn encode_put(put: &Put, out: &mut BytesMut) {
@@ -36,9 +34,10 @@ pub(crate) fn encode_put(put: &Put, out: &mut BytesMut) {
 }
 
 pub(crate) fn decode_put(from: &mut Reader) -> Result<Put, WireError> {
-    let (key, value) = (from.bytes("put key")?, from.bytes("put value")?);
+    let key = from.bytes("put key")?;
+    let value = from.bytes("put value")?;
     let lease = i64_from(from, "put lease")?;
-    let bits = flags_from(from, "put flags", 7)?;
+    let bits = flags_from(from, "put flags", 0b111)?;
     let flags = PutFlags {
         prev_kv: bits & 1 != 0,
         ignore_value: bits & 2 != 0,
@@ -54,7 +53,8 @@ pub(crate) fn encode_delete(delete: &DeleteRange, out: &mut BytesMut) {
 }
 
 pub(crate) fn decode_delete(from: &mut Reader) -> Result<DeleteRange, WireError> {
-    let (key, range_end) = (from.bytes("delete key")?, from.bytes("delete range end")?);
+    let key = from.bytes("delete key")?;
+    let range_end = from.bytes("delete range end")?;
     Ok(DeleteRange { key, range_end, prev_kv: from.flag("delete prev_kv")? })
 }
 
@@ -73,7 +73,7 @@ fn encode_range(range: &RangeRequest, out: &mut BytesMut) {
     out.put_u8(u8::from(range.serializable));
 }
 
-// By their numbers.
+// A value is encoded as its discriminant, so these lists must have the order of the enums.
 const SORT_ORDERS: [SortOrder; 3] = [SortOrder::None, SortOrder::Ascend, SortOrder::Descend];
 const SORT_TARGETS: [SortTarget; 5] =
     [SortTarget::Key, SortTarget::Version, SortTarget::Create, SortTarget::Mod, SortTarget::Value];
@@ -123,7 +123,8 @@ fn encode_compare(compare: &Compare, out: &mut BytesMut) {
 }
 
 fn decode_compare(from: &mut Reader) -> Result<Compare, WireError> {
-    let (key, range_end) = (from.bytes("compare key")?, from.bytes("compare range end")?);
+    let key = from.bytes("compare key")?;
+    let range_end = from.bytes("compare range end")?;
     let result = one_of(from, "compare result", &COMPARE_RESULTS)?;
     let target = match from.u8("compare target")? {
         0 => CompareTarget::Version(i64_from(from, "compare version")?),
@@ -174,6 +175,8 @@ pub(crate) fn encode_txn(txn: &Txn, out: &mut BytesMut) {
     }
 }
 
+/// Decodes a transaction at nesting level `depth`, from 1 on. The limit keeps the recursion from
+/// overflowing the stack.
 pub(crate) fn decode_txn(from: &mut Reader, depth: usize) -> Result<Txn, WireError> {
     if depth > TXN_DEPTH_MAX {
         return Err(WireError::Invalid {

@@ -20,7 +20,8 @@ impl Eq for Unread {}
 
 impl PutReply {
     fn read(&mut self) -> Result<(), OpError> {
-        self.prev_kv.as_mut().map_or(Ok(()), |pair| self.holes.fill(pair))
+        let Some(pair) = &mut self.prev_kv else { return Ok(()) };
+        self.holes.fill(pair)
     }
 }
 
@@ -42,15 +43,16 @@ impl TxnReply {
     /// # Errors
     /// [`OpError::Unreadable`].
     pub fn read(&mut self) -> Result<(), OpError> {
-        self.responses.iter_mut().try_for_each(|response| match response {
-            TxnOpReply::Unread(unread) => {
-                unread.read().map(|range| *response = TxnOpReply::Range(range))
+        for response in &mut self.responses {
+            match response {
+                TxnOpReply::Unread(unread) => *response = TxnOpReply::Range(unread.read()?),
+                TxnOpReply::Txn(inner) => inner.read()?,
+                TxnOpReply::Range(range) => range.kvs.read()?,
+                TxnOpReply::Put(put) => put.read()?,
+                TxnOpReply::DeleteRange(delete) => delete.prev_kvs.read()?,
             }
-            TxnOpReply::Txn(inner) => inner.read(),
-            TxnOpReply::Range(range) => range.kvs.read(),
-            TxnOpReply::Put(put) => put.read(),
-            TxnOpReply::DeleteRange(delete) => delete.prev_kvs.read(),
-        })
+        }
+        Ok(())
     }
 }
 

@@ -47,11 +47,14 @@ impl UsageScope {
         // No key is empty, so a permission for all keys starts at the zero byte.
         let from = prefix.clone().max(Bytes::from_static(b"\0"));
         let to = prefix_end(&prefix).map(Bytes::from);
-        let overlap = |(start, end): &KeyRange| {
-            let (start, end) = (start.max(&from), end.iter().chain(&to).min());
-            end.is_none_or(|end| start < end).then(|| (start.clone(), end.cloned()))
-        };
-        let ranges: Vec<KeyRange> = allowed.iter().filter_map(overlap).collect();
+        let mut ranges: Vec<KeyRange> = Vec::new();
+        for (start, end) in allowed {
+            let start = start.max(&from);
+            let end = end.iter().chain(&to).min();
+            if end.is_none_or(|end| start < end) {
+                ranges.push((start.clone(), end.cloned()));
+            }
+        }
         let is_partial = ranges != [(from, to)];
         (!ranges.is_empty()).then_some(UsageScope { prefix, ranges, is_partial })
     }
@@ -192,12 +195,15 @@ impl<'a> Ranking<'a> {
         Ranking { groups: BTreeMap::new(), top }
     }
 
+    /// Keeps a finished group if it is among the `top` highest so far. Ties go to the lower prefix,
+    /// so a parent wins against its children.
     fn offer(&mut self, measure: u64, group: &Group<'a>) {
+        if measure == 0 {
+            return;
+        }
         let rank = (Reverse(measure), group.prefix);
         let is_full = self.groups.len() >= self.top;
-        if measure == 0
-            || (is_full && self.groups.last_key_value().is_none_or(|(last, _)| *last < rank))
-        {
+        if is_full && self.groups.last_key_value().is_none_or(|(last, _)| *last < rank) {
             return;
         }
         self.groups.insert(rank, *group);
@@ -214,7 +220,7 @@ impl<'a> Ranking<'a> {
         for (rank, group) in self.groups.values().enumerate() {
             let parent = paths
                 .iter()
-                .find(|(_, it)| it.depth + 1 == group.depth && it.contains(group.prefix));
+                .find(|(_, other)| other.depth + 1 == group.depth && other.contains(group.prefix));
             let mut path = parent.map(|(path, _)| path.clone()).unwrap_or_default();
             path.push(rank);
             paths.push((path, group));
@@ -237,7 +243,8 @@ struct Grouping<'a> {
 impl<'a> Grouping<'a> {
     fn new(prefix: &'a [u8], options: UsageOptions) -> Grouping<'a> {
         let total = Group { prefix, depth: 0, is_key: false, usage: Usage::default() };
-        let (largest, busiest) = (Ranking::new(options.top), Ranking::new(options.top));
+        let largest = Ranking::new(options.top);
+        let busiest = Ranking::new(options.top);
         Grouping { options, total, open: Vec::new(), largest, busiest }
     }
 
@@ -245,6 +252,7 @@ impl<'a> Grouping<'a> {
         self.open.last_mut().unwrap_or(&mut self.total)
     }
 
+    /// Counts the next key: closes the groups that it is not in, and opens its own.
     fn add(&mut self, key: &'a [u8], usage: Usage) {
         while self.open.last().is_some_and(|group| !group.contains(key)) {
             self.close();
@@ -258,12 +266,14 @@ impl<'a> Grouping<'a> {
             // A leading separator ends no level: the first level of `/a/b` is `/a/`.
             let separator = (start + 1..key.len()).find(|at| key[*at] == self.options.separator);
             let prefix = separator.map_or(key, |at| &key[..=at]);
-            let (depth, is_key) = (self.open.len() + 1, separator.is_none());
+            let depth = self.open.len() + 1;
+            let is_key = separator.is_none();
             self.open.push(Group { prefix, depth, is_key, usage: Usage::default() });
         }
         self.innermost().usage += usage;
     }
 
+    /// Finishes the innermost group: adds it to its parent, and ranks it.
     fn close(&mut self) {
         let Some(group) = self.open.pop() else { return };
         self.innermost().usage += group.usage;
@@ -275,8 +285,12 @@ impl<'a> Grouping<'a> {
         while !self.open.is_empty() {
             self.close();
         }
-        let (largest, busiest) = (self.largest.tree(), self.busiest.tree());
-        UsageReport { total: self.total.row(), largest, busiest, recent }
+        UsageReport {
+            total: self.total.row(),
+            largest: self.largest.tree(),
+            busiest: self.busiest.tree(),
+            recent,
+        }
     }
 }
 
@@ -312,11 +326,10 @@ impl View {
     /// The usage of one key; versions after the revision `since` count as writes.
     fn usage_of(&self, slot: &Slot, since: i64) -> Usage {
         let mut usage = Usage::default();
-        // Compacted versions stay in the index until they are scrubbed.
-        for at in slot.versions().skip(slot.doomed(&self.arena, self.compacted)) {
+        for at in slot.kept_versions(&self.arena, self.compacted) {
             let record = self.arena.record(at);
             let main = record.main();
-            let size = record.accounts_at(main).size;
+            let size = record.totals_at(main).size;
             if at == slot.head && !record.tombstone {
                 usage.keys += 1;
                 usage.live_bytes += size;

@@ -1,7 +1,7 @@
 //! Stateless checks of requests, in etcd's order.
 //!
-//! The server runs them before it proposes or reads. The store does not rely on them: it applies
-//! any command in its log, or replies with an error.
+//! The server runs them before it proposes or reads. The store runs them again when it applies a
+//! command, but without the server's limit on operations, which may differ between members.
 
 use std::collections::BTreeMap;
 
@@ -117,8 +117,8 @@ impl DeleteRange {
 }
 
 impl Txn {
-    /// Checks the request. `ops_max` limits compares and operations of the outermost level; nested
-    /// levels may use what it leaves.
+    /// Checks the request. `ops_max` limits the longest of the three lists. As in etcd, a nested
+    /// transaction may use only what its parents leave of that limit.
     ///
     /// # Errors
     /// First, too many operations; then any error of a compare or an operation, in order; then a
@@ -128,12 +128,13 @@ impl Txn {
         for branch in [&self.success, &self.failure] {
             // A single simple operation, the common case, cannot change a key twice.
             if branch.len() > 1 || matches!(branch.first(), Some(TxnOp::Txn(_))) {
-                changed(branch)?;
+                changed_keys(branch)?;
             }
         }
         Ok(())
     }
 
+    /// Checks the size and the operations of a transaction at nesting level `depth`, from 1 on.
     fn validate_level(&self, ops_max: usize, depth: usize) -> Result<(), OpError> {
         let ops = self.compare.len().max(self.success.len()).max(self.failure.len());
         if ops > ops_max || depth > TXN_DEPTH_MAX {
@@ -188,13 +189,14 @@ impl Op {
 
 type Keys<'a> = HashSet<&'a [u8], FixedState>;
 
-/// Disjoint half-open intervals of keys, in order: start to end.
+/// Disjoint half-open intervals of keys, as a map from start to end. An entry without an end is a
+/// single key.
 #[derive(Default)]
 struct Intervals<'a>(BTreeMap<&'a [u8], Option<&'a [u8]>>);
 
 /// The keys that a list of operations puts and deletes, including nested transactions.
 #[derive(Default)]
-struct Changed<'a> {
+struct ChangedKeys<'a> {
     puts: Keys<'a>,
     deletes: Intervals<'a>,
 }
@@ -215,7 +217,8 @@ impl<'a> Intervals<'a> {
         if end <= start {
             return;
         }
-        let (mut low, mut high) = (start, end);
+        let mut low = start;
+        let mut high = end;
         // Merges every interval that overlaps the new one.
         if let Some((&before, &Some(before_end))) = self.0.range(..=start).next_back()
             && before_end > start
@@ -245,24 +248,25 @@ impl<'a> Intervals<'a> {
     }
 }
 
-/// Collects the keys that `ops` change. At each level, deletes are checked before puts, independent
-/// of their order.
+/// Collects the keys that `ops` change, and refuses a key that is put twice, or put and deleted. As
+/// in etcd, a level's deletes count against its puts whatever their order.
 ///
 /// Deletes may overlap. The two branches of a nested transaction exclude each other, so they may
 /// put the same keys.
-fn changed(ops: &[TxnOp]) -> Result<Changed<'_>, OpError> {
-    let mut all = Changed::default();
+fn changed_keys(ops: &[TxnOp]) -> Result<ChangedKeys<'_>, OpError> {
+    let mut all = ChangedKeys::default();
     for op in ops {
         if let TxnOp::DeleteRange(delete) = op {
-            all.deletes.insert(
-                &delete.key,
-                (!delete.range_end.is_empty()).then_some(&delete.range_end[..]),
-            );
+            let end = if delete.range_end.is_empty() { None } else { Some(&delete.range_end[..]) };
+            all.deletes.insert(&delete.key, end);
         }
     }
     for op in ops {
         let TxnOp::Txn(txn) = op else { continue };
-        let (success, failure) = (changed(&txn.success)?, changed(&txn.failure)?);
+        let success = changed_keys(&txn.success)?;
+        let failure = changed_keys(&txn.failure)?;
+        // Both branches are checked before either is added, so that they do not clash with each
+        // other.
         for branch in [&success, &failure] {
             let clashes = |key: &&[u8]| all.puts.contains(key) || all.deletes.contains(key);
             if branch.puts.iter().any(clashes) {
@@ -281,7 +285,8 @@ fn changed(ops: &[TxnOp]) -> Result<Changed<'_>, OpError> {
     all.puts.reserve(ops.iter().filter(|op| matches!(op, TxnOp::Put(_))).count());
     for op in ops {
         let TxnOp::Put(put) = op else { continue };
-        if all.deletes.contains(&put.key) || !all.puts.insert(&put.key) {
+        let is_first_put = all.puts.insert(&put.key);
+        if !is_first_put || all.deletes.contains(&put.key) {
             return Err(OpError::DuplicateKey);
         }
     }

@@ -7,21 +7,24 @@
 use std::collections::VecDeque;
 use std::ops::Bound;
 
-use crate::arena::{Arena, At, Record};
+use crate::arena::{Arena, Record, RecordRef};
 use crate::deletion::Deletion;
 use crate::error::OpError;
 use crate::index::{Index, Place};
 use crate::interval::NO_END;
-use crate::version::Accounts;
+use crate::version::Totals;
 
-/// The revision of an empty store; the first write gets the next.
+/// The revision of an empty store. As in etcd, the first write gets revision 2.
 pub const REVISION_FIRST: i64 = 1;
 
 /// The compacted revision of a store that was never compacted: one below the lowest revision that
-/// can be requested.
+/// can be requested. So a compaction at 0 succeeds once, as in etcd.
 pub const COMPACTED_NEVER: i64 = -1;
 
 /// All kept versions.
+///
+/// Invariant: every revision from `compacted` to `revision` can be read. Arena and index may also
+/// hold compacted versions that are not scrubbed yet; no result may depend on those.
 #[derive(Clone, Debug)]
 pub struct View {
     pub(crate) arena: Arena,
@@ -66,18 +69,23 @@ impl View {
     /// # Errors
     /// If it is above the current or below the compacted revision.
     pub fn resolve(&self, revision: i64) -> Result<i64, OpError> {
-        match revision {
-            now if now <= 0 => Ok(self.revision),
-            future if future > self.revision => Err(OpError::FutureRevision),
-            gone if gone < self.compacted => Err(OpError::Compacted),
-            kept => Ok(kept),
+        if revision <= 0 {
+            return Ok(self.revision);
         }
+        if revision > self.revision {
+            return Err(OpError::FutureRevision);
+        }
+        // As in etcd, the compacted revision itself is still readable.
+        if revision < self.compacted {
+            return Err(OpError::Compacted);
+        }
+        Ok(revision)
     }
 
     /// The versions that are kept, and whose values are in files.
-    pub(crate) fn stubs(&self) -> impl Iterator<Item = (At, Record<'_>)> {
+    pub(crate) fn stubs(&self) -> impl Iterator<Item = (RecordRef, Record<'_>)> {
         let slots = self.index.slots(self.index.first(), self.index.end());
-        let mut versions: Vec<At> = slots.flat_map(|(_, slot)| slot.versions()).collect();
+        let mut versions: Vec<RecordRef> = slots.flat_map(|(_, slot)| slot.versions()).collect();
         // In the order of keys, nearly every record would miss the CPU's cache.
         versions.sort_unstable_by_key(|at| at.chunk());
         versions
@@ -88,9 +96,9 @@ impl View {
 
     /// The old versions and the tombstones between two places, each with the revision whose
     /// compaction removes it, in the order of those revisions.
-    pub(crate) fn superseded(&self, (from, to): (Place, Place)) -> Vec<(i64, Accounts)> {
-        let mut doomed: Vec<(i64, Accounts)> = Vec::new();
-        let of = |record: &Record<'_>| record.accounts_at(record.main());
+    pub(crate) fn superseded(&self, (from, to): (Place, Place)) -> Vec<(i64, Totals)> {
+        let mut garbage: Vec<(i64, Totals)> = Vec::new();
+        let of = |record: &Record<'_>| record.totals_at(record.main());
         for (_, slot) in self.index.slots(from, to) {
             // Most keys have a single version: their records need not be read.
             if slot.older.is_none() && !slot.head.is_tombstone() {
@@ -100,26 +108,28 @@ impl View {
             for at in slot.versions() {
                 let record = self.arena.record(at);
                 if let Some(before) = before {
+                    // A version is needed until its successor is compacted, but a tombstone for at
+                    // most one revision after its own.
                     let end = if before.tombstone {
                         record.main().min(before.main() + 1)
                     } else {
                         record.main()
                     };
-                    doomed.push((end, of(&before)));
+                    garbage.push((end, of(&before)));
                 }
                 before = Some(record);
             }
             if let Some(head) = before.filter(|head| head.tombstone) {
-                doomed.push((head.main() + 1, of(&head)));
+                garbage.push((head.main() + 1, of(&head)));
             }
         }
-        doomed.sort_unstable_by_key(|(revision, _)| *revision);
-        doomed
+        garbage.sort_unstable_by_key(|(revision, _)| *revision);
+        garbage
     }
 
     /// The positions in the index that a request's interval covers.
     pub(crate) fn span(&self, key: &[u8], range_end: &[u8]) -> (Place, Place) {
-        let (index, arena) = (&self.index, &self.arena);
+        let View { index, arena, .. } = self;
         if range_end.is_empty() {
             return match index.find(arena, key) {
                 Ok(place) => (place, index.lower_bound(arena, Bound::Excluded(key))),
@@ -132,15 +142,16 @@ impl View {
         } else {
             index.lower_bound(arena, Bound::Included(range_end))
         };
-        // An end below the beginning is an empty range, not an error.
+        // As in etcd, an end below the beginning is an empty range, not an error.
         (from, to.max(from))
     }
 
-    /// The previous pair of a change, as watch events contain it: none for a creation, or if that
-    /// version is below `compacted`.
+    /// Finds the previous pair for the watch event of `record`. As etcd does, it reads the key one
+    /// revision earlier, and omits the pair if that revision is compacted.
     pub(crate) fn before(&self, record: &Record<'_>, compacted: i64) -> Option<Record<'_>> {
         let main = record.main();
-        if main - 1 < compacted || (!record.tombstone && record.numbers().version == 1) {
+        let is_creation = !record.tombstone && record.numbers().version == 1;
+        if is_creation || main - 1 < compacted {
             return None;
         }
         self.live_at(record.key(), main - 1)

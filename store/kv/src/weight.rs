@@ -55,7 +55,9 @@ impl SubAssign for Weight {
 impl std::iter::Sum for Weight {
     fn sum<I: Iterator<Item = Weight>>(weights: I) -> Weight {
         let mut sum = Weight::default();
-        weights.for_each(|weight| sum += weight);
+        for weight in weights {
+            sum += weight;
+        }
         sum
     }
 }

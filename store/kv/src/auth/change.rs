@@ -1,5 +1,6 @@
-//! Changes of users and roles. Every effective change raises the auth revision; one without an
-//! effect does not.
+//! Changes of users and roles, with etcd's rules and errors.
+//!
+//! A change raises the auth revision, so that requests which were admitted before it are refused.
 
 use bytes::Bytes;
 
@@ -87,7 +88,7 @@ pub enum AuthOp {
     },
 }
 
-/// Without hashes and tokens.
+/// Omits password hashes and tokens, so that they cannot end up in logs.
 impl std::fmt::Debug for AuthOp {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -111,40 +112,44 @@ impl std::fmt::Debug for AuthOp {
     }
 }
 
-/// Whether the change had an effect.
-type Changed = Result<bool, OpError>;
+/// Whether a change raises the auth revision, or why it is refused.
+type ChangeResult = Result<bool, OpError>;
 
 impl Auth {
     /// Applies a change that was authorised before, and drops the logins that it ends.
     pub(crate) fn change(&mut self, op: &AuthOp, tokens: &mut Tokens) -> Result<(), OpError> {
         match op {
             AuthOp::UserDelete { name } | AuthOp::UserPassword { name, .. } => {
-                self.count(op)?;
+                self.change_state(op)?;
                 tokens.forget_user(name);
             }
             AuthOp::Disable => {
-                self.count(op)?;
+                self.change_state(op)?;
                 tokens.clear();
             }
             AuthOp::Login { name, token, revision } => {
                 if !self.state.enabled {
                     return Err(OpError::AuthNotEnabled);
                 }
+                // The password was checked before the login was proposed, and may have changed
+                // since.
                 if *revision != self.state.revision {
                     return Err(OpError::AuthRevisionOld);
                 }
                 tokens.add(*token, name);
             }
-            _ => self.count(op)?,
+            _ => self.change_state(op)?,
         }
         Ok(())
     }
 
-    fn count(&mut self, op: &AuthOp) -> Result<(), OpError> {
-        if self.state.change(op)? {
+    /// Applies a change to the replicated users and roles.
+    fn change_state(&mut self, op: &AuthOp) -> Result<(), OpError> {
+        let raises_revision = self.state.change(op)?;
+        if raises_revision {
             self.state.revision += 1;
         }
-        self.changed();
+        self.reset_caches();
         Ok(())
     }
 }
@@ -158,60 +163,51 @@ impl AuthState {
         self.roles.get_mut(name).ok_or(OpError::RoleNotFound)
     }
 
-    /// While authentication is enabled, `root` must keep its role.
-    fn spare_root(&self, is_root: bool) -> Result<(), OpError> {
+    /// Refuses to remove the user `root` or its role while authentication is enabled. That could
+    /// leave nobody who can manage users, or disable authentication.
+    fn protect_root(&self, is_root: bool) -> Result<(), OpError> {
         if self.enabled && is_root { Err(OpError::InvalidAuthManagement) } else { Ok(()) }
     }
 
-    fn change(&mut self, op: &AuthOp) -> Changed {
+    fn change(&mut self, op: &AuthOp) -> ChangeResult {
         match op {
             AuthOp::Enable => self.enable(),
-            AuthOp::Disable => Ok(std::mem::take(&mut self.enabled)),
+            AuthOp::Disable => {
+                let was_enabled = self.enabled;
+                self.enabled = false;
+                Ok(was_enabled)
+            }
             AuthOp::UserAdd { name, password, no_password } => {
                 self.add_user(name, password, *no_password)
             }
             AuthOp::UserDelete { name } => {
-                self.spare_root(name == ROOT)?;
-                self.users.remove(name).map(|_| true).ok_or(OpError::UserNotFound)
+                self.protect_root(name == ROOT)?;
+                self.users.remove(name).ok_or(OpError::UserNotFound)?;
+                Ok(true)
             }
             AuthOp::UserPassword { name, password } => {
                 let user = self.user(name)?;
                 user.password = if user.no_password { Bytes::new() } else { own(password) };
                 Ok(true)
             }
-            AuthOp::UserGrant { name, role } => {
-                let is_there = role == ROOT || self.roles.contains_key(role);
-                let roles = &mut self.user(name)?.roles;
-                if !is_there {
-                    return Err(OpError::RoleNotFound);
-                }
-                match roles.binary_search(role) {
-                    Ok(_) => Ok(false),
-                    Err(place) => {
-                        roles.insert(place, role.clone());
-                        Ok(true)
-                    }
-                }
-            }
+            AuthOp::UserGrant { name, role } => self.grant_role(name, role),
             AuthOp::UserRevoke { name, role } => {
-                self.spare_root(name == ROOT && role == ROOT)?;
+                self.protect_root(name == ROOT && role == ROOT)?;
                 let roles = &mut self.user(name)?.roles;
                 let place = roles.binary_search(role).map_err(|_| OpError::RoleNotGranted)?;
                 roles.remove(place);
                 Ok(true)
             }
-            AuthOp::RoleAdd { role } => match () {
-                () if role.is_empty() => Err(OpError::RoleEmpty),
-                () if self.roles.contains_key(role) => Err(OpError::RoleExists),
-                () => Ok(self.roles.insert(role.clone(), Vec::new()).is_none()),
-            },
+            AuthOp::RoleAdd { role } => self.add_role(role),
             AuthOp::RoleDelete { role } => {
-                self.spare_root(role == ROOT)?;
+                self.protect_root(role == ROOT)?;
                 self.roles.remove(role).ok_or(OpError::RoleNotFound)?;
-                self.users.values_mut().for_each(|user| user.roles.retain(|held| held != role));
+                for user in self.users.values_mut() {
+                    user.roles.retain(|held| held != role);
+                }
                 Ok(true)
             }
-            AuthOp::RoleGrant { role, permission } => self.grant(role, permission),
+            AuthOp::RoleGrant { role, permission } => self.grant_permission(role, permission),
             AuthOp::RoleRevoke { role, key, range_end } => {
                 let held = self.role(role)?;
                 let before = held.len();
@@ -223,8 +219,9 @@ impl AuthState {
         }
     }
 
-    /// Enabling does not raise the revision: clients admitted before have no user name.
-    fn enable(&mut self) -> Changed {
+    /// Enables authentication, if there is a user `root` to administer it. The revision need not
+    /// rise: requests that were admitted before have no user name, and are refused for that.
+    fn enable(&mut self) -> ChangeResult {
         let root = self.users.get(ROOT).ok_or(OpError::RootUserMissing)?;
         if !root.has_role(ROOT) {
             return Err(OpError::RootRoleMissing);
@@ -233,7 +230,7 @@ impl AuthState {
         Ok(false)
     }
 
-    fn add_user(&mut self, name: &str, password: &Bytes, no_password: bool) -> Changed {
+    fn add_user(&mut self, name: &str, password: &Bytes, no_password: bool) -> ChangeResult {
         if name.is_empty() {
             return Err(OpError::UserEmpty);
         }
@@ -245,7 +242,35 @@ impl AuthState {
         Ok(true)
     }
 
-    fn grant(&mut self, role: &str, permission: &Permission) -> Changed {
+    fn add_role(&mut self, role: &str) -> ChangeResult {
+        if role.is_empty() {
+            return Err(OpError::RoleEmpty);
+        }
+        if self.roles.contains_key(role) {
+            return Err(OpError::RoleExists);
+        }
+        self.roles.insert(role.to_owned(), Vec::new());
+        Ok(true)
+    }
+
+    /// Gives a role to a user. As in etcd, the role `root` need not exist, and granting a role
+    /// twice is no error.
+    fn grant_role(&mut self, name: &str, role: &str) -> ChangeResult {
+        let role_exists = role == ROOT || self.roles.contains_key(role);
+        let roles = &mut self.user(name)?.roles;
+        if !role_exists {
+            return Err(OpError::RoleNotFound);
+        }
+        let Err(place) = roles.binary_search_by(|held| held.as_str().cmp(role)) else {
+            return Ok(false);
+        };
+        roles.insert(place, role.to_owned());
+        Ok(true)
+    }
+
+    /// Gives a permission to a role. As in etcd, it replaces a permission for exactly the same
+    /// interval.
+    fn grant_permission(&mut self, role: &str, permission: &Permission) -> ChangeResult {
         if !permission.is_valid() {
             return Err(OpError::InvalidAuthManagement);
         }

@@ -12,7 +12,7 @@ use crate::op::Signed;
 /// The store's users, roles and logins.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
-    /// Whether authentication is enabled: operations without it only pay for this check.
+    /// A copy of `auth.is_enabled()`, because every write checks it.
     pub(crate) is_guarded: bool,
     pub(crate) auth: Arc<Auth>,
     pub(crate) tokens: Tokens,
@@ -45,6 +45,7 @@ impl Directory {
         Ok(differs)
     }
 
+    /// Updates both copies of `auth.is_enabled()`.
     fn set_switch(&mut self) {
         self.is_guarded = self.auth.is_enabled();
         self.switch.store(self.is_guarded, Relaxed);
@@ -52,9 +53,9 @@ impl Directory {
 
     /// Checks whether the operation's user is authorised now.
     pub(crate) fn judge(&self, signed: &Signed, leases: &Leases) -> Result<(), OpError> {
-        match self.is_guarded && !signed.caller.is_member() {
-            true => self.auth.judge(&signed.caller, leases, &signed.op),
-            false => Ok(()),
+        if !self.is_guarded || signed.caller.is_member() {
+            return Ok(());
         }
+        self.auth.judge(&signed.caller, leases, &signed.op)
     }
 }

@@ -1,8 +1,8 @@
 //! Authorisation: checked by the services, and again when an operation is applied.
 //!
-//! A transaction needs the permissions for both of its branches and all nested ones, so that a
-//! refusal reveals nothing about the compares. A put with a lease needs write permission for all
-//! keys of that lease, because revoking the lease deletes them.
+//! The rules are etcd's. A transaction needs the permissions for both of its branches and all
+//! nested ones, so that a refusal reveals nothing about the compares. A put with a lease needs
+//! write permission for all keys of that lease, because revoking the lease deletes them.
 
 use std::ops::Bound;
 
@@ -27,7 +27,7 @@ impl Auth {
     /// Checks a caller's access to an interval of keys.
     ///
     /// # Errors
-    /// Without a user name; admitted at an earlier auth revision; without the permission.
+    /// The errors of [`Auth::known`], and then [`OpError::PermissionDenied`].
     pub fn touch(
         &self,
         caller: &Caller,
@@ -47,20 +47,25 @@ impl Auth {
     /// Checks that a caller has a user name, and was admitted at the present auth revision.
     ///
     /// # Errors
-    /// If not.
+    /// [`OpError::UserEmpty`] or [`OpError::AuthRevisionOld`].
     pub fn known(&self, caller: &Caller) -> Result<(), OpError> {
-        match () {
-            () if !self.state.enabled => Ok(()),
-            () if caller.name.is_empty() => Err(OpError::UserEmpty),
-            () if caller.revision < self.state.revision => Err(OpError::AuthRevisionOld),
-            () => Ok(()),
+        if !self.state.enabled {
+            return Ok(());
         }
+        if caller.name.is_empty() {
+            return Err(OpError::UserEmpty);
+        }
+        // The password may have changed since, or the name may belong to another user now.
+        if caller.revision < self.state.revision {
+            return Err(OpError::AuthRevisionOld);
+        }
+        Ok(())
     }
 
     /// Checks that a caller has the role `root`, at any auth revision.
     ///
     /// # Errors
-    /// If not.
+    /// [`OpError::UserEmpty`], [`OpError::UserNotFound`] or [`OpError::PermissionDenied`].
     pub fn administer(&self, caller: &Caller) -> Result<(), OpError> {
         if !self.state.enabled {
             return Ok(());
@@ -103,6 +108,7 @@ impl Auth {
     /// # Errors
     /// As [`Auth::touch`].
     pub fn watch(&self, caller: &Caller, request: &WatchRequest) -> Result<(), OpError> {
+        // The interval that is checked must be the one that is watched.
         let key = if request.key.is_empty() { NO_END } else { &request.key[..] };
         self.touch(caller, Touch::Read, key, &request.range_end)
     }
@@ -118,8 +124,11 @@ impl Auth {
         leases: &Leases,
         id: i64,
     ) -> Result<(), OpError> {
+        if !self.state.enabled {
+            return Ok(());
+        }
         self.known(caller)?;
-        let Some(lease) = leases.get(id).filter(|_| self.state.enabled) else { return Ok(()) };
+        let Some(lease) = leases.get(id) else { return Ok(()) };
         let first = |from: Bound<&[u8]>| leases.attached(lease, from).next();
         let allowed = match self.rights(&caller.name) {
             Some(rights) => rights.allow_all(touch, first),
@@ -133,15 +142,19 @@ impl Auth {
         if put.lease != 0 {
             self.lease(caller, Touch::Write, leases, put.lease)?;
         }
-        if put.flags.prev_kv { self.touch(caller, Touch::Read, &put.key, b"") } else { Ok(()) }
+        // The previous pair reveals a value.
+        if put.flags.prev_kv {
+            self.touch(caller, Touch::Read, &put.key, b"")?;
+        }
+        Ok(())
     }
 
     fn delete(&self, caller: &Caller, delete: &DeleteRange) -> Result<(), OpError> {
         self.touch(caller, Touch::Write, &delete.key, &delete.range_end)?;
-        match delete.prev_kv {
-            true => self.touch(caller, Touch::Read, &delete.key, &delete.range_end),
-            false => Ok(()),
+        if delete.prev_kv {
+            self.touch(caller, Touch::Read, &delete.key, &delete.range_end)?;
         }
+        Ok(())
     }
 
     /// Checks whether a caller may run a transaction, with either branch.
@@ -161,6 +174,7 @@ impl Auth {
                 TxnOp::Empty => {}
             }
         }
+        // An empty transaction touches no key, but still needs a user.
         self.known(caller)
     }
 

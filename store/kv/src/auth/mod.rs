@@ -49,8 +49,11 @@ pub struct Auth {
 impl From<AuthState> for Auth {
     fn from(state: AuthState) -> Auth {
         let mut auth = Auth { state, ..Auth::default() };
-        auth.state.users.values_mut().for_each(|user| user.roles.sort_unstable());
-        auth.changed();
+        // Roles are found by binary search, and an imported state may list them in any order.
+        for user in auth.state.users.values_mut() {
+            user.roles.sort_unstable();
+        }
+        auth.reset_caches();
         auth
     }
 }
@@ -80,7 +83,7 @@ impl Auth {
     }
 
     /// Drops what was computed from the previous state.
-    fn changed(&mut self) {
+    fn reset_caches(&mut self) {
         self.digest = self.state.digest();
         self.rights = self.state.users.keys().map(|name| (name.clone(), OnceLock::new())).collect();
     }

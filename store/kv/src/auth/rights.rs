@@ -1,8 +1,8 @@
 //! A user's permissions: those of its roles, merged.
 //!
-//! Overlapping and adjacent intervals are merged. So a request's interval is allowed exactly if a
-//! single merged one contains it, even if no single permission does; and a lookup is a binary
-//! search.
+//! As in etcd, overlapping and adjacent intervals are merged. So a request's interval is allowed
+//! exactly if a single merged one contains it, even if no single permission does; and a lookup is a
+//! binary search.
 
 use std::ops::Bound;
 
@@ -45,6 +45,7 @@ fn reaches(end: Option<&[u8]>, other: Option<&[u8]>) -> bool {
 }
 
 impl Intervals {
+    /// Builds the union of intervals, none of which is empty.
     fn merged(mut intervals: Vec<(Bytes, End)>) -> Intervals {
         intervals.sort_unstable();
         let mut merged: Vec<(Bytes, End)> = Vec::new();
@@ -62,12 +63,8 @@ impl Intervals {
     }
 
     /// Whether all keys from `start` to `end` are included.
-    fn hold(&self, start: &[u8], end: Option<&[u8]>) -> bool {
-        let behind = self.0.partition_point(|(first, _)| first <= start);
-        let Some((_, last)) = behind.checked_sub(1).map(|place| &self.0[place]) else {
-            return false;
-        };
-        last.as_ref().is_none_or(|last| start < last) && reaches(last.as_deref(), end)
+    fn contain(&self, start: &[u8], end: Option<&[u8]>) -> bool {
+        self.end_around(start).is_some_and(|last| reaches(last.as_deref(), end))
     }
 
     /// The end of the interval that contains a key, if there is one.
@@ -78,13 +75,13 @@ impl Intervals {
     }
 
     /// Whether one key is included.
-    fn hold_key(&self, key: &[u8]) -> bool {
+    fn contain_key(&self, key: &[u8]) -> bool {
         self.end_around(key).is_some()
     }
 
     /// Whether all keys of a set are included; `first` finds its first key from a bound on, once
     /// for each interval.
-    fn hold_all<'k>(&self, first: impl Fn(Bound<&[u8]>) -> Option<&'k [u8]>) -> bool {
+    fn contain_all<'k>(&self, first: impl Fn(Bound<&[u8]>) -> Option<&'k [u8]>) -> bool {
         let mut from = Bound::Unbounded;
         while let Some(key) = first(from) {
             match self.end_around(key) {
@@ -97,6 +94,7 @@ impl Intervals {
     }
 }
 
+/// A permission's keys as a half-open interval.
 fn interval(permission: &Permission) -> (Bytes, End) {
     let key = &permission.key;
     match &permission.range_end[..] {
@@ -108,41 +106,47 @@ fn interval(permission: &Permission) -> (Bytes, End) {
 
 impl Rights {
     pub(super) fn of(user: &User, state: &AuthState) -> Rights {
-        let permissions = || user.roles.iter().filter_map(|role| state.roles.get(role)).flatten();
-        let but = |other: Access| {
-            let held = permissions().filter(|it| it.access != other).map(interval);
-            // An interval that ends before it begins is empty.
-            Intervals::merged(
-                held.filter(|(start, end)| end.as_ref().is_none_or(|end| start < end)).collect(),
-            )
+        let merge = |access: Access| {
+            let permissions = user.roles.iter().filter_map(|role| state.roles.get(role)).flatten();
+            let intervals = permissions
+                .filter(|permission| [access, Access::ReadWrite].contains(&permission.access))
+                .map(interval)
+                // An interval that ends before it begins is empty.
+                .filter(|(start, end)| end.as_ref().is_none_or(|end| start < end));
+            Intervals::merged(intervals.collect())
         };
-        Rights { is_root: user.has_role(ROOT), read: but(Access::Write), write: but(Access::Read) }
+        Rights {
+            is_root: user.has_role(ROOT),
+            read: merge(Access::Read),
+            write: merge(Access::Write),
+        }
     }
 
     pub(super) fn is_root(&self) -> bool {
         self.is_root
     }
 
-    /// Whether the keys of a request may be accessed; an empty interval needs no permission.
+    /// Whether the keys of a request may be accessed. An empty interval needs the permission for
+    /// its start.
     pub(super) fn allow(&self, touch: Touch, key: &[u8], range_end: &[u8]) -> bool {
+        if self.is_root {
+            return true;
+        }
         let held = self.held(touch);
-        self.is_root
-            || match range_end {
-                [] => held.hold_key(key),
-                NO_END => held.hold(key, None),
-                end => held.hold(key, Some(end)),
-            }
+        match range_end {
+            [] => held.contain_key(key),
+            NO_END => held.contain(key, None),
+            end => held.contain(key, Some(end)),
+        }
     }
-}
 
-impl Rights {
     /// Whether all keys of a set may be accessed; `first` finds its first key from a bound on.
     pub(super) fn allow_all<'k>(
         &self,
         touch: Touch,
         first: impl Fn(Bound<&[u8]>) -> Option<&'k [u8]>,
     ) -> bool {
-        self.is_root || self.held(touch).hold_all(first)
+        self.is_root || self.held(touch).contain_all(first)
     }
 
     /// The intervals that the permissions allow to read; `root` needs none.
@@ -240,18 +244,18 @@ mod tests {
             let keys: BTreeSet<Box<[u8]>> =
                 (0..next(5)).map(|_| Box::from([next(21) as u8])).collect();
             assert_eq!(
-                merged.hold_all(|from| keys
+                merged.contain_all(|from| keys
                     .range::<[u8], _>((from, Bound::Unbounded))
                     .next()
                     .map(|key| &**key)),
-                keys.iter().all(|key| merged.hold_key(key)),
+                keys.iter().all(|key| merged.contain_key(key)),
                 "{held:?} {keys:?}"
             );
             for start in 0..20u8 {
-                assert_eq!(merged.hold_key(&[start]), single(start), "{held:?} {start}");
+                assert_eq!(merged.contain_key(&[start]), single(start), "{held:?} {start}");
                 for end in start + 1..21 {
                     assert_eq!(
-                        merged.hold(&[start], Some(&[end])),
+                        merged.contain(&[start], Some(&[end])),
                         (start..end).all(single),
                         "{held:?} {start} {end}"
                     );

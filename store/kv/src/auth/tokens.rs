@@ -17,7 +17,8 @@ pub const TOKENS_MAX: usize = 65_536;
 #[derive(Debug)]
 struct Login {
     name: String,
-    /// When it was last used, in its member's seconds; 0: not since its login.
+    /// When the token was last used, in seconds of this member's clock. It is 0 until the first use
+    /// or sweep, because applying a login has no clock.
     used: AtomicU64,
 }
 
@@ -26,6 +27,8 @@ struct Login {
 pub struct Tokens(BTreeMap<Digest, Login>);
 
 impl Tokens {
+    /// Adds a login. If the table is full, drops the least recently used one; logins without a time
+    /// count as the newest.
     pub(crate) fn add(&mut self, token: Digest, name: &str) {
         if self.0.len() >= TOKENS_MAX {
             let oldest = self.0.iter().min_by_key(|(_, login)| match login.used.load(Relaxed) {
@@ -39,6 +42,7 @@ impl Tokens {
         self.0.insert(token, Login { name: name.to_owned(), used: AtomicU64::new(0) });
     }
 
+    /// Ends a user's logins, as etcd does when the user is deleted or its password changes.
     pub(crate) fn forget_user(&mut self, name: &str) {
         self.0.retain(|_, login| login.name != name);
     }
@@ -48,7 +52,8 @@ impl Tokens {
         self.0.clear();
     }
 
-    /// The user of a token; restarts its time to live. `now` and `ttl` in seconds, `now` from 1 on.
+    /// Returns the user of a token that has not expired. As in etcd, each use restarts the token's
+    /// time to live, on this member only. `now` and `ttl` are in seconds, and `now` must not be 0.
     #[must_use]
     pub fn user(&self, token: &Digest, now: u64, ttl: u64) -> Option<&str> {
         let login = self.0.get(token)?;

@@ -46,7 +46,8 @@ impl Permission {
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let end = &self.range_end[..];
-        !self.key.is_empty() && (end.is_empty() || end == NO_END || self.key < end)
+        let has_valid_end = end.is_empty() || end == NO_END || self.key < end;
+        !self.key.is_empty() && has_valid_end
     }
 }
 
@@ -69,7 +70,7 @@ impl User {
     }
 }
 
-/// Without the hash, because the output ends up in logs.
+/// Omits the password hash, because the output ends up in logs.
 impl std::fmt::Debug for User {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.debug_struct("User").field("roles", &self.roles).finish_non_exhaustive()
@@ -84,7 +85,7 @@ pub struct AuthState {
     pub enabled: bool,
     /// The auth revision; every change raises it.
     pub revision: u64,
-    /// By name.
+    /// The users by their names.
     pub users: BTreeMap<String, User>,
     /// The permissions of each role by its name, in the order of their keys.
     pub roles: BTreeMap<String, Vec<Permission>>,

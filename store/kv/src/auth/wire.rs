@@ -97,6 +97,7 @@ impl Wire for AuthOp {
         if tag > LOGIN || tag == 0 {
             return Err(unknown("change of users", tag));
         }
+        // Every other change begins with the name of a user or a role.
         let name = text_from(from, "name")?;
         Ok(match tag {
             USER_ADD => AuthOp::UserAdd {
@@ -117,6 +118,7 @@ impl Wire for AuthOp {
                 let key = from.bytes("permission's key")?;
                 AuthOp::RoleRevoke { role: name, key, range_end: from.bytes("permission's end")? }
             }
+            // Only `LOGIN` is left.
             _ => {
                 let mut token = [0; 32];
                 for byte in &mut token {
@@ -138,23 +140,28 @@ impl Wire for AuthState {
             put_bytes(out, &user.password);
             out.put_u8(user.no_password.into());
             put_u64(out, user.roles.len() as u64);
-            user.roles.iter().for_each(|role| put_text(out, role));
+            for role in &user.roles {
+                put_text(out, role);
+            }
         }
         put_u64(out, self.roles.len() as u64);
         for (name, permissions) in &self.roles {
             put_text(out, name);
             put_u64(out, permissions.len() as u64);
-            permissions.iter().for_each(|permission| permission.encode(out));
+            for permission in permissions {
+                permission.encode(out);
+            }
         }
     }
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        let (enabled, revision) = (from.flag("enabled")?, from.u64("auth revision")?);
+        let enabled = from.flag("enabled")?;
+        let revision = from.u64("auth revision")?;
         let mut state = AuthState { enabled, revision, ..AuthState::default() };
         for _ in 0..from.count("users", LIST_MAX)? {
             let name = text_from(from, "user")?;
-            let (password, no_password) =
-                (own(from.bytes("password's hash")?), from.flag("no password")?);
+            let password = own(from.bytes("password's hash")?);
+            let no_password = from.flag("no password")?;
             let mut roles = Vec::new();
             for _ in 0..from.count("user's roles", LIST_MAX)? {
                 roles.push(text_from(from, "role")?);

@@ -21,16 +21,20 @@ pub(crate) struct Writes<'a> {
 /// Positions of accounts in the [`Ledger`].
 pub(crate) type Places = SmallVec<[usize; 4]>;
 
+/// An upper bound for the bytes that a put adds to its prefixes.
 fn room_for(key: &[u8], value_bytes: usize) -> u64 {
     (key.len() + value_bytes) as u64 + PUT_OVERHEAD_BYTES
 }
 
 impl Quota {
-    fn has_bytes(&self, more: u64) -> bool {
+    /// Whether there is room for `more` bytes.
+    fn has_room_for_bytes(&self, more: u64) -> bool {
         self.limits.bytes == 0 || self.bytes + more <= self.limits.bytes
     }
 
-    fn has_keys(&self, more: u64) -> bool {
+    /// Whether there is room for `more` keys. Updates are allowed even if the limit was lowered
+    /// below the current number.
+    fn has_room_for_keys(&self, more: u64) -> bool {
         self.limits.keys == 0 || more == 0 || self.keys + more <= self.limits.keys
     }
 }
@@ -39,7 +43,9 @@ impl Ledger {
     /// Whether a put fits even if it creates its key.
     pub(crate) fn has_room(&self, key: &[u8], value_bytes: usize) -> bool {
         let mut quotas = self.covering(key).map(|place| &self.accounts[place].quota);
-        quotas.all(|quota| quota.has_bytes(room_for(key, value_bytes)) && quota.has_keys(1))
+        quotas.all(|quota| {
+            quota.has_room_for_bytes(room_for(key, value_bytes)) && quota.has_room_for_keys(1)
+        })
     }
 
     /// Refuses a write that would exceed a quota, with the error that etcd's clients know for a
@@ -68,27 +74,33 @@ impl Ledger {
 }
 
 impl Account {
+    /// Whether a write fits this quota. Its deletions make room for keys, but not for bytes: only a
+    /// compaction frees those.
     fn fits(&self, view: &View, writes: &Writes<'_>) -> bool {
         let puts = || writes.puts.iter().filter(|(key, _)| key.starts_with(&self.quota.prefix));
-        if !self.quota.has_bytes(puts().map(|(key, value_bytes)| room_for(key, *value_bytes)).sum())
-        {
+        let bytes = puts().map(|(key, value_bytes)| room_for(key, *value_bytes)).sum();
+        if !self.quota.has_room_for_bytes(bytes) {
             return false;
         }
         // Far from the limit, no key has to be looked up.
-        if self.quota.has_keys(puts().count() as u64) {
+        if self.quota.has_room_for_keys(puts().count() as u64) {
             return true;
         }
         let is_deleted = |key| writes.deletes.iter().any(|delete| delete.covers(key));
         let created = puts().filter(|(key, _)| view.live(key).is_none() || is_deleted(key)).count();
-        self.quota.has_keys(created.saturating_sub(self.deleted_keys(view, &writes.deletes)) as u64)
+        let deleted = self.deleted_keys(view, &writes.deletes);
+        self.quota.has_room_for_keys(created.saturating_sub(deleted) as u64)
     }
 
     /// The number of this prefix's keys that these deletions remove. They may overlap.
     fn deleted_keys(&self, view: &View, deletes: &[&DeleteRange]) -> usize {
-        let parts = deletes
-            .iter()
-            .filter_map(|it| self.interval.intersection(&Interval::of(&it.key, &it.range_end)));
-        let mut spans: Vec<_> = parts.map(|part| view.span(&part.from, part.range_end())).collect();
+        let mut spans = Vec::new();
+        for delete in deletes {
+            let deleted = Interval::of(&delete.key, &delete.range_end);
+            if let Some(part) = self.interval.intersection(&deleted) {
+                spans.push(view.span(&part.from, part.range_end()));
+            }
+        }
         spans.sort_unstable();
         let mut counted_to = view.index.first();
         let mut count = 0;

@@ -57,7 +57,8 @@ impl VitalKeys {
         let vital = self.prefix.as_bytes();
         let overlaps = vital.starts_with(prefix) || prefix.starts_with(vital);
         let limits_new_keys = self.needs_new_keys && limits.keys > 0;
-        overlaps && (limits.bytes > 0 || limits_new_keys)
+        let can_refuse = limits.bytes > 0 || limits_new_keys;
+        overlaps && can_refuse
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use synod_core::mutant;
 
 use super::{QUOTA_PREFIX_BYTES_MAX, QUOTAS_MAX, Quota, QuotaLimits, QuotaTable};
 use crate::arena::mix;
@@ -31,7 +32,7 @@ pub(crate) struct Account {
     pub(super) interval: Interval,
     /// The account of the longest other prefix that contains this one.
     parent: Option<usize>,
-    /// The bytes that a compaction frees, by ascending revision.
+    /// Revisions in ascending order, each with the bytes that its compaction frees.
     history: VecDeque<(i64, u64)>,
 }
 
@@ -46,16 +47,19 @@ impl Account {
         let quota =
             Quota { prefix, limits, bytes: live.bytes, keys: live.keys as u64, refusals: 0 };
         let mut account = Account { quota, interval, parent: None, history: VecDeque::new() };
-        for (revision, version) in
-            superseded.into_iter().filter(|(revision, _)| *revision > view.compacted)
-        {
+        for (revision, version) in superseded {
+            // Compacted versions stay in the index until this replica has scrubbed them.
+            if revision <= view.compacted {
+                continue;
+            }
             account.quota.bytes += version.size;
             *account.freed_at(revision) += version.size;
         }
         account
     }
 
-    /// The bytes that the compaction of a recent revision frees.
+    /// The counter of the bytes that the compaction of `revision` frees. It is searched from the
+    /// back, and created if it is missing.
     fn freed_at(&mut self, revision: i64) -> &mut u64 {
         let later = self.history.iter().rev().take_while(|(at, _)| *at >= revision).count();
         let place = self.history.len() - later;
@@ -68,11 +72,14 @@ impl Account {
     /// Counts a put at the revision `main`, and the size of the version that it replaces.
     pub(crate) fn put(&mut self, main: i64, bytes: u64, replaced: Option<u64>) {
         self.quota.bytes += bytes;
-        match replaced {
-            Some(old) if Mutant::QuotaIgnoresHistory.is_on() => self.quota.bytes -= old,
-            Some(old) => *self.freed_at(main) += old,
-            None => self.quota.keys += 1,
-        }
+        let Some(old_bytes) = replaced else {
+            self.quota.keys += 1;
+            return;
+        };
+        // The old version counts until it is compacted. Otherwise a client could fill the store by
+        // rewriting one key.
+        mutant!(QuotaIgnoresHistory => { self.quota.bytes -= old_bytes; return });
+        *self.freed_at(main) += old_bytes;
     }
 
     /// Counts a deletion at the revision `main`.
@@ -81,6 +88,7 @@ impl Account {
             self.quota.keys.checked_sub(deleted.keys as u64).expect("deleted keys were counted");
         self.quota.bytes += deleted.tombstone_bytes;
         *self.freed_at(main) += deleted.bytes;
+        // A tombstone survives the compaction of its own revision.
         *self.freed_at(main + 1) += deleted.tombstone_bytes;
     }
 
@@ -105,9 +113,10 @@ impl Ledger {
 
     /// The stored part; `None` if quotas were never used.
     pub(crate) fn table(&self) -> Option<QuotaTable> {
-        self.is_used.then(|| {
-            QuotaTable(self.quotas().map(|quota| (quota.prefix.clone(), quota.limits)).collect())
-        })
+        if !self.is_used {
+            return None;
+        }
+        Some(QuotaTable(self.quotas().map(|quota| (quota.prefix.clone(), quota.limits)).collect()))
     }
 
     pub(crate) fn is_used(&self) -> bool {
@@ -140,6 +149,8 @@ impl Ledger {
         Ok(())
     }
 
+    /// Recomputes each account's parent, because adding or removing an account shifts the
+    /// positions.
     fn link(&mut self) {
         for place in 0..self.accounts.len() {
             self.accounts[place].parent =
@@ -147,7 +158,11 @@ impl Ledger {
         }
     }
 
-    /// Every prefix of a key is also one of the last account that sorts before the key.
+    /// Finds the account with the longest prefix of `key` among the first `end` accounts, none of
+    /// which may sort after `key`.
+    ///
+    /// Every such prefix is also a prefix of the last of these accounts, so it is enough to follow
+    /// that account's parents.
     fn innermost_before(&self, end: usize, key: &[u8]) -> Option<usize> {
         self.with_parents(end.checked_sub(1))
             .find(|place| key.starts_with(&self.accounts[*place].quota.prefix))
@@ -157,7 +172,7 @@ impl Ledger {
         std::iter::successors(first, |place| self.accounts[*place].parent)
     }
 
-    /// The places of the accounts whose prefix a key has.
+    /// The positions of the accounts whose prefix a key has, longest prefix first.
     pub(super) fn covering(&self, key: &[u8]) -> impl Iterator<Item = usize> {
         let end = self.accounts.partition_point(|account| account.quota.prefix[..] <= *key);
         self.with_parents(self.innermost_before(end, key))
@@ -172,8 +187,9 @@ impl Ledger {
         }
     }
 
-    /// Counts a deferred deletion, before the view has it: of the keys in an interval with `lease`,
-    /// or of all for 0.
+    /// Counts a deferred deletion of the keys in an interval that have `lease`, or of all for 0.
+    /// `whole` is their weight. Call it before the deletion is added to the view, which then hides
+    /// the keys.
     pub(crate) fn defer(
         &mut self,
         view: &View,

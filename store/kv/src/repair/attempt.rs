@@ -7,11 +7,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_core::NodeId;
+use synod_core::{NodeId, mutant};
 use synod_values::{DamagedRun, Reader, Rewritten};
 
-use super::message::{Name, name};
-use crate::arena::{At, Rev};
+use super::message::{ValueId, value_id};
+use crate::arena::{RecordRef, Rev};
 use crate::copier::Copier;
 use crate::mutants::Mutant;
 use crate::search::Search;
@@ -42,19 +42,28 @@ pub struct RepairReport {
 impl RepairReport {
     /// Leaves out the named values that a compaction has removed, perhaps during the attempt:
     /// nobody can miss them.
-    pub(super) fn forget_compacted(&mut self, View { arena, index, compacted, .. }: &View) {
-        let is_compacted = |(key, revision): &mut (Bytes, i64)| {
-            let versions = index.get(arena, key).into_iter().flat_map(|slot| slot.versions());
-            let kept =
-                versions.map(|at| arena.record(at).main()).filter(|main| main <= compacted).max();
-            *revision <= *compacted
-                && kept != Some(*revision)
-                && !Mutant::RepairMissesCompacted.is_on()
-        };
-        self.missing -= self.named.extract_if(.., is_compacted).count();
+    pub(super) fn forget_compacted(&mut self, view: &View) {
+        mutant!(RepairMissesCompacted => return);
+        let named_before = self.named.len();
+        self.named.retain(|(key, revision)| !is_compacted(view, key, *revision));
+        self.missing -= named_before - self.named.len();
     }
 }
 
+/// Whether a compaction has removed a key's version. It keeps the newest one up to its revision.
+fn is_compacted(view: &View, key: &[u8], revision: i64) -> bool {
+    if revision > view.compacted {
+        return false;
+    }
+    let Some(slot) = view.index.get(&view.arena, key) else { return true };
+    let kept = slot.version_at(&view.arena, view.compacted);
+    kept.is_none_or(|at| view.arena.main(at) != revision)
+}
+
+/// An attempt to move all values of the damaged runs to new files. A *run* is a sequence of values
+/// in one file. For each group of runs, the attempt [reads](Attempt::read_group) what it can,
+/// [accepts](Attempt::accept) copies from peers, and [writes](Attempt::finish_group) the result.
+///
 /// Invariant: each version of `group` is either in `missing` or in `found`, with a value that
 /// matches its checksum.
 #[derive(Debug)]
@@ -63,10 +72,12 @@ pub(super) struct Attempt {
     /// Counts the attempts at the same damage, from 1.
     number: u64,
     /// The runs after the group; `None` before the first one.
-    waiting: Option<VecDeque<(DamagedRun, Vec<At>)>>,
-    group: Vec<(DamagedRun, Vec<At>)>,
-    missing: BTreeMap<Name, At>,
+    waiting: Option<VecDeque<(DamagedRun, Vec<RecordRef>)>>,
+    /// The runs that are being repaired, each with the versions whose values it holds.
+    group: Vec<(DamagedRun, Vec<RecordRef>)>,
+    missing: BTreeMap<ValueId, RecordRef>,
     found: BTreeMap<Rev, Bytes>,
+    /// The new runs of the last group, until the store takes them.
     pub(super) rewritten: Vec<Rewritten>,
     /// Whether a value was found in the cache, where a restart would not find it again.
     pub(super) has_used_cache: bool,
@@ -98,7 +109,8 @@ impl Attempt {
         let arena = &self.view.arena;
         let stubs = || self.view.stubs().map(|(at, record)| (record.rev(), at));
         let waiting = self.waiting.get_or_insert_with(|| arena.values.damaged_runs(stubs()).into());
-        let (mut bytes, mut from_disk) = (0, Copier::waiting(Reader::salvaging()));
+        let mut bytes = 0;
+        let mut from_disk = Copier::waiting(Reader::salvaging());
         while bytes < GROUP_BYTES_MAX
             && let Some((run, mut versions)) = waiting.pop_front()
         {
@@ -106,12 +118,13 @@ impl Attempt {
             for at in &versions {
                 let record = arena.record(*at);
                 let place = arena.values.find(record.rev());
-                let cached = || {
-                    Copier::default().value(&record, &place).inspect(|_| self.has_used_cache = true)
-                };
-                match from_disk.value(&record, &place).or_else(cached) {
-                    Some(value) => _ = self.found.insert(record.rev(), value),
-                    None => _ = self.missing.insert(name(record.rev()), *at),
+                if let Some(value) = from_disk.value(&record, &place) {
+                    self.found.insert(record.rev(), value);
+                } else if let Some(cached) = Copier::default().value(&record, &place) {
+                    self.has_used_cache = true;
+                    self.found.insert(record.rev(), cached);
+                } else {
+                    self.missing.insert(value_id(record.rev()), *at);
                 }
             }
             bytes += run.bytes();
@@ -119,19 +132,23 @@ impl Attempt {
         }
     }
 
-    /// The next missing values after this one, for a peer.
-    pub(super) fn wanted_after(&self, after: Name) -> Vec<Name> {
+    /// The revisions of the next missing values above `after`, for one request to a peer.
+    pub(super) fn wanted_after(&self, after: ValueId) -> Vec<ValueId> {
         let later = self.missing.range((Bound::Excluded(after), Bound::Unbounded));
-        later.map(|(name, _)| *name).take(REQUESTED_VALUES_MAX).collect()
+        later.map(|(id, _)| *id).take(REQUESTED_VALUES_MAX).collect()
     }
 
-    /// Takes a copy if it is missing and right, and returns whether it was.
-    pub(super) fn accept(&mut self, name: Name, value: &[u8]) -> bool {
-        let record = self.missing.get(&name).map(|at| self.view.arena.record(*at));
-        let Some(record) = record.filter(|record| record.has_value(value)) else { return false };
+    /// Takes a copy if its value is missing and it matches the checksum. Returns whether it was
+    /// taken.
+    pub(super) fn accept(&mut self, id: ValueId, value: &[u8]) -> bool {
+        let Some(at) = self.missing.get(&id) else { return false };
+        let record = self.view.arena.record(*at);
+        if !record.has_value(value) {
+            return false;
+        }
         let earlier = self.found.insert(record.rev(), Bytes::copy_from_slice(value));
         assert!(earlier.is_none(), "a value is either missing or found");
-        self.missing.remove(&name);
+        self.missing.remove(&id);
         true
     }
 
@@ -140,27 +157,32 @@ impl Attempt {
         self.report.failure = self.search().and_then(|()| self.write()).err();
     }
 
+    /// Looks for the missing values in this member's other files of values, in their keys' other
+    /// versions, and in its log and snapshots.
     fn search(&mut self) -> io::Result<()> {
-        if self.missing.is_empty() || Mutant::RepairSkipsOwnFiles.is_on() {
+        mutant!(RepairSkipsOwnFiles => return Ok(()));
+        if self.missing.is_empty() {
             return Ok(());
         }
         let view = self.view.clone();
         let View { arena, index, .. } = &*view;
-        arena.values.scan_spare_files(|rev, value| _ = self.accept(name(rev), value))?;
+        arena.values.scan_spare_files(|rev, value| {
+            self.accept(value_id(rev), value);
+        })?;
         // A second search of the log helps only if a read error has passed, so it gets rarer.
-        if self.group.iter().all(|(run, _)| run.is_remnant()) && !self.number.is_power_of_two() {
+        let was_searched = self.group.iter().all(|(run, _)| run.is_remnant());
+        if was_searched && !self.number.is_power_of_two() {
             return Ok(());
         }
         let stubs = || self.missing.values().map(|at| arena.record(*at));
-        let (mut search, mut copier) = (Search::new(stubs()), Copier::waiting(Reader::salvaging()));
+        let mut search = Search::new(stubs());
+        let mut copier = Copier::waiting(Reader::salvaging());
         // A put with `ignore_value` has its value from another version, and not from the log.
-        for (key, length) in
-            stubs().map(|stub| (stub.key(), stub.value_len())).collect::<BTreeSet<_>>()
-        {
-            let versions = index.get(arena, key).into_iter().flat_map(|slot| slot.versions());
-            for other in
-                versions.map(|at| arena.record(at)).filter(|other| other.value_len() == length)
-            {
+        let wanted: BTreeSet<_> = stubs().map(|stub| (stub.key(), stub.value_len())).collect();
+        for (key, length) in wanted {
+            let Some(slot) = index.get(arena, key) else { continue };
+            let versions = slot.versions().map(|at| arena.record(at));
+            for other in versions.filter(|other| other.value_len() == length) {
                 if other.inline().is_some() {
                     search.offer(key, other.stored().value);
                 } else if let Some(value) = copier.value(&other, &arena.values.find(other.rev())) {
@@ -170,18 +192,21 @@ impl Attempt {
         }
         search.scan_disk(arena.values.disk().expect("a run is in a file"))?;
         for (rev, value) in search.finish() {
-            assert!(self.accept(name(rev), &value), "the search finds only what is missing");
+            let is_accepted = self.accept(value_id(rev), &value);
+            assert!(is_accepted, "the search finds only what is missing");
         }
         Ok(())
     }
 
+    /// Writes the values that were found to new files, and adds the others to the report.
     fn write(&mut self) -> io::Result<()> {
-        let (arena, report) = (&self.view.arena, &mut self.report);
+        let arena = &self.view.arena;
+        let report = &mut self.report;
         for (run, versions) in std::mem::take(&mut self.group) {
             let mut values = Vec::new();
             for record in versions.iter().map(|at| arena.record(*at)) {
                 let value = self.found.remove(&record.rev());
-                let is_missing = self.missing.remove(&name(record.rev())).is_some();
+                let is_missing = self.missing.remove(&value_id(record.rev())).is_some();
                 assert_eq!(value.is_none(), is_missing, "no value is dropped without a report");
                 report.missing += usize::from(is_missing);
                 if is_missing && report.named.len() < NAMED_VALUES_MAX {
@@ -190,7 +215,10 @@ impl Attempt {
                 values.push((record.rev(), value));
             }
             let found = values.iter().filter(|(_, value)| value.is_some()).count();
-            if !run.is_remnant() || found > 0 || values.is_empty() {
+            // A remnant has only values that an earlier attempt missed. If all are still missing,
+            // rewriting it would change nothing.
+            let is_unchanged = run.is_remnant() && found == 0 && !values.is_empty();
+            if !is_unchanged {
                 self.rewritten.push(arena.values.rewrite_run(run, &values)?);
                 report.moved += found;
             }

@@ -13,10 +13,10 @@ use crate::view::View;
 /// alone.
 const SUPPLIED_BYTES_MAX: usize = 2 << 20;
 
-/// A revision on the wire.
-pub(super) type Name = (u64, u64);
+/// The main and the sub revision that identify a value in a message.
+pub(super) type ValueId = (u64, u64);
 
-pub(super) fn name(rev: Rev) -> Name {
+pub(super) fn value_id(rev: Rev) -> ValueId {
     (rev.main.unsigned_abs(), rev.sub.into())
 }
 
@@ -24,9 +24,9 @@ pub(super) fn name(rev: Rev) -> Name {
 #[derive(Clone, Debug)]
 pub enum ValueMessage {
     /// Asks for the values of these revisions, which ascend.
-    Fetch(Vec<Name>),
-    /// Those of them that the sender can read.
-    Copies(Vec<(Name, Bytes)>),
+    Fetch(Vec<ValueId>),
+    /// Answers with the requested values that the sender can read.
+    Copies(Vec<(ValueId, Bytes)>),
 }
 
 wire_enum!(ValueMessage { 0 Fetch(revisions), 1 Copies(values) });
@@ -34,20 +34,22 @@ wire_enum!(ValueMessage { 0 Fetch(revisions), 1 Copies(values) });
 impl View {
     /// The response to a peer's [`ValueMessage::Fetch`]. Waits for the disk.
     #[must_use]
-    pub fn supply(&self, wanted: &[Name]) -> ValueMessage {
+    pub fn supply(&self, wanted: &[ValueId]) -> ValueMessage {
         let from =
             wanted.first().and_then(|(main, _)| i64::try_from(*main).ok()).unwrap_or(i64::MAX);
-        let (mut copies, mut bytes) = (Vec::new(), 0);
+        let mut copies = Vec::new();
+        let mut bytes = 0;
         for (_, record) in self.arena.history(from) {
-            let name = name(record.rev());
-            if bytes >= SUPPLIED_BYTES_MAX || Some(&name) > wanted.last() {
+            let id = value_id(record.rev());
+            let is_past_request = wanted.last().is_none_or(|last| id > *last);
+            if is_past_request || bytes >= SUPPLIED_BYTES_MAX {
                 break;
             }
-            if wanted.binary_search(&name).is_ok()
+            if wanted.binary_search(&id).is_ok()
                 && let Ok(value) = self.arena.with_value(&record, Bytes::copy_from_slice)
             {
                 bytes += value.len();
-                copies.push((name, value));
+                copies.push((id, value));
             }
         }
         ValueMessage::Copies(copies)

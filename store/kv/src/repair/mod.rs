@@ -17,7 +17,7 @@ use synod_core::{NodeId, Time, Wire, WireError};
 
 use self::attempt::Attempt;
 pub use self::attempt::RepairReport;
-use self::message::Name;
+use self::message::ValueId;
 pub use self::message::ValueMessage;
 use crate::store::Store;
 use crate::view::View;
@@ -30,7 +30,7 @@ const PAUSE_INTERVALS_MAX: u32 = 50;
 const SUPPLIES_MAX: usize = 8;
 
 /// Comes before every revision.
-const START: Name = (0, 0);
+const START: ValueId = (0, 0);
 
 /// What the host of a [`ValueRepair`] must do.
 #[derive(Debug)]
@@ -53,9 +53,12 @@ pub struct Job(Work);
 
 #[derive(Debug)]
 enum Work {
+    /// Reads what is left of the next group of damaged runs.
     Read(Box<Attempt>),
+    /// Searches this member's other files, and writes the group to new ones.
     Write(Box<Attempt>),
-    Supply(NodeId, Arc<View>, Vec<Name>),
+    /// Reads values for a peer's repair.
+    Supply(NodeId, Arc<View>, Vec<ValueId>),
 }
 
 /// The result of a [`Job`].
@@ -89,20 +92,20 @@ impl Job {
     }
 }
 
-/// A request for the missing values after `after`, up to `last`.
+/// A request that is in flight to a peer, for the missing values above `after` and up to `last`.
 #[derive(Debug)]
-struct Question {
+struct PendingFetch {
     attempt: Box<Attempt>,
     /// The position in the list of peers.
     peer: usize,
-    after: Name,
-    last: Name,
+    after: ValueId,
+    last: ValueId,
     expires: Time,
 }
 
 /// One member's repair of its own values, and its answers to the repairs of others.
 ///
-/// Invariant: at most one attempt is in progress, and it is either in a job or in `question`.
+/// Invariant: at most one attempt is in progress, and it is either in a job or in `fetch`.
 #[derive(Debug)]
 pub struct ValueRepair {
     interval: Duration,
@@ -112,7 +115,8 @@ pub struct ValueRepair {
     attempts: u64,
     /// The peers that this attempt still asks.
     peers: Vec<NodeId>,
-    question: Option<Question>,
+    fetch: Option<PendingFetch>,
+    /// The number of running jobs that read values for peers.
     supplies: usize,
     effects: VecDeque<Effect>,
 }
@@ -121,15 +125,14 @@ impl ValueRepair {
     /// A repair whose host calls [`ValueRepair::tick`] at this interval.
     #[must_use]
     pub fn new(interval: Duration) -> ValueRepair {
-        let (peers, effects) = (Vec::new(), VecDeque::new());
         ValueRepair {
             interval,
             next_at: Some(Time::ZERO),
             attempts: 0,
-            peers,
-            question: None,
+            peers: Vec::new(),
+            fetch: None,
             supplies: 0,
-            effects,
+            effects: VecDeque::new(),
         }
     }
 
@@ -138,7 +141,7 @@ impl ValueRepair {
         self.effects.pop_front()
     }
 
-    /// Whether it knows of damage.
+    /// Whether damage was found and is not repaired yet.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.attempts > 0
@@ -147,24 +150,37 @@ impl ValueRepair {
     /// Looks for files that are marked as damaged, and gives up on a silent peer. `peers` are the
     /// members whose revisions mean the same as this one's.
     pub fn tick(&mut self, now: Time, store: &Store, peers: &[NodeId]) {
-        if let Some(Question { mut attempt, peer, .. }) =
-            self.question.take_if(|it| it.expires <= now)
-        {
-            attempt.report.silent.push(self.peers.remove(peer));
-            return self.ask(now, attempt, peer, START);
+        let expired = self.fetch.take_if(|fetch| fetch.expires <= now);
+        if let Some(PendingFetch { mut attempt, peer, .. }) = expired {
+            // This attempt does not wait for that peer again. The next peer takes its position.
+            let silent = self.peers.remove(peer);
+            attempt.report.silent.push(silent);
+            self.ask(now, attempt, peer, START);
+            return;
         }
         let Some(next_at) = self.next_at else { return };
         if !store.values().has_damage() {
-            // A compaction or a peer's snapshot may have removed it, too.
-            if std::mem::take(&mut self.attempts) > 0 {
+            // An attempt, a compaction or a peer's snapshot has removed the damage. The last
+            // snapshot may still name the damaged files.
+            if self.attempts > 0 {
+                self.attempts = 0;
                 self.effects.push_back(Effect::RewriteFiles);
             }
-        } else if self.attempts == 0 || next_at <= now {
-            self.effects.extend((self.attempts == 0).then_some(Effect::DamageFound));
-            (self.attempts, self.next_at, self.peers) = (self.attempts + 1, None, peers.to_vec());
-            // Not a shared frozen view, which may have the runs from before the last attempt.
-            self.run(Work::Read(Box::new(Attempt::new(store.view().clone(), self.attempts))));
+        } else if self.attempts == 0 {
+            self.effects.push_back(Effect::DamageFound);
+            self.begin_attempt(store, peers);
+        } else if next_at <= now {
+            self.begin_attempt(store, peers);
         }
+    }
+
+    fn begin_attempt(&mut self, store: &Store, peers: &[NodeId]) {
+        self.attempts += 1;
+        self.next_at = None;
+        self.peers = peers.to_vec();
+        // Not a shared frozen view, which may have the runs from before the last attempt.
+        let attempt = Attempt::new(store.view().clone(), self.attempts);
+        self.run(Work::Read(Box::new(attempt)));
     }
 
     /// Takes a peer's message.
@@ -189,12 +205,17 @@ impl ValueRepair {
         Ok(())
     }
 
-    fn on_copies(&mut self, now: Time, from: NodeId, copies: &[(Name, Bytes)]) {
-        let question = self.question.take_if(|question| self.peers[question.peer] == from);
-        let Some(Question { mut attempt, peer, after, last, .. }) = question else { return };
-        let taken = copies.iter().filter(|(name, value)| attempt.accept(*name, value)).count();
-        // A response has a limited size, so a peer is asked until it adds nothing.
-        self.ask(now, attempt, peer, if taken > 0 { after } else { last });
+    /// Takes the copies of the peer that is being asked. Late answers of other peers are ignored.
+    fn on_copies(&mut self, now: Time, from: NodeId, copies: &[(ValueId, Bytes)]) {
+        let fetch = self.fetch.take_if(|fetch| self.peers[fetch.peer] == from);
+        let Some(PendingFetch { mut attempt, peer, after, last, .. }) = fetch else { return };
+        let mut has_added = false;
+        for (id, value) in copies {
+            has_added |= attempt.accept(*id, value);
+        }
+        // A response has a limited size, so the same range is requested until the peer adds
+        // nothing.
+        self.ask(now, attempt, peer, if has_added { after } else { last });
     }
 
     /// Takes the result of a job.
@@ -209,25 +230,36 @@ impl ValueRepair {
         }
     }
 
-    /// Asks the next question from this peer on, or finishes the group.
-    fn ask(&mut self, now: Time, attempt: Box<Attempt>, peer: usize, after: Name) {
-        assert!(self.next_at.is_none() && self.question.is_none(), "one attempt is in progress");
-        let Some(to) = self.peers.get(peer) else { return self.run(Work::Write(attempt)) };
+    /// Asks the peer at position `peer` for the missing values above `after`. If there are none,
+    /// starts again with the next peer. After the last peer, finishes the group.
+    fn ask(&mut self, now: Time, attempt: Box<Attempt>, peer: usize, after: ValueId) {
+        assert!(self.next_at.is_none() && self.fetch.is_none(), "one attempt is in progress");
+        let Some(to) = self.peers.get(peer) else {
+            self.run(Work::Write(attempt));
+            return;
+        };
         let wanted = attempt.wanted_after(after);
-        let Some(&last) = wanted.last() else { return self.ask(now, attempt, peer + 1, START) };
+        let Some(&last) = wanted.last() else {
+            self.ask(now, attempt, peer + 1, START);
+            return;
+        };
         self.effects.push_back(Effect::Send(*to, ValueMessage::Fetch(wanted).to_bytes()));
         let expires = now + self.interval * SUPPLY_INTERVALS_MAX;
-        self.question = Some(Question { attempt, peer, after, last, expires });
+        self.fetch = Some(PendingFetch { attempt, peer, after, last, expires });
     }
 
+    /// Switches the store to a group's new files. Then begins the next group, or ends the attempt.
     fn on_written(&mut self, now: Time, store: &mut Store, mut attempt: Box<Attempt>) {
-        assert!(self.next_at.is_none() && self.question.is_none(), "one attempt is in progress");
-        attempt.rewritten.drain(..).for_each(|rewritten| store.repaired(&rewritten));
-        if !attempt.is_over() {
-            return self.run(Work::Read(attempt));
+        assert!(self.next_at.is_none() && self.fetch.is_none(), "one attempt is in progress");
+        for rewritten in attempt.rewritten.drain(..) {
+            store.repaired(&rewritten);
         }
-        // Other copies can be found again after a restart, so their snapshot waits until nothing is
-        // missing.
+        if !attempt.is_over() {
+            self.run(Work::Read(attempt));
+            return;
+        }
+        // A restart would lose a value that came from the cache, unless a snapshot names its new
+        // file. Other copies can be found again, so their snapshot waits until nothing is missing.
         if attempt.has_used_cache && attempt.report.missing > 0 {
             self.effects.push_back(Effect::RewriteFiles);
         }

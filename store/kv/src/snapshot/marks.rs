@@ -2,15 +2,15 @@
 
 use std::io;
 
-use bytes::Bytes;
 use synod_core::NodeId;
 
-use super::stream::{Source, Writer};
+use super::stream::{SnapshotReader, SnapshotWriter};
 use crate::marks::{Convergent, DeletedRange, Mark};
 
 impl Convergent {
-    pub(super) fn write_to(&self, to: &mut Writer<'_>) -> io::Result<()> {
-        let mark = |to: &mut Writer<'_>, mark: &Mark| {
+    /// Writes the section that only format 2 has. The layout is in [`snapshot`](super).
+    pub(super) fn write_to(&self, to: &mut SnapshotWriter<'_>) -> io::Result<()> {
+        let mark = |to: &mut SnapshotWriter<'_>, mark: &Mark| {
             to.number(mark.clock)?;
             to.number(mark.origin.0)
         };
@@ -22,20 +22,18 @@ impl Convergent {
             }
         }
         to.number(self.floor)?;
+        // The order of a hash map depends on its past, and equal states must have equal bytes.
         let mut keys: Vec<_> = self.keys.iter().collect();
         keys.sort_unstable();
         to.number(keys.len() as u64)?;
         for (key, known) in keys {
-            to.number(key.len() as u64)?;
-            to.bytes(key)?;
+            to.part(key)?;
             mark(to, known)?;
         }
         to.number(self.ranges.len() as u64)?;
         for range in &self.ranges {
-            for bytes in [&range.key, &range.range_end] {
-                to.number(bytes.len() as u64)?;
-                to.bytes(bytes)?;
-            }
+            to.part(&range.key)?;
+            to.part(&range.range_end)?;
             mark(to, &range.mark)?;
         }
         to.number(self.members.len() as u64)?;
@@ -46,14 +44,11 @@ impl Convergent {
         Ok(())
     }
 
-    pub(super) fn read(from: &mut Source<'_>) -> io::Result<Convergent> {
-        fn mark(from: &mut Source<'_>) -> io::Result<Mark> {
+    /// Reads what [`Convergent::write_to`] wrote.
+    pub(super) fn read(from: &mut SnapshotReader<'_>) -> io::Result<Convergent> {
+        fn mark(from: &mut SnapshotReader<'_>) -> io::Result<Mark> {
             let clock = from.number("a mark's clock")?;
             Ok(Mark { clock, origin: NodeId(from.number("a mark's origin")?) })
-        }
-        fn bytes(from: &mut Source<'_>) -> io::Result<Bytes> {
-            let length = from.count("a mark's key")?;
-            Ok(Bytes::copy_from_slice(from.take(length)?))
         }
         let mut convergent = Convergent::new(NodeId(from.number("whose history it is")?));
         for _ in 0..from.count("origins")? {
@@ -63,12 +58,13 @@ impl Convergent {
         }
         convergent.floor = from.number("floor")?;
         for _ in 0..from.count("keys' marks")? {
-            let key = bytes(from)?;
+            let key = from.part("a mark's key")?;
             let mark = mark(from)?;
-            convergent.note(key, mark);
+            convergent.mark_key(key, mark);
         }
         for _ in 0..from.count("ranges' marks")? {
-            let (key, range_end) = (bytes(from)?, bytes(from)?);
+            let key = from.part("a mark's key")?;
+            let range_end = from.part("a mark's key")?;
             let mark = mark(from)?;
             convergent.ranges.push(DeletedRange { key, range_end, mark });
         }

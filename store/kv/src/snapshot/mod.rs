@@ -7,23 +7,38 @@
 //! ends it.
 //!
 //! ```text
-//! magic 4 · format 1 · applied · revision · compacted + 1 · quota
-//! alarms: count, (member, kind) · members: count, (node, attributes) · leases: count, (name, length, remaining)
+//! magic 4 · format 1 · applied · revision · compacted + 1 · quota · the sections of the format
+//! alarms: count, (member, kind) · members: count, (node, attributes) · leases: count, (ID, TTL, remaining)
 //! records: count, (record as in the arena) · keys: count, (count, record numbers ascending) · CRC-32C of all before, 4
 //! ```
-//! A convergent store has format 2, with the marks of its last writes after the quota:
+//!
+//! A number after a field is its size in bytes. The other numbers are varints, and a member's
+//! attributes begin with their length.
+//!
+//! A store writes the lowest format that can hold its state. So an older release can read the
+//! snapshot until the cluster uses a newer feature.
+//!
+//! | format | written by a store that | sections, each with its length |
+//! |---|---|---|
+//! | 1 | uses none of the features below | |
+//! | 3 | has applied exactly-once requests | clients |
+//! | 4 | has ever had users or roles | clients, users |
+//! | 6 | has a [lineage](synod_core::Lineage) | clients, users, lineage |
+//! | 7 | has ever had a [quota](crate::quota) | clients, users, lineage (may be empty), quotas |
+//!
+//! Format 5 wraps one of the others: see [`linked`](crate::linked). Format 2 is for a convergent
+//! store. Its only section has the marks of the last writes, each a clock and an origin:
+//!
 //! ```text
 //! whose history · vector: count, (origin, deliveries, commands) · floor
 //! keys' marks: count, (key, mark) · ranges' marks: count, (key, end, mark) · members' marks: count, (node, mark)
 //! ```
-//! A store that has applied exactly-once requests has format 3, with their table and its length
-//! after the quota. A store that has ever had users has format 4: the same, with an empty table if
-//! there were no such requests, and then users and roles, with their length. A mark is a clock and
-//! an origin. Numbers are varints; the attributes carry their length. The input is not trusted:
-//! lengths and counts are bounded by the bytes that are there, and every invariant of the store is
-//! checked. Format 5 is in [`linked`](crate::linked). Format 6 is format 4, with the
-//! [lineage](synod_core::Lineage) and its length after the users. Format 7 is format 6, whose
-//! lineage may be empty, and then the [quotas](crate::quota) with their length.
+//!
+//! The input is not trusted: lengths and counts are bounded by the bytes that are there, and every
+//! invariant of the store is checked.
+//!
+//! Read `write` and `read` first; both use `stream`. `receive` handles a peer's snapshot, and
+//! `remains` a damaged one.
 
 mod marks;
 mod read;
@@ -56,9 +71,9 @@ const FORMAT: u8 = 1;
 const FORMAT_CONVERGENT: u8 = 2;
 
 /// The format of a store with a total order that has applied exactly-once requests: see `once`.
-const FORMAT_WISHES: u8 = 3;
+const FORMAT_CLIENTS: u8 = 3;
 
-/// The form of a store with a total order that has users: see `auth`.
+/// The format of a store with a total order that has users: see `auth`.
 const FORMAT_AUTH: u8 = 4;
 
 /// The format that names the files of long values, around one of the others.
@@ -68,6 +83,21 @@ pub(crate) const FORMAT_LINKED: u8 = 5;
 const FORMAT_LINEAGE: u8 = 6;
 /// The format of a store that has ever had a quota for a prefix.
 const FORMAT_QUOTAS: u8 = 7;
+
+/// Whether a format has the table of exactly-once requests.
+fn has_clients(format: u8) -> bool {
+    format == FORMAT_CLIENTS || has_users(format)
+}
+
+/// Whether a format has users and roles.
+fn has_users(format: u8) -> bool {
+    format == FORMAT_AUTH || has_lineage(format)
+}
+
+/// Whether a format has a section for the lineage.
+fn has_lineage(format: u8) -> bool {
+    format == FORMAT_LINEAGE || format == FORMAT_QUOTAS
+}
 
 /// The CRC-32C at the end.
 pub(crate) const CHECKSUM_BYTES: usize = 4;
@@ -79,6 +109,7 @@ pub(crate) const REVISION_MAX: i64 = i64::MAX / 4;
 #[derive(Clone, Debug)]
 pub struct FrozenStore {
     pub(crate) view: View,
+    /// The ID, TTL and remaining seconds of each lease. Its keys follow from the records.
     pub(crate) leases: Vec<(i64, i64, i64)>,
     pub(crate) alarms: BTreeSet<Alarm>,
     pub(crate) members: BTreeMap<u64, MemberAttributes>,
@@ -120,11 +151,19 @@ pub struct State {
     pub(crate) auth: AuthState,
     /// Whether the snapshot holds many values that a linked one would only name.
     pub(crate) can_be_linked: bool,
-    /// The length and the checksum of the snapshot.
-    pub(crate) origin: (u64, u32),
+    /// Identifies the snapshot that this state was read from, or last saved as.
+    pub(crate) origin: Fingerprint,
     pub(crate) convergent: Option<Convergent>,
 }
 
-pub(crate) fn bad(what: &'static str) -> io::Error {
+/// The length and the checksum of a snapshot, by which it is recognized without being read again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Fingerprint {
+    bytes: u64,
+    crc: u32,
+}
+
+/// The error for a snapshot whose content is invalid.
+pub(crate) fn invalid(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("snapshot: {what}"))
 }

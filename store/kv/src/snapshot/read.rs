@@ -1,20 +1,25 @@
 //! Reads a snapshot, and checks every invariant of the store.
+//!
+//! The checksum comes last, so everything is parsed before it is known to be intact. The arena and
+//! the index assert their invariants, so damaged input must be refused here, or it would cause a
+//! panic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use synod_core::wire::Reader;
-use synod_core::{Index, SavedLineage, SnapshotRef, Wire};
+use synod_core::{Index, SavedLineage, SnapshotRef, Wire, mutant};
 use synod_values::{Files, Reception, Table};
 
-use super::stream::Source;
+use super::stream::SnapshotReader;
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CONVERGENT, FORMAT_LINEAGE, FORMAT_LINKED,
-    FORMAT_QUOTAS, FORMAT_WISHES, MAGIC, REVISION_MAX, State, bad,
+    CHECKSUM_BYTES, FORMAT, FORMAT_AUTH, FORMAT_CLIENTS, FORMAT_CONVERGENT, FORMAT_LINEAGE,
+    FORMAT_LINKED, FORMAT_QUOTAS, Fingerprint, MAGIC, REVISION_MAX, State, has_clients,
+    has_lineage, has_users, invalid,
 };
-use crate::arena::{Accounts, Arena, At, Record, Rev};
+use crate::arena::{Arena, Record, RecordRef, Rev, Totals};
 use crate::auth::AuthState;
 use crate::lease::{Lease, Leases};
 use crate::linked::TRAILER_BYTES;
@@ -27,7 +32,7 @@ use crate::op_wire::{WireAttributes, decode_alarm};
 use crate::quota::QuotaTable;
 use crate::record::put_varint;
 use crate::slot::{Slot, Version};
-use crate::view::View;
+use crate::view::{COMPACTED_NEVER, REVISION_FIRST, View};
 
 /// The number of keys that are read ahead: see `read_keys`.
 const KEYS_AHEAD: usize = 64;
@@ -49,82 +54,78 @@ impl State {
         reception: Option<&mut Reception<'_>>,
     ) -> io::Result<State> {
         if snapshot.bytes < (MAGIC.len() + 1 + CHECKSUM_BYTES) as u64 {
-            return Err(bad("too short"));
+            return Err(invalid("too short"));
         }
-        let mut from = Source::new(snapshot);
-        let (mut format, mut arena, mut sealed) =
-            (from.format()?, Arena::new(files.cloned()), None);
+        let mut from = SnapshotReader::new(snapshot);
+        let mut format = from.format()?;
+        let mut arena = Arena::new(files.cloned());
+        // In a linked snapshot, the last revision whose value is in the files.
+        let mut sealed = None;
         if format == FORMAT_LINKED {
-            let files = files
-                .filter(|_| reception.is_none())
-                .ok_or_else(|| bad("its values are in the files of another member"))?;
+            let files = match files {
+                Some(files) if reception.is_none() => files,
+                _ => return Err(invalid("its values are in the files of another member")),
+            };
             let (values, last) = Table(from.part("its table")?).open(files)?;
-            (format, arena.values, sealed) = (from.format()?, values, Some(last));
+            arena.values = values;
+            sealed = Some(last);
+            format = from.format()?;
         }
-        let Head {
-            applied,
-            lineage,
-            revision,
-            compacted,
-            quota,
-            quotas,
-            convergent,
-            clients,
-            auth,
-            alarms,
-            members,
-            mut leases,
-        } = Head::read(&mut from, format)?;
-        let mut view = View { arena, revision, compacted, ..View::empty() };
-        let (mut found, sum) = read_records(&mut from, &mut view, sealed, reception)?;
-        if Mutant::RevisionOfPairs.is_on() {
-            let pairs = view.arena.history(0).filter(|(_, record)| !record.tombstone);
-            view.revision = pairs.map(|(_, record)| record.main()).max().unwrap_or(1);
+        let is_linked = sealed.is_some();
+
+        // The revision is stored, because the newest pair does not show it: the last write may be a
+        // deletion, or a restore may have raised the revision.
+        let mut header = SnapshotHeader::read(&mut from, format)?;
+        let mut view =
+            View { arena, revision: header.revision, compacted: header.compacted, ..View::empty() };
+        let (mut records, sum) = read_records(&mut from, &mut view, sealed, reception)?;
+        mutant!(RevisionOfPairs => view.revision = revision_of_last_put(&view));
+        read_keys(&mut from, &mut view, &mut records, &mut header.leases)?;
+        drop(records);
+        if is_linked {
+            from.take(TRAILER_BYTES)?;
         }
-        read_keys(&mut from, &mut view, &mut found, &mut leases)?;
-        drop(found);
-        from.take(if sealed.is_some() { TRAILER_BYTES } else { 0 })?;
-        if from.remaining() > 0 {
-            return Err(bad("trailing bytes"));
-        }
-        let mut crc = [0; CHECKSUM_BYTES];
-        snapshot.source.read_at(snapshot.bytes - CHECKSUM_BYTES as u64, &mut crc)?;
-        if u32::from_le_bytes(crc) != from.crc {
-            return Err(bad("the checksum differs"));
-        }
-        let can_be_linked = sealed.is_none()
-            && view.arena.values.has_runs()
-            && files.is_some_and(|it| it.are_linked());
-        let (mvcc, origin) = (Mvcc::of(view, sum, quotas), (snapshot.bytes, from.crc));
+        let origin = from.finish()?;
+
+        let may_link = files.is_some_and(|files| files.are_linked());
+        let can_be_linked = may_link && !is_linked && view.arena.values.has_runs();
         Ok(State {
-            mvcc,
-            leases,
-            alarms,
-            members,
-            quota,
-            applied,
-            lineage,
-            clients,
-            auth,
+            mvcc: Mvcc::of(view, sum, header.quotas),
+            leases: header.leases,
+            alarms: header.alarms,
+            members: header.members,
+            quota: header.quota,
+            applied: header.applied,
+            lineage: header.lineage,
+            clients: header.clients,
+            auth: header.auth,
             can_be_linked,
             origin,
-            convergent,
+            convergent: header.convergent,
         })
     }
 
-    /// Whether it was read from the same bytes as this snapshot has.
+    /// Whether `snapshot` holds this state, judged by its length and checksum.
     #[must_use]
     pub fn is_of(&self, snapshot: &SnapshotRef) -> bool {
-        let (bytes, crc) = self.origin;
-        let is_same = |found: Bytes| found[..] == crc.to_le_bytes();
-        bytes == snapshot.bytes
-            && snapshot.read(bytes - CHECKSUM_BYTES as u64, CHECKSUM_BYTES).is_ok_and(is_same)
+        let Fingerprint { bytes, crc } = self.origin;
+        if bytes != snapshot.bytes {
+            return false;
+        }
+        let stored = snapshot.read(bytes - CHECKSUM_BYTES as u64, CHECKSUM_BYTES);
+        stored.is_ok_and(|stored| stored[..] == crc.to_le_bytes())
     }
+}
+
+/// The revision that [`Mutant::RevisionOfPairs`] mistakes for the store's.
+fn revision_of_last_put(view: &View) -> i64 {
+    let puts = view.arena.history(0).filter(|(_, record)| !record.tombstone);
+    puts.map(|(_, record)| record.main()).max().unwrap_or(REVISION_FIRST)
 }
 
 /// The part of a snapshot before its records.
 #[derive(Default)]
-pub(crate) struct Head {
+pub(crate) struct SnapshotHeader {
     applied: Index,
     pub(super) lineage: Option<SavedLineage>,
     pub(crate) revision: i64,
@@ -139,69 +140,53 @@ pub(crate) struct Head {
     pub(crate) leases: Leases,
 }
 
-impl Head {
-    pub(super) fn read(from: &mut Source<'_>, format: u8) -> io::Result<Head> {
-        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS]
+impl SnapshotHeader {
+    /// Reads the header that follows the byte with `format`. The leases have no keys yet.
+    pub(super) fn read(from: &mut SnapshotReader<'_>, format: u8) -> io::Result<SnapshotHeader> {
+        if ![FORMAT, FORMAT_CONVERGENT, FORMAT_CLIENTS, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS]
             .contains(&format)
         {
-            return Err(bad("written in a format that this version does not know"));
+            return Err(invalid("written in a format that this version does not know"));
         }
         let applied = Index(from.number("applied position")?);
         let revision = from.signed("revision")?;
         let compacted = from.signed("compacted revision")?.wrapping_sub(1);
-        if !(1..=REVISION_MAX).contains(&revision) || compacted < -1 || compacted > revision {
-            return Err(bad("impossible revisions"));
+        if !(REVISION_FIRST..=REVISION_MAX).contains(&revision)
+            || !(COMPACTED_NEVER..=revision).contains(&compacted)
+        {
+            return Err(invalid("impossible revisions"));
         }
         let quota = from.number("quota")?;
         let convergent =
             if format == FORMAT_CONVERGENT { Some(Convergent::read(from)?) } else { None };
         let mut clients = Clients::default();
-        if [FORMAT_WISHES, FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
-            clients = Clients::decode_all(from.part("clients")?).map_err(|_| bad("clients"))?;
-            if clients.is_empty() && format == FORMAT_WISHES {
-                return Err(bad("the client table is missing"));
+        if has_clients(format) {
+            clients = Clients::decode_all(from.part("clients")?).map_err(|_| invalid("clients"))?;
+            // A store without clients would have written format 1.
+            if clients.is_empty() && format == FORMAT_CLIENTS {
+                return Err(invalid("the client table is missing"));
             }
         }
         let mut auth = AuthState::default();
-        if [FORMAT_AUTH, FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
-            auth = AuthState::decode_all(from.part("users")?).map_err(|_| bad("users"))?;
+        if has_users(format) {
+            auth = AuthState::decode_all(from.part("users")?).map_err(|_| invalid("users"))?;
         }
         let mut lineage = None;
-        if [FORMAT_LINEAGE, FORMAT_QUOTAS].contains(&format) {
-            let part = Some(from.part("lineage")?)
-                .filter(|part| format == FORMAT_LINEAGE || !part.is_empty());
-            lineage = part.map(Wire::decode_all).transpose().map_err(|_| bad("lineage"))?;
+        if has_lineage(format) {
+            let part = from.part("lineage")?;
+            let is_absent = format == FORMAT_QUOTAS && part.is_empty();
+            if !is_absent {
+                lineage = Some(Wire::decode_all(part).map_err(|_| invalid("lineage"))?);
+            }
         }
         let mut quotas = None;
         if format == FORMAT_QUOTAS {
-            quotas = Some(Wire::decode_all(from.part("quotas")?).map_err(|_| bad("quotas"))?);
+            quotas = Some(Wire::decode_all(from.part("quotas")?).map_err(|_| invalid("quotas"))?);
         }
-        let mut alarms = BTreeSet::new();
-        for _ in 0..from.count("alarms")? {
-            let mut bytes = BytesMut::new();
-            put_varint(&mut bytes, from.number("alarm")?);
-            bytes.extend_from_slice(from.take(1)?);
-            alarms
-                .insert(decode_alarm(&mut Reader::new(bytes.freeze())).map_err(|_| bad("alarm"))?);
-        }
-        let mut members = BTreeMap::new();
-        for _ in 0..from.count("members")? {
-            let node = from.number("member")?;
-            let length = from.count("member attributes")?;
-            let attributes = WireAttributes::decode_all(Bytes::copy_from_slice(from.take(length)?));
-            let attributes = attributes.map_err(|_| bad("member attributes"))?;
-            members.insert(node, attributes.0);
-        }
-        let mut leases = Leases::default();
-        for _ in 0..from.count("leases")? {
-            let id = from.signed("lease")?;
-            if id == 0 || leases.get(id).is_some() {
-                return Err(bad("a lease with a missing or duplicate ID"));
-            }
-            let (ttl, remaining) = (from.signed("lease length")?, from.signed("lease remaining")?);
-            leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
-        }
-        Ok(Head {
+        let alarms = read_alarms(from)?;
+        let members = read_members(from)?;
+        let leases = read_leases(from)?;
+        Ok(SnapshotHeader {
             applied,
             lineage,
             revision,
@@ -218,53 +203,91 @@ impl Head {
     }
 }
 
-/// A record from a snapshot: its reference, and the fields that its key needs.
-struct SnapshotRecord {
-    at: At,
-    state: u8,
+fn read_alarms(from: &mut SnapshotReader<'_>) -> io::Result<BTreeSet<Alarm>> {
+    let mut alarms = BTreeSet::new();
+    for _ in 0..from.count("alarms")? {
+        // An alarm is stored without a length, so its member and kind are collected for the
+        // decoder.
+        let mut bytes = BytesMut::new();
+        put_varint(&mut bytes, from.number("alarm")?);
+        bytes.extend_from_slice(from.take(1)?);
+        let alarm = decode_alarm(&mut Reader::new(bytes.freeze())).map_err(|_| invalid("alarm"))?;
+        alarms.insert(alarm);
+    }
+    Ok(alarms)
 }
 
-/// Its pair has a lease.
-const LEASED: u8 = 1;
-/// A key refers to it.
-const TAKEN: u8 = 2;
+fn read_members(from: &mut SnapshotReader<'_>) -> io::Result<BTreeMap<u64, MemberAttributes>> {
+    let mut members = BTreeMap::new();
+    for _ in 0..from.count("members")? {
+        let node = from.number("member")?;
+        let part = from.part("member attributes")?;
+        let attributes =
+            WireAttributes::decode_all(part).map_err(|_| invalid("member attributes"))?;
+        members.insert(node, attributes.0);
+    }
+    Ok(members)
+}
+
+fn read_leases(from: &mut SnapshotReader<'_>) -> io::Result<Leases> {
+    let mut leases = Leases::default();
+    for _ in 0..from.count("leases")? {
+        let id = from.signed("lease")?;
+        if id == 0 || leases.get(id).is_some() {
+            return Err(invalid("a lease with a missing or duplicate ID"));
+        }
+        let ttl = from.signed("lease length")?;
+        let remaining = from.signed("lease remaining")?;
+        leases.insert(id, Lease { ttl, remaining, ..Lease::default() });
+    }
+    Ok(leases)
+}
+
+/// A record that was read into the arena, and waits for the list of keys.
+struct SnapshotRecord {
+    at: RecordRef,
+    has_lease: bool,
+    /// Whether a key has listed it. Exactly one key must.
+    has_key: bool,
+}
 
 /// Reads the records into the arena, and sums up their sizes and digests. The files have the values
 /// up to `sealed`.
 fn read_records(
-    from: &mut Source<'_>,
+    from: &mut SnapshotReader<'_>,
     view: &mut View,
     sealed: Option<Rev>,
     mut reception: Option<&mut Reception<'_>>,
-) -> io::Result<(Vec<SnapshotRecord>, Accounts)> {
+) -> io::Result<(Vec<SnapshotRecord>, Totals)> {
     let mut found = Vec::new();
-    let mut sum = Accounts::default();
+    let mut sum = Totals::default();
     let mut last = Rev::default();
     for _ in 0..from.count("records")? {
         let raw = from.record()?;
-        let (record, pair) = Record::parse_checked(raw).ok_or_else(|| bad("an invalid record"))?;
+        let (record, pair) =
+            Record::parse_checked(raw).ok_or_else(|| invalid("an invalid record"))?;
         let main = if record.tombstone { record.main() } else { pair.modified };
         let rev = Rev { main, sub: record.sub };
         if rev.main > view.revision || rev <= last {
-            return Err(bad("a record out of order"));
+            return Err(invalid("a record out of order"));
         }
         last = rev;
-        let accounts = record.accounts_at(main);
-        sum.size += accounts.size;
-        sum.digest = sum.digest.wrapping_add(accounts.digest);
-        let state = if pair.lease != 0 { LEASED } else { 0 };
-        let at = match Some(rev) > sealed {
-            true if record.inline().is_none() => return Err(bad("a record without its value")),
-            true if view.arena.values.takes(pair.value.len()) => match &mut reception {
-                Some(reception) => {
-                    reception.push(&mut view.arena.values, rev, pair.value)?;
-                    view.arena.append_stub(rev, &pair)
-                }
-                None => view.arena.append(rev, false, &pair).0,
-            },
-            _ => view.arena.append_raw(rev, record.tombstone, raw),
+        sum += record.totals_at(main);
+
+        let is_sealed = sealed.is_some_and(|sealed| rev <= sealed);
+        if !is_sealed && record.inline().is_none() {
+            return Err(invalid("a record without its value"));
+        }
+        let moves_value_to_files = !is_sealed && view.arena.values.takes(pair.value.len());
+        let at = if !moves_value_to_files {
+            view.arena.append_raw(rev, record.tombstone, raw)
+        } else if let Some(reception) = &mut reception {
+            reception.push(&mut view.arena.values, rev, pair.value)?;
+            view.arena.append_stub(rev, &pair)
+        } else {
+            view.arena.append(rev, false, &pair).0
         };
-        found.push(SnapshotRecord { at, state });
+        found.push(SnapshotRecord { at, has_lease: pair.lease != 0, has_key: false });
     }
     Ok((found, sum))
 }
@@ -274,7 +297,7 @@ fn read_records(
 /// The records of neighbouring keys are scattered in memory. So the numbers of some keys are read
 /// ahead and their records prefetched together, which makes the cache misses overlap.
 fn read_keys(
-    from: &mut Source<'_>,
+    from: &mut SnapshotReader<'_>,
     view: &mut View,
     found: &mut [SnapshotRecord],
     leases: &mut Leases,
@@ -283,6 +306,7 @@ fn read_keys(
     let mut left = found.len();
     let View { arena, index, compacted, .. } = view;
     let mut previous: Option<&[u8]> = None;
+    // The record numbers of the keys that were read ahead, and how many belong to each key.
     let mut numbers: Vec<usize> = Vec::new();
     let mut counts: Vec<usize> = Vec::new();
     let mut read = 0;
@@ -292,19 +316,15 @@ fn read_keys(
         for _ in 0..KEYS_AHEAD.min(keys - read) {
             let versions = from.count("versions of a key")?;
             if versions == 0 || versions > left {
-                return Err(bad("more versions than records"));
+                return Err(invalid("more versions than records"));
             }
             left -= versions;
             counts.push(versions);
             for _ in 0..versions {
-                let number =
-                    usize::try_from(from.number("number of a record")?).unwrap_or(usize::MAX);
-                let it = found.get_mut(number).filter(|it| it.state & TAKEN == 0);
-                it.ok_or_else(|| bad("a missing or duplicate record"))?.state |= TAKEN;
-                numbers.push(number);
+                numbers.push(claim_record(from, found)?);
             }
         }
-        arena.touch(numbers.iter().map(|number| found[*number].at));
+        arena.prefetch(numbers.iter().map(|number| found[*number].at));
         let mut rest = &numbers[..];
         for count in &counts {
             let (versions, others) = rest.split_at(*count);
@@ -313,7 +333,7 @@ fn read_keys(
                 read_slot(arena, *compacted, versions.iter().map(|number| &found[*number]))?;
             let key = head.key();
             if previous.is_some_and(|previous| previous >= key) {
-                return Err(bad("keys out of order"));
+                return Err(invalid("keys out of order"));
             }
             previous = Some(key);
             index.append(arena, key, head.main(), slot);
@@ -323,11 +343,22 @@ fn read_keys(
         }
         read += counts.len();
     }
-    if left > 0 { Err(bad("records without a key")) } else { Ok(()) }
+    if left > 0 { Err(invalid("records without a key")) } else { Ok(()) }
 }
 
-/// The slot of a key with these versions, oldest first; its newest record, and whether that has a
-/// lease.
+/// Reads the number of a key's next record, and checks that the record was not listed before.
+#[inline]
+fn claim_record(from: &mut SnapshotReader<'_>, found: &mut [SnapshotRecord]) -> io::Result<usize> {
+    let number = usize::try_from(from.number("number of a record")?).unwrap_or(usize::MAX);
+    match found.get_mut(number) {
+        Some(record) if !record.has_key => record.has_key = true,
+        _ => return Err(invalid("a missing or duplicate record")),
+    }
+    Ok(number)
+}
+
+/// Builds the slot of a key from its versions, oldest first. Also returns the newest record, and
+/// whether it has a lease.
 fn read_slot<'a, 'b>(
     arena: &'a Arena,
     compacted: i64,
@@ -335,20 +366,21 @@ fn read_slot<'a, 'b>(
 ) -> io::Result<(Slot, Record<'a>, bool)> {
     let mut older: Vec<Version> = Vec::with_capacity(versions.len() - 1);
     let mut head: Option<(&SnapshotRecord, Record<'_>)> = None;
-    for it in versions {
-        let record = arena.record(it.at);
+    for version in versions {
+        let record = arena.record(version.at);
         if let Some((before, earlier)) = head {
             if earlier.key() != record.key() || earlier.rev() >= record.rev() {
-                return Err(bad("inconsistent versions"));
+                return Err(invalid("inconsistent versions"));
             }
             older.push(Version { main: earlier.main(), at: before.at });
         }
-        head = Some((it, record));
+        head = Some((version, record));
     }
-    let Some((head, record)) = head else { return Err(bad("a key without versions")) };
+    let Some((head, record)) = head else { return Err(invalid("a key without versions")) };
     let slot = Slot { head: head.at, older: (!older.is_empty()).then(|| Arc::new(older)) };
-    if slot.doomed(arena, compacted) > 0 {
-        return Err(bad("versions that were compacted"));
+    // They would count in this replica's size and digest, but not in those of the others.
+    if slot.compacted_count(arena, compacted) > 0 {
+        return Err(invalid("versions that were compacted"));
     }
-    Ok((slot, record, head.state & LEASED != 0))
+    Ok((slot, record, head.has_lease))
 }

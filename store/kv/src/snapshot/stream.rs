@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use synod_core::SnapshotRef;
 
-use super::{CHECKSUM_BYTES, MAGIC, bad};
+use super::{CHECKSUM_BYTES, Fingerprint, MAGIC, invalid};
 use crate::arena::Record;
 use crate::record::put_varint;
 
@@ -19,7 +19,7 @@ const READ_BYTES: usize = 256 << 10;
 const VARINT_BYTES_MAX: usize = 10;
 
 /// Writes a snapshot.
-pub(super) struct Writer<'a> {
+pub(super) struct SnapshotWriter<'a> {
     out: &'a mut dyn io::Write,
     pub(super) buffer: BytesMut,
     crc: u32,
@@ -27,16 +27,16 @@ pub(super) struct Writer<'a> {
     flushed: u64,
 }
 
-impl<'a> Writer<'a> {
-    pub(super) fn new(out: &'a mut dyn io::Write) -> Writer<'a> {
-        Writer { out, buffer: BytesMut::new(), crc: 0, flushed: 0 }
+impl<'a> SnapshotWriter<'a> {
+    pub(super) fn new(out: &'a mut dyn io::Write) -> SnapshotWriter<'a> {
+        SnapshotWriter { out, buffer: BytesMut::new(), crc: 0, flushed: 0 }
     }
 
-    /// Writes the rest, and the checksum. Returns the length of the whole, and that checksum.
-    pub(super) fn finish(mut self) -> io::Result<(u64, u32)> {
+    /// Writes the buffered bytes, and then the checksum.
+    pub(super) fn finish(mut self) -> io::Result<Fingerprint> {
         self.flush_if(0)?;
         self.out.write_all(&self.crc.to_le_bytes())?;
-        Ok((self.flushed + CHECKSUM_BYTES as u64, self.crc))
+        Ok(Fingerprint { bytes: self.flushed + CHECKSUM_BYTES as u64, crc: self.crc })
     }
 
     pub(super) fn offset(&self) -> u64 {
@@ -48,6 +48,7 @@ impl<'a> Writer<'a> {
         self.flush_if(WRITE_BYTES)
     }
 
+    /// Writes bytes without their length. Long ones bypass the buffer.
     pub(super) fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         if bytes.len() < WRITE_BYTES {
             self.buffer.extend_from_slice(bytes);
@@ -59,12 +60,13 @@ impl<'a> Writer<'a> {
         self.out.write_all(bytes)
     }
 
-    /// Bytes with their length.
+    /// Writes the length of `bytes`, and then the bytes.
     pub(super) fn part(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.number(bytes.len() as u64)?;
         self.bytes(bytes)
     }
 
+    /// Empties the buffer if it holds `at_least` bytes.
     pub(super) fn flush_if(&mut self, at_least: usize) -> io::Result<()> {
         if self.buffer.len() < at_least {
             return Ok(());
@@ -77,23 +79,38 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Reads a snapshot from front to back, up to its checksum.
-pub(super) struct Source<'a> {
+/// Reads a snapshot from front to back, up to its checksum. The argument `what` of its methods
+/// names the field in an error.
+pub(super) struct SnapshotReader<'a> {
     snapshot: &'a SnapshotRef,
     /// The number of bytes read into the buffer so far, and their checksum.
     fetched: u64,
-    pub(super) crc: u32,
+    crc: u32,
     /// The unread bytes begin at `next`.
     buffer: Vec<u8>,
     next: usize,
 }
 
-impl<'a> Source<'a> {
-    pub(super) fn new(snapshot: &'a SnapshotRef) -> Source<'a> {
-        Source { snapshot, fetched: 0, crc: 0, buffer: Vec::new(), next: 0 }
+impl<'a> SnapshotReader<'a> {
+    /// The snapshot must be at least as long as a checksum.
+    pub(super) fn new(snapshot: &'a SnapshotRef) -> SnapshotReader<'a> {
+        SnapshotReader { snapshot, fetched: 0, crc: 0, buffer: Vec::new(), next: 0 }
     }
 
-    fn here(&self) -> &[u8] {
+    /// Checks that everything was read, and that the checksum matches.
+    pub(super) fn finish(self) -> io::Result<Fingerprint> {
+        if self.remaining() > 0 {
+            return Err(invalid("trailing bytes"));
+        }
+        let mut stored = [0; CHECKSUM_BYTES];
+        self.snapshot.source.read_at(self.snapshot.bytes - CHECKSUM_BYTES as u64, &mut stored)?;
+        if u32::from_le_bytes(stored) != self.crc {
+            return Err(invalid("the checksum differs"));
+        }
+        Ok(Fingerprint { bytes: self.snapshot.bytes, crc: self.crc })
+    }
+
+    fn buffered(&self) -> &[u8] {
         &self.buffer[self.next..]
     }
 
@@ -103,12 +120,12 @@ impl<'a> Source<'a> {
 
     /// The number of unread bytes before the checksum.
     pub(super) fn remaining(&self) -> u64 {
-        self.unfetched() + self.here().len() as u64
+        self.unfetched() + self.buffered().len() as u64
     }
 
     /// Makes at least `wanted` bytes available, or all that are left.
     fn fill(&mut self, wanted: usize) -> io::Result<()> {
-        while self.here().len() < wanted && self.unfetched() > 0 {
+        while self.buffered().len() < wanted && self.unfetched() > 0 {
             self.buffer.drain(..self.next);
             self.next = 0;
             // Allocates only as bytes are really read, independent of the claimed length.
@@ -124,9 +141,9 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn take(&mut self, length: usize) -> io::Result<&[u8]> {
-        if self.here().len() < length {
+        if self.buffered().len() < length {
             if length as u64 > self.remaining() {
-                return Err(bad("it is truncated"));
+                return Err(invalid("it is truncated"));
             }
             self.fill(length)?;
         }
@@ -135,11 +152,11 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn number(&mut self, what: &'static str) -> io::Result<u64> {
-        if self.here().len() < VARINT_BYTES_MAX {
+        if self.buffered().len() < VARINT_BYTES_MAX {
             self.fill(VARINT_BYTES_MAX)?;
         }
-        let mut rest = self.here();
-        let number = crate::record::take_varint(&mut rest).ok_or_else(|| bad(what))?;
+        let mut rest = self.buffered();
+        let number = crate::record::take_varint(&mut rest).ok_or_else(|| invalid(what))?;
         self.next = self.buffer.len() - rest.len();
         Ok(number)
     }
@@ -148,36 +165,38 @@ impl<'a> Source<'a> {
         self.number(what).map(|number| number as i64)
     }
 
-    /// The magic and the format.
+    /// Checks the magic, and returns the format that follows it.
     pub(super) fn format(&mut self) -> io::Result<u8> {
         if self.take(MAGIC.len())? != MAGIC {
-            return Err(bad("not a store snapshot"));
+            return Err(invalid("not a store snapshot"));
         }
         Ok(self.take(1)?[0])
     }
 
-    /// A whole record.
+    /// Takes the bytes of the next record, without checking its content.
     pub(super) fn record(&mut self) -> io::Result<&[u8]> {
-        if self.here().len() < Record::HEADER_BYTES_MAX {
+        if self.buffered().len() < Record::HEADER_BYTES_MAX {
             self.fill(Record::HEADER_BYTES_MAX)?;
         }
-        let length = Record::length(self.here()).ok_or_else(|| bad("a record without a length"))?;
+        let length =
+            Record::length(self.buffered()).ok_or_else(|| invalid("a record without a length"))?;
         self.take(length)
     }
 
-    /// Bytes with their length.
+    /// Reads a length, and then as many bytes.
     pub(super) fn part(&mut self, what: &'static str) -> io::Result<Bytes> {
         let length = self.count(what)?;
         self.take(length).map(Bytes::copy_from_slice)
     }
 
-    /// A count of elements that take at least one byte each.
+    /// Reads a count of elements. Each takes at least one byte, so a count above the remaining
+    /// bytes is damage.
     pub(super) fn count(&mut self, what: &'static str) -> io::Result<usize> {
         let count = self.number(what)?;
         if count > self.remaining() {
-            Err(bad(what))
+            Err(invalid(what))
         } else {
-            usize::try_from(count).map_err(|_| bad(what))
+            usize::try_from(count).map_err(|_| invalid(what))
         }
     }
 }

@@ -44,18 +44,20 @@ impl Store {
     /// store, or together with the rest of the state: in a running cluster the other replicas would
     /// differ.
     pub fn set_auth(&mut self, state: AuthState) {
-        if self.directory.replace(state) {
+        let has_changed = self.directory.replace(state);
+        if has_changed {
             self.revoke_watchers();
         }
     }
 
-    /// Marks a member's own operation as such, if authentication requires it.
+    /// Marks an operation as a member's own. While authentication is enabled, the revocation of an
+    /// expired lease would otherwise be refused for lack of a user name.
     #[must_use]
     pub fn by_member(&self, op: Op) -> Op {
-        match self.directory.is_guarded {
-            true => Op::Signed(Box::new(Signed { caller: Caller::member(), op })),
-            false => op,
+        if !self.directory.is_guarded {
+            return op;
         }
+        Op::Signed(Box::new(Signed { caller: Caller::member(), op }))
     }
 
     /// Checks the caller's permissions, and returns the operation without the caller's name.
@@ -64,25 +66,29 @@ impl Store {
             self.directory.judge(signed, &self.leases)?;
             return Ok(&signed.op);
         }
+        // A client's request may have been admitted just before authentication was enabled.
         if self.directory.is_guarded && op.source() != Source::Members {
             return Err(OpError::UserEmpty);
         }
         Ok(op)
     }
 
+    /// Applies a change of users and roles, or a login.
     pub(crate) fn change_auth(&mut self, change: &AuthOp) -> Result<OpReply, OpError> {
-        if self.directory.change(change)? {
+        let permissions_changed = self.directory.change(change)?;
+        if permissions_changed {
             self.revoke_watchers();
         }
         Ok(OpReply::Done)
     }
 
-    /// Cancels the watchers that their users may no longer have.
+    /// Cancels the watchers whose users may no longer read the watched keys. Permissions are not
+    /// checked for each event, so such a watcher would keep revealing values.
     fn revoke_watchers(&mut self) {
         let auth = &self.directory.auth;
         if auth.is_enabled() {
             self.hub.revoke(|owner, key, range_end| {
-                // It was admitted before; only its present permissions matter.
+                // Uses the current auth revision, or every change would cancel every watcher.
                 let caller = Caller {
                     name: owner.map(|owner: &WatchOwner| owner.to_string()).unwrap_or_default(),
                     revision: auth.revision(),

@@ -8,34 +8,39 @@ use std::time::Duration;
 
 use synod_core::Time;
 
-/// A pause is so many times as long as the step before it.
+/// The ratio of a pause to the step before it: the cleanup gets a tenth of the event loop's time.
 const PAUSE_FACTOR: u32 = 9;
 /// The longest pause in the cleanup after a compaction.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// So long after the last write, the cleanup runs without pauses.
+/// After this long without a write, the cleanup runs without pauses.
 const QUIET_AFTER: Duration = Duration::from_millis(20);
 
 /// When the next step of one cleanup is due.
 #[derive(Debug, Default)]
 pub(super) struct CleanupPace {
+    /// The store's revision at the last call. A different one shows that clients are writing.
     revision: Option<i64>,
+    /// When pauses stop, unless another write comes.
     quiet_at: Time,
     /// The start of the step that has just run.
     stepped_at: Option<Time>,
+    /// The end of the current pause.
     resumes_at: Time,
 }
 
 impl CleanupPace {
-    /// Whether to run a step now. Call it again right after the step.
+    /// Whether to run a step now. Call it again right after the step, to measure its duration.
     pub(super) fn allows_step(&mut self, now: Time, revision: i64) -> bool {
-        if self.revision.replace(revision).is_some_and(|before| before != revision) {
+        if self.revision.is_some_and(|before| before != revision) {
             self.quiet_at = now + QUIET_AFTER;
         }
-        if let Some(at) = self.stepped_at {
-            self.resumes_at = now + PAUSE_MAX.min(now.since(at) * PAUSE_FACTOR);
+        self.revision = Some(revision);
+        if let Some(start) = self.stepped_at {
+            self.resumes_at = now + PAUSE_MAX.min(now.since(start) * PAUSE_FACTOR);
         }
-        self.stepped_at = (now >= self.resumes_at.min(self.quiet_at)).then_some(now);
-        self.stepped_at.is_some()
+        let is_allowed = now >= self.resumes_at || now >= self.quiet_at;
+        self.stepped_at = is_allowed.then_some(now);
+        is_allowed
     }
 }
 

@@ -36,13 +36,14 @@ use crate::interval::Interval;
 use crate::interval::NO_END;
 use crate::marks::{Convergent, DeletedRange, Mark};
 use crate::op::{
-    DeleteRange, DeleteReply, Op, OpReply, Put, PutReply, Reply, Txn, TxnOp, TxnOpReply, TxnReply,
+    DeleteRange, DeleteReply, MemberAttributes, Op, OpReply, Put, PutReply, Reply, Txn, TxnOp,
+    TxnOpReply, TxnReply,
 };
 use crate::op_wire::WireAttributes;
 use crate::txn::Writer;
 
-/// The reasons for refusals, for people.
-mod sentences {
+/// The error texts that tell a client why its operation needs a total order.
+mod reasons {
     pub(super) const COMPARES: &str = "causal broadcast has no total order of writes: a transaction cannot compare before it writes";
     pub(super) const IGNORE: &str = "causal broadcast has no total order of writes: a put cannot keep a value or lease that other replicas may not have";
     pub(super) const LEASES: &str =
@@ -50,7 +51,7 @@ mod sentences {
     pub(super) const ALARMS: &str = "causal broadcast has no total order: each member enforces its own quota, and alarms cannot be raised or disarmed";
     pub(super) const AUTH: &str = "causal broadcast has no total order: replicas would disagree on which writes preceded the revocation of a permission";
     pub(super) const QUOTAS: &str = "causal broadcast has no total order: replicas would disagree on which writes exceed the quota of a prefix";
-    pub(super) const WISHES: &str = "causal broadcast has no total order of writes: replicas would answer the same request differently";
+    pub(super) const EXACTLY_ONCE: &str = "causal broadcast has no total order of writes: replicas would answer the same request differently";
     pub(super) const REVISION: &str = "under causal broadcast revisions belong to one replica: a replicated transaction cannot read at a revision";
 }
 
@@ -61,17 +62,17 @@ impl Op {
     /// # Errors
     /// [`OpError::NeedsOneOrder`] with the reason.
     pub fn needs_one_order(&self) -> Result<(), OpError> {
-        let no = |sentence| Err(OpError::NeedsOneOrder(sentence));
+        let refuse = |reason| Err(OpError::NeedsOneOrder(reason));
         match self {
             Op::Put(put) => put_needs_one_order(put),
             Op::Txn(txn) => txn_needs_one_order(txn),
             Op::LeaseGrant { .. } | Op::LeaseRevoke { .. } | Op::LeaseCheckpoint { .. } => {
-                no(sentences::LEASES)
+                refuse(reasons::LEASES)
             }
-            Op::Alarm(_) => no(sentences::ALARMS),
-            Op::PrefixQuota { .. } => no(sentences::QUOTAS),
-            Op::Once(_) => no(sentences::WISHES),
-            Op::Auth(_) | Op::Signed(_) => no(sentences::AUTH),
+            Op::Alarm(_) => refuse(reasons::ALARMS),
+            Op::PrefixQuota { .. } => refuse(reasons::QUOTAS),
+            Op::Once(_) => refuse(reasons::EXACTLY_ONCE),
+            Op::Auth(_) | Op::Signed(_) => refuse(reasons::AUTH),
             Op::DeleteRange(_)
             | Op::Compact { .. }
             | Op::MemberPublish { .. }
@@ -83,17 +84,17 @@ impl Op {
 
 fn put_needs_one_order(put: &Put) -> Result<(), OpError> {
     if put.lease != 0 {
-        return Err(OpError::NeedsOneOrder(sentences::LEASES));
+        return Err(OpError::NeedsOneOrder(reasons::LEASES));
     }
     if put.flags.ignore_value || put.flags.ignore_lease {
-        return Err(OpError::NeedsOneOrder(sentences::IGNORE));
+        return Err(OpError::NeedsOneOrder(reasons::IGNORE));
     }
     Ok(())
 }
 
 fn txn_needs_one_order(txn: &Txn) -> Result<(), OpError> {
     if !txn.compare.is_empty() {
-        return Err(OpError::NeedsOneOrder(sentences::COMPARES));
+        return Err(OpError::NeedsOneOrder(reasons::COMPARES));
     }
     // Without compares the success branch always runs.
     for op in &txn.success {
@@ -101,7 +102,7 @@ fn txn_needs_one_order(txn: &Txn) -> Result<(), OpError> {
             TxnOp::Put(put) => put_needs_one_order(put)?,
             TxnOp::Txn(inner) => txn_needs_one_order(inner)?,
             TxnOp::Range(range) if range.revision > 0 => {
-                return Err(OpError::NeedsOneOrder(sentences::REVISION));
+                return Err(OpError::NeedsOneOrder(reasons::REVISION));
             }
             TxnOp::Empty => return Err(OpError::KeyNotFound),
             TxnOp::Range(_) | TxnOp::DeleteRange(_) => {}
@@ -175,7 +176,7 @@ impl Store {
         sum
     }
 
-    /// Takes the stamp of a delivery.
+    /// Counts a delivery in the vector, and drops the marks that its floor makes unnecessary.
     pub(crate) fn take_stamp(&mut self, stamp: &Stamp) {
         let convergent = self.convergent.as_mut().expect("only a convergent store takes stamps");
         let known = convergent.vector.get(stamp.origin);
@@ -189,7 +190,7 @@ impl Store {
         convergent.raise_floor(stamp.floor);
     }
 
-    /// Applies a delivered command: writes that win are stored, writes that lose only count.
+    /// Applies a delivered command. It gets a revision whether its writes win, lose or are refused.
     pub(crate) fn apply_stamped_command(
         &mut self,
         at: Index,
@@ -208,24 +209,23 @@ impl Store {
         let commands = convergent.commands.get(stamp.origin) + 1;
         convergent.commands.raise(stamp.origin, commands);
         let is_own = stamp.origin == convergent.node;
-        let result = match Op::decode_all(command.payload.clone()) {
-            Ok(op) => {
-                let sound = op.validate(usize::MAX).and_then(|()| op.needs_one_order());
-                match sound {
-                    Ok(()) => self.converge(&op, mark, is_own, audience),
-                    Err(error) => self.count(Err(error)),
-                }
+        let result = match decode_convergent(command) {
+            Ok(op) => self.converge(&op, mark, is_own, audience),
+            Err(error) => {
+                self.skip_revision();
+                Err(error)
             }
-            Err(error) => self.count(Err(error.into())),
         };
         self.reply_to(audience, result)
     }
 
-    /// Counts a revision without a change.
-    fn count<R>(&mut self, result: R) -> R {
-        self.write_stamped(Audience::None, |_, _| result)
+    /// Gives a revision to a command that changes no key.
+    fn skip_revision(&mut self) {
+        self.write_stamped(Audience::None, |_, _| {});
     }
 
+    /// Executes an operation that needs no total order. `is_own` says whether this replica
+    /// broadcast it.
     fn converge(
         &mut self,
         op: &Op,
@@ -250,27 +250,27 @@ impl Store {
                 reply
             }))),
             // A compaction only affects the replica that was asked: revisions are local.
-            Op::Compact { revision } if is_own => {
-                self.count(());
-                self.compact(*revision)
+            Op::Compact { revision } => {
+                self.skip_revision();
+                if is_own { self.compact(*revision) } else { Ok(OpReply::Compact) }
             }
-            Op::Compact { .. } => self.count(Ok(OpReply::Compact)),
             Op::MemberPublish { node, attributes } => {
-                if self.is_latest(*node, mark) {
-                    self.members_mut().insert(*node, attributes.clone());
-                }
-                self.count(Ok(OpReply::Done))
+                self.write_member(*node, Some(attributes), mark);
+                self.skip_revision();
+                Ok(OpReply::Done)
             }
             Op::MemberForget { node } => {
-                if self.is_latest(*node, mark) {
-                    self.members_mut().remove(node);
-                }
-                self.count(Ok(OpReply::Done))
+                self.write_member(*node, None, mark);
+                self.skip_revision();
+                Ok(OpReply::Done)
             }
             // The quota, too, is local to each replica.
             Op::SetQuota { bytes } => {
-                self.quota = if is_own { *bytes } else { self.quota };
-                self.count(Ok(OpReply::Done))
+                if is_own {
+                    self.quota = *bytes;
+                }
+                self.skip_revision();
+                Ok(OpReply::Done)
             }
             Op::LeaseGrant { .. }
             | Op::LeaseRevoke { .. }
@@ -285,54 +285,73 @@ impl Store {
         }
     }
 
-    fn is_latest(&mut self, member: u64, mark: Mark) -> bool {
+    /// Sets or removes a member's attributes, unless a later write of them was delivered first.
+    fn write_member(&mut self, member: u64, attributes: Option<&MemberAttributes>, mark: Mark) {
         let convergent = self.convergent.as_mut().expect("only a convergent store takes stamps");
-        let latest = convergent.members.get(&member).is_none_or(|known| mark > *known);
-        if latest {
-            convergent.members.insert(member, mark);
+        if convergent.members.get(&member).is_some_and(|known| *known >= mark) {
+            return;
         }
-        latest
+        convergent.members.insert(member, mark);
+        match attributes {
+            Some(attributes) => self.members_mut().insert(member, attributes.clone()),
+            None => self.members_mut().remove(&member),
+        };
     }
 }
 
+/// Decodes a command, and checks that a convergent store can execute it.
+fn decode_convergent(command: &Command) -> Result<Op, OpError> {
+    let op = Op::decode_all(command.payload.clone())?;
+    op.validate(usize::MAX)?;
+    op.needs_one_order()?;
+    Ok(op)
+}
+
 impl Convergent {
+    /// Stores a put if it wins. One that loses also succeeds, as if it had been overwritten at
+    /// once.
     fn put(&mut self, writer: &mut Writer<'_>, put: &Put, mark: Mark) -> PutReply {
         if !self.wins(&put.key, mark) {
             return PutReply { revision: writer.next_revision(), ..PutReply::default() };
         }
-        self.note(Bytes::copy_from_slice(&put.key), mark);
+        self.mark_key(Bytes::copy_from_slice(&put.key), mark);
         writer.put(put)
     }
 
+    /// Deletes the keys of a range, except those that a later write has set.
     fn delete(&mut self, writer: &mut Writer<'_>, delete: &DeleteRange, mark: Mark) -> DeleteReply {
         let mut reply = if self.wins_all_of(delete, mark) {
             writer.delete_range(delete)
         } else {
-            let doomed = writer.live_keys(delete).filter(|key| self.wins(key, mark));
-            let doomed: Vec<Bytes> = doomed.map(Bytes::copy_from_slice).collect();
-            writer.delete_keys(&doomed, delete.prev_kv)
+            let older = writer.live_keys(delete).filter(|key| self.wins(key, mark));
+            let older: Vec<Bytes> = older.map(Bytes::copy_from_slice).collect();
+            writer.delete_keys(&older, delete.prev_kv)
         };
+        // The mark is needed even if no key was deleted: an older put may still arrive.
         let key = Bytes::copy_from_slice(&delete.key);
         if !delete.range_end.is_empty() {
-            self.sweep(DeletedRange {
+            self.mark_range(DeletedRange {
                 key,
                 range_end: Bytes::copy_from_slice(&delete.range_end),
                 mark,
             });
         } else if self.wins(&key, mark) {
-            self.note(key, mark);
+            self.mark_key(key, mark);
         }
         reply.revision = writer.next_revision();
         reply
     }
 
+    /// Whether a deletion is later than all known writes in its range.
     fn wins_all_of(&self, delete: &DeleteRange, mark: Mark) -> bool {
-        match delete.range_end.is_empty() {
-            true => self.wins(&delete.key, mark),
-            false => self.wins_all(&Interval::of(&delete.key, &delete.range_end), mark),
+        if delete.range_end.is_empty() {
+            self.wins(&delete.key, mark)
+        } else {
+            self.wins_all(&Interval::of(&delete.key, &delete.range_end), mark)
         }
     }
 
+    /// Runs a transaction without compares. Each of its writes wins or loses on its own.
     fn txn(
         &mut self,
         writer: &mut Writer<'_>,
@@ -340,7 +359,7 @@ impl Convergent {
         mark: Mark,
         audience: Audience,
     ) -> TxnReply {
-        let listened = audience == Audience::Client;
+        let has_client = audience == Audience::Client;
         let mut responses = Vec::new();
         for op in &txn.success {
             let response = match op {
@@ -349,10 +368,10 @@ impl Convergent {
                     TxnOpReply::DeleteRange(self.delete(writer, delete, mark))
                 }
                 TxnOp::Txn(inner) => TxnOpReply::Txn(self.txn(writer, inner, mark, audience)),
-                TxnOp::Range(range) if listened => writer.range(range),
+                TxnOp::Range(range) if has_client => writer.range(range),
                 TxnOp::Range(_) | TxnOp::Empty => continue,
             };
-            if listened {
+            if has_client {
                 responses.push(response);
             }
         }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use synod_core::{Audience, Time};
+use synod_core::{Audience, Time, mutant};
 
 use super::Store;
 use super::cleanup_pace::CleanupPace;
@@ -20,20 +20,24 @@ use crate::weight::Weight;
 type Keys = BTreeSet<Box<[u8]>>;
 
 /// The store's part of deferred deletions.
+///
+/// Invariant: `revoked` has one entry for each of the view's deletions that names a lease, in the
+/// same order.
 #[derive(Debug)]
-pub(super) struct Deferred {
-    /// Keys that a deletion removes at once.
+pub(super) struct DeferredWork {
+    /// The number of keys above which a deletion is deferred.
     pub(super) keys_max: usize,
     /// The remaining keys of each deferred revocation, oldest first.
     revoked: VecDeque<Keys>,
-    /// Keys of revoked leases that only have to be freed.
+    /// Keys of revoked leases that only have to be freed. Dropping a large set at once would stall
+    /// the event loop.
     garbage: Vec<Keys>,
     pace: CleanupPace,
 }
 
-impl Default for Deferred {
-    fn default() -> Deferred {
-        Deferred {
+impl Default for DeferredWork {
+    fn default() -> DeferredWork {
+        DeferredWork {
             keys_max: DELETED_AT_ONCE_MAX,
             revoked: VecDeque::new(),
             garbage: Vec::new(),
@@ -42,8 +46,8 @@ impl Default for Deferred {
     }
 }
 
-impl Deferred {
-    /// The state that the deletions belong to was replaced.
+impl DeferredWork {
+    /// Gives up the revocations in progress, because a snapshot has replaced their state.
     pub(super) fn abandon(&mut self) {
         self.garbage.extend(self.revoked.drain(..));
     }
@@ -51,7 +55,9 @@ impl Deferred {
     /// Frees up to `budget` keys.
     fn free(&mut self, budget: usize) {
         let Some(keys) = self.garbage.last_mut() else { return };
-        (0..budget.clamp(1, keys.len().max(1))).for_each(|_| drop(keys.pop_first()));
+        for _ in 0..budget.max(1).min(keys.len()) {
+            keys.pop_first();
+        }
         if keys.is_empty() {
             self.garbage.pop();
         }
@@ -66,35 +72,43 @@ impl Store {
         self.hub.limit_versions_at_once(keys_max);
     }
 
+    /// Removes a lease. As in etcd, its keys are deleted in sorted order, all at one revision.
     pub(super) fn lease_revoke(&mut self, id: i64) -> Result<OpReply, OpError> {
         let lease = self.leases.revoke(id).ok_or(OpError::LeaseNotFound)?;
         self.lessor.revoked(id);
-        if Mutant::LeaseLeavesKeys.is_on() {
-            return Ok(OpReply::LeaseRevoke);
-        }
-        if self.mvcc.view.defers(lease.weight, self.deferred.keys_max)
-            && self.leases.has_all_keys(id)
-        {
+        mutant!(LeaseLeavesKeys => return Ok(OpReply::LeaseRevoke));
+        let is_large = self.mvcc.view.defers(lease.weight, self.deferred.keys_max);
+        // A deferred deletion hides keys by the lease in their records. After an import, it could
+        // hide a key that names this lease but is not attached to it.
+        if is_large && self.leases.has_all_keys(id) {
             self.defer_revocation(id, lease);
         } else {
             self.write(Audience::None, |writer| {
-                lease.keys.iter().for_each(|key| writer.delete(key))
+                for key in &lease.keys {
+                    writer.delete(key);
+                }
             });
         }
         Ok(OpReply::LeaseRevoke)
     }
 
+    /// Deletes the keys of a revoked lease, and leaves their tombstones to later steps.
     fn defer_revocation(&mut self, id: i64, lease: Lease) {
         let View { arena, index, .. } = &self.mvcc.view;
         let weigh = |key: &[u8]| {
             Weight::of(&arena.record(index.get(arena, key).expect("a lease's key").head))
         };
         let weight = self.leases.attached_weight(&lease, weigh);
-        let (Some(first), Some(last), 1..) = (lease.keys.first(), lease.keys.last(), weight.keys)
-        else {
-            return self.deferred.garbage.push(lease.keys);
+        let keys = match (lease.keys.first(), lease.keys.last()) {
+            (Some(first), Some(last)) if weight.keys > 0 => {
+                Interval { from: first.clone(), to: Some(successor(last)) }
+            }
+            // Deferred deletions of ranges have removed all its keys, so there is no new revision.
+            _ => {
+                self.deferred.garbage.push(lease.keys);
+                return;
+            }
         };
-        let keys = Interval { from: first.clone(), to: Some(successor(last)) };
         self.deferred.revoked.push_back(lease.keys);
         self.write(Audience::None, |writer| writer.defer(keys, id, weight));
     }
@@ -103,9 +117,11 @@ impl Store {
     /// concerns get the whole revision from the history, once it is there.
     pub(super) fn publish(&mut self, changes: &[Change]) {
         let view = &self.mvcc.view;
-        for deletion in view.deletions.iter().rev().take_while(|it| it.rev.main == view.revision) {
-            let of_lease = self.deferred.revoked.back().filter(|_| deletion.lease != 0);
-            self.hub.hold(view, |watched| match of_lease {
+        let newest_first = view.deletions.iter().rev();
+        for deletion in newest_first.take_while(|deletion| deletion.rev.main == view.revision) {
+            // The interval of a revocation also spans keys of other leases, so its own keys decide.
+            let lease_keys = if deletion.lease == 0 { None } else { self.deferred.revoked.back() };
+            self.hub.hold(view, |watched| match lease_keys {
                 Some(keys) => keys.range::<[u8], _>(watched.bounds()).next().is_some(),
                 None => deletion.keys.overlaps(watched),
             });
@@ -113,23 +129,28 @@ impl Store {
         self.hub.publish(view, changes);
     }
 
-    /// One step of the oldest deferred deletion.
+    /// Writes the next tombstones of the oldest deferred deletion, visiting at most `budget` keys.
     fn write_tombstones(&mut self, budget: usize) {
-        let Some(lease) = self.mvcc.view.deletions.front().map(|deletion| deletion.lease) else {
-            return;
-        };
-        let before = self.mvcc.view.deletions.len();
-        let candidates = self.deferred.revoked.front_mut().filter(|_| lease != 0);
-        self.mvcc.write_tombstones(budget, candidates, |deleted| {
-            if lease == 0 {
+        let Some(deletion) = self.mvcc.view.deletions.front() else { return };
+        let is_revocation = deletion.lease != 0;
+        let deletions_before = self.mvcc.view.deletions.len();
+        let lease_keys = if is_revocation { self.deferred.revoked.front_mut() } else { None };
+        self.mvcc.write_tombstones(budget, lease_keys, |deleted| {
+            // A revoked lease is gone, so its keys need not be detached.
+            if !is_revocation {
                 self.leases.detach(deleted);
             }
         });
         self.hub.extend_hold();
-        match (self.mvcc.view.deletions.len() < before, lease) {
-            (false, _) => {}
-            (true, 0) => self.leases.end_detaching(),
-            (true, _) => self.deferred.garbage.extend(self.deferred.revoked.pop_front()),
+
+        let is_complete = self.mvcc.view.deletions.len() < deletions_before;
+        if !is_complete {
+            return;
+        }
+        if is_revocation {
+            self.deferred.garbage.extend(self.deferred.revoked.pop_front());
+        } else {
+            self.leases.end_detaching();
         }
     }
 
@@ -137,7 +158,7 @@ impl Store {
     /// there is more to do.
     pub fn catch_up(&mut self, budget: usize) -> bool {
         if self.hub.is_lagging() {
-            // They may wait for these.
+            // A watcher cannot pass a revision whose tombstones are missing.
             self.write_tombstones(budget);
         }
         self.hub.catch_up(&self.mvcc.view, budget)
@@ -148,23 +169,30 @@ impl Store {
     /// it.
     pub fn scrub(&mut self, budget: usize) -> bool {
         if self.is_deleting() {
+            // These come first, because no version may be removed or moved during a deletion.
             self.write_tombstones(budget);
         } else if !self.deferred.garbage.is_empty() {
             self.deferred.free(budget);
         } else if !self.hub.pins_history() {
             self.scrub.step(&mut self.mvcc, budget);
         } else if !self.scrub.is_idle() {
+            // Watchers still need compacted versions. Serving them lets the scrub continue.
             self.hub.catch_up(&self.mvcc.view, budget);
         }
         self.is_scrubbing()
     }
 
-    /// As [`Store::scrub`], but returns false during a pause. There is none if watchers wait for
-    /// tombstones, or if the next compaction has come already.
+    /// Runs [`Store::scrub`], or returns false during a pause that leaves the CPU to clients.
     pub(super) fn scrub_paced(&mut self, now: Time, budget: usize) -> bool {
-        if self.scrub.is_idle() || self.scrub.is_behind() || self.is_deleting() {
+        // Watchers may be waiting for tombstones, and a scrub that is slower than the compactions
+        // would let memory grow.
+        let is_urgent = self.is_deleting() || self.scrub.is_behind();
+        if is_urgent || self.scrub.is_idle() {
             self.deferred.pace = CleanupPace::default();
-        } else if !self.deferred.pace.allows_step(now, self.mvcc.view.revision) {
+            return self.scrub(budget);
+        }
+        let is_allowed = self.deferred.pace.allows_step(now, self.mvcc.view.revision);
+        if !is_allowed {
             return false;
         }
         self.scrub(budget)

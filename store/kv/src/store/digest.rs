@@ -6,29 +6,29 @@ use super::Store;
 use crate::arena::mix;
 use crate::op_wire::WireAttributes;
 use crate::quota::ledger::Ledger;
-use crate::version::Accounts;
+use crate::version::Totals;
 
 impl Store {
     /// A digest of the whole replicated state: equal states have equal digests on every machine.
     /// Cheap enough to compare after every command, except while [`Store::is_deleting`].
     #[must_use]
     pub fn digest(&self) -> u64 {
-        self.digest_with(self.mvcc.accounts(), &self.mvcc.quotas)
+        self.digest_with(self.mvcc.totals(), &self.mvcc.quotas)
     }
 
-    /// The same digest, computed afresh from all versions. Reads everything.
+    /// Recomputes [`Store::digest`] from all versions, to check the running sums. Reads everything.
     #[must_use]
     pub fn digest_audited(&self) -> u64 {
         self.digest_with(self.mvcc.audit(), &Ledger::of(self.mvcc.quotas.table(), &self.mvcc.view))
     }
 
-    fn digest_with(&self, accounts: Accounts, quotas: &Ledger) -> u64 {
+    fn digest_with(&self, totals: Totals, quotas: &Ledger) -> u64 {
         let mut sum = mix(self.revision() as u64);
         let mut add = |part: u64| sum = mix(sum ^ part);
         add(self.compacted() as u64);
         add(self.applied.0);
-        add(accounts.size);
-        add(accounts.digest);
+        add(totals.size);
+        add(totals.digest);
         add(self.leases.digest());
         add(self.leases.len() as u64);
         add(self.quota);
@@ -40,6 +40,7 @@ impl Store {
             add(*node);
             add(crc32c::crc32c(&WireAttributes(attributes.clone()).to_bytes()).into());
         }
+        // A feature that was never used does not affect the digest.
         if !self.clients.is_empty() {
             add(self.clients.digest());
         }

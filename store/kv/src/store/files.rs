@@ -2,17 +2,17 @@
 //! space, and asking for the snapshot that lets the old files go. No reply depends on any of it.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use synod_core::space::Room;
-use synod_core::{Command, ReadJob, Wire};
+use synod_core::{Command, ReadJob, Wire, mutant};
 use synod_values::{Files, Pace, Reclaimed, Remainder, Rewritten, Values};
 
 use super::Store;
 use crate::mutants::Mutant;
 use crate::op::Op;
 use crate::operands::Operands;
-use crate::prefetched::Prefetched;
+use crate::prefetched::PrefetchedValues;
 use crate::view::View;
 
 /// Compactions must have removed this much, and twice what a snapshot writes, before they are a
@@ -22,17 +22,19 @@ const STALE_BYTES_MIN: u64 = 32 << 20;
 /// Bytes of commands between two measurements of the free disk space.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
 
-/// About what a snapshot takes for a run or a lease, and so many times that for all the rest.
+/// The estimated bytes in a snapshot for one lease, or for one run of long values.
 const ENTRY_BYTES: usize = 16;
+/// The fixed parts of a snapshot are estimated as this many entries.
 const SNAPSHOT_ENTRIES_MIN: usize = 16;
 
 /// Checks for work, of which a server makes two a second, between two failed attempts to reclaim
 /// space.
 const RECLAIM_PAUSE_MAX: u32 = 64;
 
-/// What compactions have left to do.
+/// The disk space that compactions have left to free. It is not replicated.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
+    /// Whether to start a [`Reclaim`] once the scrub is done.
     pub(super) is_reclaim_due: bool,
     /// The size of the versions that were removed since a snapshot was last asked for.
     pub(super) stale_bytes: u64,
@@ -45,18 +47,24 @@ pub(super) struct Upkeep {
 /// Decides when reclaiming continues without another compaction.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
+    /// What the last round has left undone.
     remainder: Remainder,
+    /// How many files the next round may rewrite.
     pace: Pace,
-    /// The checks to skip after the last failure, and those that were made since.
+    /// The number of checks to skip after a failed round. It doubles with each failure.
     pause: u32,
+    /// The number of checks since the last round.
     checks: u32,
+    /// Whether the volume was short of space at the last check.
     was_short: bool,
 }
 
 impl Rounds {
-    fn is_due(&mut self, files: &Files) -> bool {
+    /// Counts a check, and returns whether another round is worth trying.
+    fn check(&mut self, files: &Files) -> bool {
         let is_short = files.space().room > Room::Ample;
-        let has_become_short = !std::mem::replace(&mut self.was_short, is_short) && is_short;
+        let has_become_short = is_short && !self.was_short;
+        self.was_short = is_short;
         self.checks = self.checks.saturating_add(1);
         match self.remainder {
             Remainder::None => has_become_short,
@@ -65,28 +73,40 @@ impl Rounds {
         }
     }
 
+    /// Plans the next round from the result of the last one.
     fn finish(&mut self, remainder: Remainder) {
-        (self.pace, self.pause) = match remainder {
-            Remainder::None => (Pace::AsRoomAllows, 0),
-            Remainder::Postponed(_) => (self.pace, 0),
-            Remainder::Failed => (Pace::OneFile, (self.pause * 2).clamp(1, RECLAIM_PAUSE_MAX)),
-        };
-        (self.remainder, self.checks) = (remainder, 0);
+        match remainder {
+            Remainder::None => {
+                self.pace = Pace::AsRoomAllows;
+                self.pause = 0;
+            }
+            Remainder::Postponed(_) => self.pause = 0,
+            Remainder::Failed => {
+                // A disk quota may leave less room than the volume shows, so try less at a time.
+                self.pace = Pace::OneFile;
+                self.pause = (self.pause * 2).clamp(1, RECLAIM_PAUSE_MAX);
+            }
+        }
+        self.remainder = remainder;
+        self.checks = 0;
     }
 }
 
 /// The work of freeing the files' space after a compaction, for another thread.
 #[derive(Debug)]
-pub struct Reclaim(View, Pace);
+pub struct Reclaim {
+    view: View,
+    pace: Pace,
+}
 
 impl Reclaim {
     /// Rewrites the files that hold mostly compacted values, for [`Store::reclaimed`]. Waits for
     /// the disk.
     #[must_use]
     pub fn run(self) -> Reclaimed {
-        self.0.arena.values.reclaim(self.1, || {
-            self.0.stubs().map(|(_, record)| (record.rev(), record.value_len()))
-        })
+        let kept_values =
+            || self.view.stubs().map(|(_, record)| (record.rev(), record.value_len()));
+        self.view.arena.values.reclaim(self.pace, kept_values)
     }
 }
 
@@ -97,24 +117,28 @@ impl Store {
         self.mvcc.view.arena.values = Values::new(Some(files));
     }
 
-    /// The files of its long values.
+    /// The files of the store's long values, or `None` if all values are in memory.
     #[must_use]
     pub fn files(&self) -> Option<&Arc<Files>> {
         self.mvcc.view.arena.values.files()
     }
 
-    /// Reads the values that a batch compares or keeps, or returns the job that does if they are
-    /// cold.
+    /// Reads the values that a batch compares or keeps. If that could wait for the disk, returns a
+    /// job that reads them on another thread.
     pub(super) fn prefetch_operands(&mut self, batch: &[Command]) -> Option<ReadJob> {
         self.prefetched = None;
         if !self.view().has_values_on_disk() {
             return None;
         }
         let mut operands = Operands::default();
-        let others = batch.iter().filter(|command| Op::plain_put(&command.payload).is_none());
-        others
-            .flat_map(|command| Op::decode_all(command.payload.clone()))
-            .for_each(|op| operands.add(&op));
+        for command in batch {
+            // A plain put depends on no stored value, so it need not be decoded.
+            if Op::plain_put(&command.payload).is_none()
+                && let Ok(op) = Op::decode_all(command.payload.clone())
+            {
+                operands.add(&op);
+            }
+        }
         if operands.is_empty() {
             return None;
         }
@@ -122,13 +146,19 @@ impl Store {
             self.prefetched = Some(Arc::new(values.into()));
             return None;
         }
-        let (view, values) = (self.freeze_view(), self.prefetched.insert(Arc::default()).clone());
-        // A command that needs an unreadable value fails when it is applied.
-        Some(Box::new(move || _ = values.set(operands.read(&view).unwrap_or_default())))
+        let view = self.freeze_view();
+        let result = Arc::new(OnceLock::new());
+        self.prefetched = Some(result.clone());
+        Some(Box::new(move || {
+            // A command that needs an unreadable value fails when it is applied.
+            let values = operands.read(&view).unwrap_or_default();
+            let _ = result.set(values);
+        }))
     }
 
-    pub(super) fn prefetched(&self) -> &Prefetched {
-        self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(Prefetched::NONE)
+    /// The values that were read ahead for the current batch. There are none until its job has run.
+    pub(super) fn prefetched(&self) -> &PrefetchedValues {
+        self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(PrefetchedValues::NONE)
     }
 
     /// Counts an applied command, and measures the volume before a burst of them can take its
@@ -144,6 +174,8 @@ impl Store {
         }
     }
 
+    /// Reports the likely size of a snapshot to the files, whose reserve of disk space must hold
+    /// one.
     fn estimate_snapshot(&self) {
         let arena = &self.mvcc.view.arena;
         if let Some(files) = arena.values.files() {
@@ -151,9 +183,8 @@ impl Store {
                 + self.leases.len()
                 + 4 * self.members.len()
                 + SNAPSHOT_ENTRIES_MIN;
-            files.expect_snapshots_of(
-                (arena.bytes_held() + arena.values.open_bytes() + entries * ENTRY_BYTES) as u64,
-            );
+            let bytes = arena.bytes_held() + arena.values.open_bytes() + entries * ENTRY_BYTES;
+            files.expect_snapshots_of(bytes as u64);
         }
     }
 
@@ -162,22 +193,32 @@ impl Store {
     pub fn take_reclaim(&mut self) -> Option<Reclaim> {
         self.estimate_snapshot();
         if let Some(files) = self.mvcc.view.arena.values.files() {
-            self.upkeep.is_reclaim_due |=
-                self.upkeep.rounds.is_due(files) && !Mutant::ReclaimsOnce.is_on();
+            let needs_another_round = self.upkeep.rounds.check(files);
+            mutant!(ReclaimsOnce => let needs_another_round = false);
+            self.upkeep.is_reclaim_due |= needs_another_round;
         }
-        let is_due = !self.is_scrubbing() && std::mem::take(&mut self.upkeep.is_reclaim_due);
-        is_due.then(|| Reclaim(self.mvcc.view.clone(), self.upkeep.rounds.pace))
+        // Until the scrub is done, the index still has compacted versions, and their values would
+        // be kept.
+        if self.is_scrubbing() || !self.upkeep.is_reclaim_due {
+            return None;
+        }
+        self.upkeep.is_reclaim_due = false;
+        Some(Reclaim { view: self.mvcc.view.clone(), pace: self.upkeep.rounds.pace })
     }
 
-    /// Takes the result of that work.
+    /// Switches to the files that a [`Reclaim`] has written. The last snapshot and the log still
+    /// hold the compacted data, so this asks for a new snapshot if that frees much more than it
+    /// writes.
     pub fn reclaimed(&mut self, reclaimed: &Reclaimed) {
         let arena = &mut self.mvcc.view.arena;
         arena.values.replace(reclaimed);
         self.upkeep.rounds.finish(reclaimed.remainder);
         let is_linked = arena.values.files().is_some_and(|files| files.are_linked());
-        let written = arena.bytes_held() as u64 + if is_linked { 0 } else { arena.values.bytes() };
-        if self.upkeep.stale_bytes >= STALE_BYTES_MIN.max(2 * written) {
-            (self.upkeep.stale_bytes, self.upkeep.wants_snapshot) = (0, true);
+        let value_bytes = if is_linked { 0 } else { arena.values.bytes() };
+        let snapshot_bytes = arena.bytes_held() as u64 + value_bytes;
+        if self.upkeep.stale_bytes >= STALE_BYTES_MIN.max(2 * snapshot_bytes) {
+            self.upkeep.stale_bytes = 0;
+            self.upkeep.wants_snapshot = true;
         }
     }
 
@@ -188,7 +229,7 @@ impl Store {
         self.values().log_need() != synod_core::repair::LogNeed::LastCopy
     }
 
-    /// Its long values.
+    /// The values that are too long to be stored in their records.
     #[must_use]
     pub fn values(&self) -> &Values {
         &self.mvcc.view.arena.values
@@ -197,7 +238,7 @@ impl Store {
     /// Takes the result of a [repair](crate::repair).
     pub fn repaired(&mut self, rewritten: &Rewritten) {
         self.mvcc.view.arena.values.swap(rewritten);
-        // That view still has the damaged run.
+        // The cached view still refers to the damaged file, although its revision may be current.
         self.frozen = std::sync::Weak::new();
     }
 

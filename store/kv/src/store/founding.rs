@@ -14,7 +14,7 @@ use synod_core::{Index, Lineage, Machine, SnapshotRef};
 
 use super::Store;
 use crate::once::Clients;
-use crate::snapshot::{FrozenStore, REVISION_MAX, State, bad};
+use crate::snapshot::{FrozenStore, REVISION_MAX, State, invalid};
 
 impl FrozenStore {
     /// Returns the state of `snapshot` for a new cluster, as of the delivery at `at`. Its revision
@@ -31,13 +31,13 @@ impl FrozenStore {
 }
 
 impl Store {
-    /// As `founding()`, for a store that is in memory.
+    /// Does the same as [`FrozenStore::founding`], for a store that is in memory.
     ///
     /// # Errors
     /// If the store has no total order; if the revision would be too high.
     pub fn found(mut self, at: Index, bump: u64) -> io::Result<FrozenStore> {
         if self.convergent.is_some() {
-            return Err(bad("it was written by a protocol without a total order"));
+            return Err(invalid("it was written by a protocol without a total order"));
         }
         self.members_mut().clear();
         self.alarms.clear();
@@ -45,10 +45,10 @@ impl Store {
         self.clients = Clients::default();
         self.applied = at;
         if bump > 0 {
-            let raised =
-                i64::try_from(bump).ok().and_then(|bump| self.mvcc.view.revision.checked_add(bump));
-            let raised = raised.filter(|raised| *raised <= REVISION_MAX);
-            let raised = raised.ok_or_else(|| bad("the revision would be too high"))?;
+            let raised = self.mvcc.view.revision.saturating_add_unsigned(bump);
+            if raised > REVISION_MAX {
+                return Err(invalid("the revision would be too high"));
+            }
             self.mvcc.view.revision = raised;
             self.mvcc.compact(raised);
         }

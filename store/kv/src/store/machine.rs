@@ -4,15 +4,18 @@ use std::io;
 use std::sync::Weak;
 
 use synod_core::repair::LogNeed;
-use synod_core::{Audience, Command, Index, Machine, Merging, ReadJob, SnapshotRef, Stamp, Tuning};
+use synod_core::{
+    Audience, Command, Index, Machine, Merging, ReadJob, SnapshotRef, Stamp, Tuning, mutant,
+};
 
 use super::{Store, Upkeep};
 use crate::error::OpError;
+use crate::lease::Leases;
 use crate::marks::Convergent;
 use crate::mutants::Mutant;
 use crate::op::{Op, Reply};
 use crate::scrub::Scrub;
-use crate::snapshot::{FrozenStore, State, bad};
+use crate::snapshot::{FrozenStore, State, invalid};
 
 impl Machine for Store {
     type Reply = Reply;
@@ -39,19 +42,17 @@ impl Machine for Store {
     }
 
     fn freeze(&self) -> FrozenStore {
-        let forgets = Mutant::SnapshotForgetsLeases.is_on();
+        let leases = self.leases.saved();
+        mutant!(SnapshotForgetsLeases => let leases = Vec::new());
+        let quotas = self.mvcc.quotas.table();
+        mutant!(SnapshotForgetsQuotas => let quotas = None);
         FrozenStore {
             view: self.mvcc.view.clone(),
-            leases: self
-                .leases
-                .iter()
-                .filter(|_| !forgets)
-                .map(|(id, lease)| (id, lease.ttl, lease.remaining))
-                .collect(),
+            leases,
             alarms: self.alarms.clone(),
             members: self.members().clone(),
             quota: self.quota,
-            quotas: self.mvcc.quotas.table().filter(|_| !Mutant::SnapshotForgetsQuotas.is_on()),
+            quotas,
             applied: self.applied,
             lineage: self.lineage.saved().cloned(),
             clients: self.clients.clone(),
@@ -69,7 +70,8 @@ impl Machine for Store {
     }
 
     fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
-        let (snapshot, files) = (snapshot.clone(), self.files().cloned());
+        let snapshot = snapshot.clone();
+        let files = self.files().cloned();
         Box::new(move || crate::linked::whole(&snapshot, files.as_ref()))
     }
 
@@ -95,11 +97,15 @@ impl Tuning for Store {
     }
 
     fn log_need(&self) -> LogNeed {
-        if Mutant::RepairDropsLog.is_on() { LogNeed::None } else { self.values().log_need() }
+        // The log may have the last intact copy of a damaged value, so a snapshot must not replace
+        // it.
+        mutant!(RepairDropsLog => return LogNeed::None);
+        self.values().log_need()
     }
 
     fn refers_to_damage(&self, at: Index) -> bool {
-        self.values().refers_to_damage(at) && !Mutant::RepairDropsLog.is_on()
+        mutant!(RepairDropsLog => return false);
+        self.values().refers_to_damage(at)
     }
 }
 
@@ -130,33 +136,33 @@ impl Store {
     /// If only one of the two states has a total order; nothing has changed then.
     pub fn become_state(&mut self, state: State) -> io::Result<()> {
         if state.convergent.is_some() != self.convergent.is_some() {
-            return Err(bad(
+            return Err(invalid(
                 "a store cannot switch between protocols with and without a total order",
             ));
         }
         self.mvcc = state.mvcc;
         self.prefetched = None;
-        let before = std::mem::replace(&mut self.leases, state.leases);
-        if Mutant::RestoreKeepsLeases.is_on() {
-            for (id, lease) in before.iter() {
-                if self.leases.get(id).is_none() {
-                    self.leases.insert(id, lease.clone());
-                }
-            }
-        }
+        let leases = state.leases;
+        mutant!(RestoreKeepsLeases => let leases = with_old_leases(leases, &self.leases));
+        self.leases = leases;
         self.alarms = state.alarms;
         self.needless_alarm = None;
         self.members = state.members.into();
-        if state.convergent.as_ref().is_none_or(|theirs| {
-            self.convergent.as_ref().is_some_and(|own| own.node == theirs.node)
-        }) {
-            // The quota of a convergent store is local.
+        // The quota of a convergent store is local, so it is taken only from the replica's own
+        // snapshot.
+        let takes_quota = match (&self.convergent, &state.convergent) {
+            (Some(own), Some(theirs)) => own.node == theirs.node,
+            _ => true,
+        };
+        if takes_quota {
             self.quota = state.quota;
         }
         self.applied = state.applied;
         self.lineage = state.lineage.into();
         self.clients = state.clients;
         self.set_auth(state.auth);
+
+        // The background work and the cached view belong to the old state.
         self.scrub = Scrub::default();
         self.upkeep = Upkeep {
             is_reclaim_due: true,
@@ -180,17 +186,29 @@ impl Store {
     /// continue in the other one.
     fn take_over(&mut self, mut theirs: Convergent) {
         let own = self.convergent.take().expect("the caller compared the kinds");
-        let goes_on = theirs.node == own.node && own.vector.is_empty();
+        let is_restart = theirs.node == own.node && own.vector.is_empty();
         theirs.node = own.node;
         self.convergent = Some(theirs);
-        if !goes_on && self.revision() > self.compacted() {
+        if is_restart {
+            self.hub.history_replaced(&self.mvcc.view);
+            return;
+        }
+        // The snapshot's earlier revisions are other states than this replica's clients have seen
+        // under the same numbers, so they must not be readable.
+        if self.revision() > self.compacted() {
             self.mvcc.compact(self.mvcc.view.revision);
             self.scrub.begin();
         }
-        if goes_on {
-            self.hub.history_replaced(&self.mvcc.view);
-        } else {
-            self.hub.history_ended(&self.mvcc.view);
+        self.hub.history_ended(&self.mvcc.view);
+    }
+}
+
+/// The defect of [`Mutant::RestoreKeepsLeases`]: adds the old leases that a snapshot does not have.
+fn with_old_leases(mut restored: Leases, old: &Leases) -> Leases {
+    for (id, lease) in old.iter() {
+        if restored.get(id).is_none() {
+            restored.insert(id, lease.clone());
         }
     }
+    restored
 }

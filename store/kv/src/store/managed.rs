@@ -9,7 +9,7 @@ use bytes::Bytes;
 use synod_core::space::{Room, SpaceAlarm, SpaceStatus};
 use synod_core::{
     Command, Index, LeaseKeeper, Level, Lineage, Managed, MemberAttributes, NodeCommand, NodeId,
-    Renewal, Time, Vector, Wire,
+    Renewal, Time, Vector, Wire, mutant,
 };
 
 use super::Store;
@@ -22,7 +22,8 @@ use crate::op_wire::MARK;
 const RESERVE_WRITE_BYTES_MAX: u64 = 512;
 
 impl Store {
-    /// Adds a command to the lineage. Returns the reply of a mark, which has no other effect.
+    /// Adds a command to the [`Lineage`]. If the command is a [`NodeCommand::Mark`], that is its
+    /// only effect, and its reply is returned.
     #[inline]
     pub(super) fn extend_lineage(&mut self, at: Index, command: &Command) -> Option<Reply> {
         let Some(Ok(number)) = command.payload.strip_prefix(&[MARK]).map(<[u8; 8]>::try_from)
@@ -31,7 +32,7 @@ impl Store {
             return None;
         };
         // Members compare this digest of the versions, so it must not change between releases.
-        self.lineage.add_mark(at, u64::from_le_bytes(number), self.mvcc.accounts().digest);
+        self.lineage.add_mark(at, u64::from_le_bytes(number), self.mvcc.totals().digest);
         Some(self.reply(Ok(OpReply::Done)))
     }
 }
@@ -51,6 +52,7 @@ impl Managed for Store {
 
     fn encode(command: NodeCommand) -> Bytes {
         let op = match command {
+            // An empty checkpoint changes nothing, and needs no user name.
             NodeCommand::Noop => Op::LeaseCheckpoint { remaining: Vec::new() },
             NodeCommand::Publish(node, attributes) => {
                 Op::MemberPublish { node: node.0, attributes }
@@ -82,18 +84,19 @@ impl Managed for Store {
         // Leases that this flush has granted or renewed start now.
         self.lessor.advance(now);
         if self.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
-            // The store refuses renewal commands meanwhile.
+            // The store refuses renewal commands meanwhile, so it cannot know which leases were
+            // renewed.
             self.lessor.assume_renewed(now);
         }
-        self.catch_up(budget) | self.scrub_paced(now, budget.div_ceil(4))
+        let watchers_lag = self.catch_up(budget);
+        let has_cleanup = self.scrub_paced(now, budget.div_ceil(4));
+        watchers_lag || has_cleanup
     }
 
     fn space(&self) -> SpaceStatus {
         let status = self.files().map(|files| files.space()).unwrap_or_default();
-        match Mutant::IgnoresFullVolume.is_on() {
-            true => SpaceStatus { room: Room::Ample, needs_alarm: false, ..status },
-            false => status,
-        }
+        mutant!(IgnoresFullVolume => return with_ample_room(status));
+        status
     }
 
     fn fits(payload: &Bytes, room: Room) -> bool {
@@ -107,17 +110,19 @@ impl Managed for Store {
         match room {
             Room::Ample => true,
             Room::Reserve => cost <= RESERVE_WRITE_BYTES_MAX,
+            // Deletions and compactions cost nothing, so clients can always free space.
             Room::Full | Room::Overflowing => cost == 0,
         }
     }
 
     fn space_alarm_command(&self, member: NodeId, wanted: SpaceAlarm) -> Option<Bytes> {
         let alarm = Alarm { member: member.0, kind: AlarmKind::NoSpace };
-        let action = match (wanted, self.alarms.contains(&alarm)) {
-            (SpaceAlarm::Raised, false) if self.convergent.is_none() => {
-                AlarmAction::Activate(alarm)
-            }
-            (SpaceAlarm::Cleared, true) => AlarmAction::Deactivate(alarm),
+        let is_raised = self.alarms.contains(&alarm);
+        // Alarms need a total order.
+        let has_alarms = self.convergent.is_none();
+        let action = match wanted {
+            SpaceAlarm::Raised if has_alarms && !is_raised => AlarmAction::Activate(alarm),
+            SpaceAlarm::Cleared if is_raised => AlarmAction::Deactivate(alarm),
             _ => return None,
         };
         Some(self.by_member(Op::Alarm(action)).payload())
@@ -130,6 +135,11 @@ impl Managed for Store {
     fn lease_keeper(&mut self) -> Option<&mut dyn LeaseKeeper> {
         Some(self)
     }
+}
+
+/// The defect of [`Mutant::IgnoresFullVolume`].
+fn with_ample_room(status: SpaceStatus) -> SpaceStatus {
+    SpaceStatus { room: Room::Ample, needs_alarm: false, ..status }
 }
 
 impl LeaseKeeper for Store {
@@ -173,19 +183,25 @@ impl LeaseKeeper for Store {
     }
 
     fn renewal_command(&self, leases: &[i64]) -> Bytes {
+        // A checkpoint of 0 seconds gives a lease its full TTL again.
         Op::LeaseCheckpoint { remaining: leases.iter().map(|lease| (*lease, 0)).collect() }
             .payload()
     }
 
     fn time_left(&self, lease: i64, now: Time) -> Option<(Duration, i64)> {
-        self.lessor.remaining(lease, now).zip(self.leases.get(lease).map(|lease| lease.ttl))
+        let remaining = self.lessor.remaining(lease, now)?;
+        Some((remaining, self.leases.get(lease)?.ttl))
     }
 
     fn due_commands(&mut self, now: Time, count_max: usize) -> Vec<(Option<i64>, Bytes)> {
-        let (expired, checkpoint) =
-            (self.lessor.expired(now, count_max), self.lessor.checkpoint(now, count_max));
-        let revoke = |id| (Some(id), self.by_member(Op::LeaseRevoke { id }).payload());
-        expired.into_iter().map(revoke).chain(checkpoint.map(|op| (None, op.payload()))).collect()
+        let mut commands = Vec::new();
+        for id in self.lessor.expired(now, count_max) {
+            commands.push((Some(id), self.by_member(Op::LeaseRevoke { id }).payload()));
+        }
+        if let Some(checkpoint) = self.lessor.checkpoint(now, count_max) {
+            commands.push((None, checkpoint.payload()));
+        }
+        commands
     }
 
     fn deadline(&self) -> Option<Time> {

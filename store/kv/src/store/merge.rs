@@ -36,7 +36,9 @@ impl Store {
         both.vector.join(&theirs.vector);
         both.commands.join(&theirs.commands);
         let mut merged = Store::convergent(ours.node);
-        self.files().into_iter().for_each(|files| merged.keep_values_in(files.clone()));
+        if let Some(files) = self.files() {
+            merged.keep_values_in(files.clone());
+        }
         // No replica with this many commands was ever at a lower revision: the merged history
         // begins here.
         let revision = merged.revision() + both.commands.total() as i64;
@@ -48,7 +50,9 @@ impl Store {
             );
         }
         for (sub, key) in (0u32..).zip(&keys) {
-            let view = if ours.decides(theirs, key) { &self.mvcc.view } else { &other.mvcc.view };
+            let view =
+                if ours.has_last_write(theirs, key) { &self.mvcc.view } else { &other.mvcc.view };
+            // If the winning state lacks the key, its last write was a deletion.
             if let Some(record) = view.live(key) {
                 let rev = Rev { main: revision, sub };
                 let put = |value: &[u8]| {
@@ -60,12 +64,14 @@ impl Store {
         merged.mvcc.view.revision = revision;
         merged.mvcc.compact(revision);
         merged.applied = at;
+        merged.quota = self.quota;
         both.take_marks(theirs);
         merged.merge_members(self, &other, &mut both);
         merged.convergent = Some(both);
         Ok(merged)
     }
 
+    /// Takes each member's attributes, or their removal, from the state with the later write.
     fn merge_members(&mut self, ours: &Store, theirs: &State, both: &mut Convergent) {
         let (Some(our_marks), Some(their_marks)) = (&ours.convergent, &theirs.convergent) else {
             return;
@@ -73,22 +79,22 @@ impl Store {
         let nodes: BTreeSet<u64> =
             our_marks.members.keys().chain(their_marks.members.keys()).copied().collect();
         for node in nodes {
-            let (our, their) = (our_marks.members.get(&node), their_marks.members.get(&node));
-            let (mark, attributes) = if our >= their {
-                (our, ours.members.get(&node))
-            } else {
-                (their, theirs.members.get(&node))
-            };
-            both.members.extend(mark.map(|mark| (node, *mark)));
-            self.members_mut().extend(attributes.map(|attributes| (node, attributes.clone())));
+            let our_mark = our_marks.members.get(&node);
+            let their_mark = their_marks.members.get(&node);
+            if let Some(mark) = our_mark.max(their_mark) {
+                both.members.insert(node, *mark);
+            }
+            let winner = if our_mark >= their_mark { ours.members() } else { &theirs.members };
+            if let Some(attributes) = winner.get(&node) {
+                self.members_mut().insert(node, attributes.clone());
+            }
         }
-        self.quota = ours.quota;
     }
 }
 
 impl Convergent {
     /// Whether this state's value of a key wins against the other's.
-    fn decides(&self, other: &Convergent, key: &[u8]) -> bool {
+    fn has_last_write(&self, other: &Convergent, key: &[u8]) -> bool {
         match (self.mark(key), other.mark(key)) {
             (Some(ours), Some(theirs)) => ours >= theirs,
             (Some(ours), None) => ours.clock > other.floor,
@@ -97,18 +103,20 @@ impl Convergent {
         }
     }
 
+    /// Adds the other state's marks, so that a write which would lose there also loses after the
+    /// merge.
     fn take_marks(&mut self, other: &Convergent) {
         // Future writes are above both floors, because each state has seen everything at or below
         // its own.
         let floor = self.floor.max(other.floor);
         for (key, mark) in &other.keys {
             if self.keys.get(key).is_none_or(|known| mark > known) {
-                self.note(key.clone(), *mark);
+                self.mark_key(key.clone(), *mark);
             }
         }
-        for swept in &other.ranges {
-            if !self.ranges.contains(swept) {
-                self.sweep(swept.clone());
+        for range in &other.ranges {
+            if !self.ranges.contains(range) {
+                self.mark_range(range.clone());
             }
         }
         self.raise_floor(floor);

@@ -1,22 +1,28 @@
 //! The store: a state machine of versions, leases, alarms, members' attributes and watchers.
 //!
-//! [`Store::apply_op`] judges all changes. It first calls `Store::admit`, the only place that
-//! refuses for alarms and the quota, in log order and by replicated state alone; then it executes
-//! the operation, and finally passes the changes to the watchers. Reads use [`Store::view`] and its
-//! copies.
+//! [`Store::apply_op`] takes an operation through four steps:
+//!
+//! 1. While authentication is enabled, it checks the caller: see [`auth`](crate::auth).
+//! 2. It validates the request, and checks the alarms and the store's quota (`Store::admit`).
+//! 3. It executes the operation. All changes of keys get the same new revision.
+//! 4. It passes the changes to the watchers.
+//!
+//! Only replicated state may decide whether an operation succeeds. Otherwise one replica could
+//! apply a write that another refuses, and their revisions would differ from then on. Reads do not
+//! go through the log: they use [`Store::view`] and its copies.
 //!
 //! Replicated state: versions, leases, alarms, members' attributes, the quotas, the last applied
 //! position, the table of exactly-once requests, users and roles. Local state: watchers, the expiry
 //! of leases, logins, and the progress of deferred work.
 //!
-//! While authentication is enabled, the caller is checked before that: see [`auth`](crate::auth).
-//!
 //! | file | contents |
 //! |---|---|
 //! | `machine` | the interface for the replica: commands in, snapshots out and in |
-//! | `plain` | the short way for puts that cannot be refused |
+//! | `managed` | the interface for the node: members, disk space, the expiry of leases |
+//! | `plain` | the fast path for puts that cannot be refused |
 //! | `needless_alarm` | writes that exceed the quota, but would store nothing |
 //! | `deferred` | work in small steps between commands; the revocation of leases |
+//! | `cleanup_pace` | pauses between those steps while clients write |
 //! | `files` | long values: reading them ahead, reclaiming their space |
 //! | `once` | exactly-once requests |
 //! | `auth` | users and roles |
@@ -45,9 +51,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 
 use smallvec::smallvec;
-use synod_core::{Audience, Command, Index, Lineage, NodeId, Wire};
+use synod_core::{Audience, Command, Index, Lineage, NodeId, Wire, mutant};
 
-use self::deferred::Deferred;
+use self::deferred::DeferredWork;
 pub use self::files::Reclaim;
 use self::files::Upkeep;
 use crate::auth::Directory;
@@ -63,7 +69,7 @@ use crate::op::{
     Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest,
     Reply, Txn, TxnReply,
 };
-use crate::prefetched::Prefetched;
+use crate::prefetched::PrefetchedValues;
 use crate::quota::Quota;
 use crate::quota::check::Writes;
 use crate::scrub::Scrub;
@@ -74,10 +80,14 @@ use crate::watch::{Hub, WatchCounts};
 /// The initial quota, until [`Op::SetQuota`] changes it: etcd's 2 GiB.
 pub const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
 
-/// What a lease adds to the store's size for the quota.
+/// The room below the quota that a lease grant needs, as in etcd. Leases do not count in
+/// [`Store::size`].
 const LEASE_COST_BYTES: u64 = 64;
 
-/// A key-value store.
+/// One replica's key-value store.
+///
+/// Invariant: with a total order, replicas that have applied the same commands have the same
+/// [`Store::digest`].
 #[derive(Debug)]
 pub struct Store {
     pub(crate) mvcc: Mvcc,
@@ -86,19 +96,25 @@ pub struct Store {
     /// The alarm that a write raised although it would not have filled the store. Not replicated.
     needless_alarm: Option<Alarm>,
     pub(crate) members: Arc<BTreeMap<u64, MemberAttributes>>,
+    /// The limit of [`Store::size`] in bytes, or 0 for no limit.
     pub(crate) quota: u64,
     pub(crate) applied: Index,
+    /// Identifies the sequence of applied commands, so that members can detect that they have
+    /// diverged.
     pub(crate) lineage: Lineage,
+    /// The progress of freeing the memory of compacted versions.
     pub(crate) scrub: Scrub,
-    deferred: Deferred,
+    deferred: DeferredWork,
+    /// The progress of freeing their disk space.
     upkeep: Upkeep,
     /// The values that the current batch compares or keeps, if any; another thread may set them.
-    prefetched: Option<Arc<OnceLock<Prefetched>>>,
+    prefetched: Option<Arc<OnceLock<PrefetchedValues>>>,
     /// The table of applied exactly-once requests.
     pub(crate) clients: Clients,
-    /// Their replies, if enabled.
+    /// The replies to exactly-once requests that the server has not taken yet. `None` until
+    /// [`Store::keep_answers`] is called.
     pub(crate) answers: Option<Vec<Answered>>,
-    /// Whether replies may be unread.
+    /// Whether replies leave slow reads to another thread; see [`Store::put_off_reads`].
     puts_off_reads: bool,
     /// Users and roles.
     pub(crate) directory: Directory,
@@ -134,7 +150,7 @@ impl Store {
             applied: Index::ZERO,
             lineage: Lineage::default(),
             scrub: Scrub::default(),
-            deferred: Deferred::default(),
+            deferred: DeferredWork::default(),
             upkeep: Upkeep::default(),
             prefetched: None,
             clients: Clients::default(),
@@ -192,13 +208,7 @@ impl Store {
             Op::LeaseGrant { id, ttl } => self.lease_grant(*id, *ttl),
             Op::LeaseRevoke { id } => self.lease_revoke(*id),
             Op::LeaseCheckpoint { remaining } => {
-                for (id, seconds) in remaining {
-                    if self.leases.checkpoint(*id, *seconds)
-                        && let Some(lease) = self.leases.get(*id)
-                    {
-                        self.lessor.noted(*id, lease);
-                    }
-                }
+                self.lease_checkpoint(remaining);
                 Ok(OpReply::LeaseCheckpoint)
             }
             Op::Alarm(action) => Ok(OpReply::Alarm(self.alarm(*action))),
@@ -224,59 +234,69 @@ impl Store {
         self.reply_to(audience, result)
     }
 
-    /// The reply to an applied operation: none without a client, and a complete one unless reads
-    /// are put off.
+    /// Builds the reply to an applied operation. It has no content if no client waits, and is
+    /// complete unless the server has called [`Store::put_off_reads`].
     fn reply_to(&self, audience: Audience, result: Result<OpReply, OpError>) -> Reply {
-        self.reply(match audience {
+        let result = match audience {
             Audience::Client if self.puts_off_reads => result,
-            Audience::Client => result.and_then(|mut reply| reply.read().map(|()| reply)),
+            Audience::Client => result.and_then(|mut reply| {
+                reply.read()?;
+                Ok(reply)
+            }),
             Audience::None => result.map(|_| OpReply::Silent),
-        })
+        };
+        self.reply(result)
     }
 
     pub(crate) fn reply(&self, result: Result<OpReply, OpError>) -> Reply {
         Reply { revision: self.revision(), result }
     }
 
-    /// Whether an operation may be applied: checks alarms, then the quota. Exceeding the quota
-    /// raises the alarm of the replica that proposed the operation.
+    /// Checks an operation against the alarms, then against the quota. As in etcd, exceeding the
+    /// quota raises the NOSPACE alarm, in the name of the member that proposed the operation.
     fn admit(&mut self, op: &Op, origin: NodeId) -> Result<(), OpError> {
         self.check_alarms(op)?;
         if self.is_over_quota(op) {
             let alarm = Alarm { member: origin.0, kind: AlarmKind::NoSpace };
             self.alarms.insert(alarm);
-            self.needless_alarm = self.try_without_effect(op).is_err().then_some(alarm);
+            let is_needless = self.try_without_effect(op).is_err();
+            self.needless_alarm = is_needless.then_some(alarm);
             return Err(OpError::NoSpace);
         }
         Ok(())
     }
 
+    /// Refuses what an active alarm forbids, whichever member raised it.
+    ///
+    /// As in etcd, CORRUPT stops all changes of keys and leases. NOSPACE stops only operations that
+    /// need room, so that an operator can still delete and compact. Neither stops the command that
+    /// disarms it.
     fn check_alarms(&self, op: &Op) -> Result<(), OpError> {
         if self.alarms.is_empty() {
             return Ok(());
         }
-        let raised = |kind| self.alarms.iter().any(|alarm| alarm.kind == kind);
-        let (touches_data, cost) = match op {
-            Op::LeaseCheckpoint { .. } => (true, 0),
-            // A read-only transaction changes nothing and is allowed.
-            Op::Txn(txn) => (!txn.is_read_only(), op.cost()),
-            Op::Put(_) | Op::DeleteRange(_) => (true, op.cost()),
-            Op::Compact { .. } | Op::LeaseRevoke { .. } | Op::LeaseGrant { .. } => {
-                (true, op.cost())
-            }
+        let is_raised = |kind| self.alarms.iter().any(|alarm| alarm.kind == kind);
+        let changes_data = match op {
+            Op::Txn(txn) => !txn.is_read_only(),
+            Op::Put(_)
+            | Op::DeleteRange(_)
+            | Op::Compact { .. }
+            | Op::LeaseGrant { .. }
+            | Op::LeaseRevoke { .. }
+            | Op::LeaseCheckpoint { .. } => true,
             Op::Alarm(_)
             | Op::MemberPublish { .. }
             | Op::MemberForget { .. }
             | Op::SetQuota { .. }
             | Op::PrefixQuota { .. }
             | Op::Auth(_)
-            | Op::Once(_) => (false, 0),
+            | Op::Once(_) => false,
             Op::Signed(signed) => return self.check_alarms(&signed.op),
         };
-        if touches_data && raised(AlarmKind::Corrupt) {
+        if changes_data && is_raised(AlarmKind::Corrupt) {
             return Err(OpError::Corrupt);
         }
-        if cost > 0 && raised(AlarmKind::NoSpace) {
+        if op.cost() > 0 && is_raised(AlarmKind::NoSpace) {
             return Err(OpError::NoSpace);
         }
         Ok(())
@@ -286,6 +306,8 @@ impl Store {
         self.exceeds_quota(op.cost())
     }
 
+    /// Whether `cost` more bytes would exceed the quota. As in etcd, reaching it exactly counts as
+    /// exceeding it.
     fn exceeds_quota(&self, cost: u64) -> bool {
         cost > 0 && self.quota > 0 && self.size().saturating_add(cost) >= self.quota
     }
@@ -312,14 +334,14 @@ impl Store {
         self.puts_off_reads = true;
     }
 
-    /// Runs a write. If it changed anything, it gets the next revision, and its events go to the
-    /// watchers.
+    /// Runs a write, and passes its events to the watchers. As in etcd, a write gets a new revision
+    /// only if it changes a key.
     fn write<R>(&mut self, audience: Audience, work: impl FnOnce(&mut Writer<'_>) -> R) -> R {
         let mut changes = std::mem::take(&mut self.changes);
-        let (puts_off, keys_max) = (self.puts_off_reads, self.deferred.keys_max);
+        let keys_max = self.deferred.keys_max;
         let mut writer =
             Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience)
-                .putting_off(puts_off);
+                .putting_off(self.puts_off_reads);
         let reply = work(&mut writer);
         if writer.count() > 0 {
             self.mvcc.view.revision += 1;
@@ -330,7 +352,8 @@ impl Store {
         reply
     }
 
-    /// Runs the write of a delivered command. It gets the next revision even if it changed nothing.
+    /// Runs a write of a convergent store. It gets a new revision even if it changes nothing:
+    /// whether it wins depends on the order of delivery, and the revision must not.
     pub(crate) fn write_stamped<R>(
         &mut self,
         audience: Audience,
@@ -339,10 +362,9 @@ impl Store {
         let mut changes = std::mem::take(&mut self.changes);
         let convergent = self.convergent.as_mut().expect("only a convergent store takes stamps");
         let keys_max = self.deferred.keys_max;
-        let reply = work(
-            &mut Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience),
-            convergent,
-        );
+        let mut writer =
+            Writer::new(&mut self.mvcc, &mut self.leases, &mut changes, keys_max, audience);
+        let reply = work(&mut writer, convergent);
         self.mvcc.view.revision += 1;
         self.publish(&changes);
         changes.clear();
@@ -350,10 +372,14 @@ impl Store {
         reply
     }
 
+    /// Applies a single put. Everything that can fail comes first, because a write cannot be rolled
+    /// back.
     fn put(&mut self, put: &Put, audience: Audience) -> Result<OpReply, OpError> {
         txn::check_put(&self.mvcc.view, &self.leases, put)?;
         let kept = Vec::from_iter(txn::kept_value(&self.mvcc.view, self.prefetched(), put)?);
         let value_bytes = kept.first().unwrap_or(&put.value).len();
+        // The cheap check assumes that the key is new. Only a put that fails it needs the exact
+        // one.
         if !self.mvcc.quotas.has_room(&put.key, value_bytes) {
             let writes =
                 Writes { puts: smallvec![(&put.key[..], value_bytes)], deletes: Vec::new() };
@@ -362,20 +388,29 @@ impl Store {
         Ok(OpReply::Put(self.write(audience, |writer| writer.keeping(kept).put(put))))
     }
 
+    /// Applies a transaction. Everything that can fail comes first, so that it takes effect
+    /// completely or not at all.
     fn txn(&mut self, txn: &Txn, audience: Audience) -> Result<OpReply, OpError> {
         let path = txn::decide(&self.mvcc.view, self.prefetched(), txn)?;
-        if audience == Audience::Client || !Mutant::ChecksForClients.is_on() {
-            txn::check(&self.mvcc.view, &self.leases, txn, &path)?;
-        }
+        // A replica without a waiting client skips the reads, but must still check them. Otherwise
+        // it would apply the writes of a transaction that fails at the client's replica.
+        let checked = txn::check(&self.mvcc.view, &self.leases, txn, &path);
+        mutant!(ChecksForClients => let checked = only_for_clients(checked, audience));
+        checked?;
         let kept = txn::kept_values(&self.mvcc.view, self.prefetched(), txn, &path)?;
-        if self.mvcc.quotas.is_used() && !Mutant::QuotaSkipsTransactions.is_on() {
+        let has_quotas = self.mvcc.quotas.is_used();
+        mutant!(QuotaSkipsTransactions => let has_quotas = false);
+        if has_quotas {
             self.mvcc.quotas.admit(&self.mvcc.view, &txn::writes(txn, &path, &kept))?;
         }
         Ok(OpReply::Txn(self.write(audience, |writer| writer.keeping(kept).txn(txn, &path))))
     }
 
+    /// Makes the revisions below `revision` unreadable at once. Their memory and disk space are
+    /// freed later.
     pub(crate) fn compact(&mut self, revision: i64) -> Result<OpReply, OpError> {
         let view = &self.mvcc.view;
+        // As in etcd, repeating a compaction is an error.
         if revision <= view.compacted {
             return Err(OpError::Compacted);
         }
@@ -383,6 +418,7 @@ impl Store {
             return Err(OpError::FutureRevision);
         }
         if self.compaction_hashes.is_some() {
+            // The hash covers versions that this compaction removes, so it needs the earlier state.
             let view = self.freeze_view();
             self.compaction_hashes.get_or_insert_default().push(view, revision);
         }
@@ -401,11 +437,24 @@ impl Store {
         Ok(OpReply::LeaseGrant { id, ttl })
     }
 
+    /// Stores the remaining seconds of leases. Skips unknown ones, because a lease can be revoked
+    /// while its checkpoint is in flight.
+    fn lease_checkpoint(&mut self, remaining: &[(i64, i64)]) {
+        for &(id, seconds) in remaining {
+            self.leases.checkpoint(id, seconds);
+            if let Some(lease) = self.leases.get(id) {
+                self.lessor.checkpointed(id, lease);
+            }
+        }
+    }
+
+    /// Raises or clears an alarm, and returns the alarm if its state has changed.
     fn alarm(&mut self, action: AlarmAction) -> Vec<Alarm> {
         let (changed, alarm) = match action {
             AlarmAction::Activate(alarm) => (self.alarms.insert(alarm), alarm),
             AlarmAction::Deactivate(alarm) => (self.alarms.remove(&alarm), alarm),
         };
+        // An alarm that was raised explicitly must not be disarmed as needless.
         if self.needless_alarm == Some(alarm) {
             self.needless_alarm = None;
         }
@@ -455,19 +504,20 @@ impl Store {
     /// An immutable copy of the current state, for reads on other threads while writes continue.
     /// Copies of the same moment are shared.
     pub fn freeze_view(&mut self) -> Arc<View> {
-        let now = (self.revision(), self.compacted());
-        match self.frozen.upgrade().filter(|view| (view.revision, view.compacted) == now) {
-            Some(view) => view,
-            None => {
-                let view = Arc::new(self.mvcc.view.clone());
-                self.frozen = Arc::downgrade(&view);
-                view
-            }
+        if let Some(view) = self.frozen.upgrade()
+            && view.revision == self.revision()
+            && view.compacted == self.compacted()
+        {
+            return view;
         }
+        let view = Arc::new(self.mvcc.view.clone());
+        self.frozen = Arc::downgrade(&view);
+        view
     }
 
-    /// Keeps the hashes of compacted revisions from now on. [`Store::due_hash`] must be asked again
-    /// and again: until its hash is there, the state before the compaction stays in memory.
+    /// Keeps the hashes of compacted revisions from now on. The caller must poll
+    /// [`Store::due_hash`]: the state before a compaction stays in memory until its hash is
+    /// computed.
     pub fn keep_compaction_hashes(&mut self) {
         self.compaction_hashes.get_or_insert_default();
     }
@@ -478,7 +528,7 @@ impl Store {
         self.compaction_hashes.as_ref()?.due()
     }
 
-    /// Takes a hash that was due.
+    /// Stores the result of a [`DueHash`], and releases the state that it was computed from.
     pub fn hash_computed(&mut self, hash: HashKv) {
         if let Some(hashes) = &mut self.compaction_hashes {
             hashes.computed(hash);
@@ -498,7 +548,7 @@ impl Store {
         &self.leases
     }
 
-    /// The expiry of leases, if this replica leads.
+    /// The timers that expire leases while this replica is the leader.
     pub fn lessor(&mut self) -> &mut Lessor {
         &mut self.lessor
     }
@@ -535,7 +585,7 @@ impl Store {
         Arc::make_mut(&mut self.members)
     }
 
-    /// The current quota; 0: none.
+    /// The limit of [`Store::size`] in bytes, or 0 for no limit.
     #[must_use]
     pub fn quota(&self) -> u64 {
         self.quota
@@ -574,8 +624,13 @@ impl Store {
     }
 }
 
+/// The defect of [`Mutant::ChecksForClients`]: a check fails only where a client waits.
+fn only_for_clients(checked: Result<(), OpError>, audience: Audience) -> Result<(), OpError> {
+    if audience == Audience::Client { checked } else { Ok(()) }
+}
+
 impl Op {
-    /// The most that this can add to the store's size, for the quota; 0 for operations that add
+    /// The bytes of room below the quota that this operation needs. It is 0 for operations that add
     /// nothing or free space.
     #[must_use]
     pub fn cost(&self) -> u64 {

@@ -22,35 +22,18 @@ impl Store {
 
     /// Applies a request, unless it was applied before.
     pub(crate) fn apply_once(&mut self, once: &Once, origin: NodeId, audience: Audience) -> Reply {
+        // Otherwise a client could send operations that are reserved for members and
+        // administrators.
         if !once.request.is_a_clients() {
             return self.reply(Err(OpError::Malformed));
         }
-        if !self.clients.enter(once.client, once.number, self.applied.0) {
+        let is_new = self.clients.enter(once.client, once.number, self.applied.0);
+        if !is_new {
             return self.reply(Err(OpError::AlreadyDone));
         }
         // All replicas reply, not only the one that ordered the request.
         let audience = if self.answers.is_some() { Audience::Client } else { audience };
-        let reply = match &once.request {
-            _ if self.directory.is_guarded => self.reply(Err(OpError::Unnamed)),
-            ClientRequest::Op(op) if self.gives(op) > ANSWER_BYTES_MAX => {
-                self.reply(Err(OpError::AnswerTooLarge))
-            }
-            ClientRequest::Op(op) => self.apply_op(op, origin, audience),
-            ClientRequest::Lease(id) => {
-                let lease = self.leases().get(*id);
-                let lease = lease.map(|lease| {
-                    (
-                        lease.ttl,
-                        self.leases.keys_after(*id, b"").map(Bytes::copy_from_slice).collect(),
-                    )
-                });
-                self.reply(Ok(OpReply::Lease(lease)))
-            }
-            ClientRequest::Leases => {
-                let ids = self.leases().iter().map(|(id, _)| id).collect();
-                self.reply(Ok(OpReply::Leases(ids)))
-            }
-        };
+        let reply = self.execute_request(&once.request, origin, audience);
         if let Some(answers) = &mut self.answers {
             answers.push(Answered {
                 client: once.client,
@@ -61,24 +44,54 @@ impl Store {
         reply
     }
 
-    /// The total size of an operation's reads in the current state.
-    fn gives(&self, op: &Op) -> u64 {
+    /// Executes the first occurrence of an exactly-once request.
+    fn execute_request(
+        &mut self,
+        request: &ClientRequest,
+        origin: NodeId,
+        audience: Audience,
+    ) -> Reply {
+        // These requests carry no user name, so their permissions cannot be checked.
+        if self.directory.is_guarded {
+            return self.reply(Err(OpError::Unnamed));
+        }
+        match request {
+            // Every member keeps the reply in memory for a while.
+            ClientRequest::Op(op) if self.reply_bytes(op) > ANSWER_BYTES_MAX => {
+                self.reply(Err(OpError::AnswerTooLarge))
+            }
+            ClientRequest::Op(op) => self.apply_op(op, origin, audience),
+            ClientRequest::Lease(id) => {
+                let keys = self.leases.keys_after(*id, b"").map(Bytes::copy_from_slice);
+                let lease = self.leases.get(*id).map(|lease| (lease.ttl, keys.collect()));
+                self.reply(Ok(OpReply::Lease(lease)))
+            }
+            ClientRequest::Leases => {
+                let ids = self.leases.iter().map(|(id, _)| id).collect();
+                self.reply(Ok(OpReply::Leases(ids)))
+            }
+        }
+    }
+
+    /// Estimates the bytes that an operation's ranges and deletions would return now. Both branches
+    /// of a transaction count.
+    fn reply_bytes(&self, op: &Op) -> u64 {
         match op {
             Op::DeleteRange(delete) if delete.prev_kv => self.view().range_bytes(&RangeRequest {
                 key: delete.key.clone(),
                 range_end: delete.range_end.clone(),
                 ..RangeRequest::default()
             }),
-            Op::Txn(txn) => self.txn_gives(txn),
+            Op::Txn(txn) => self.txn_reply_bytes(txn),
             _ => 0,
         }
     }
 
-    fn txn_gives(&self, txn: &Txn) -> u64 {
+    fn txn_reply_bytes(&self, txn: &Txn) -> u64 {
         let each = txn.success.iter().chain(&txn.failure).map(|op| match op {
             TxnOp::Range(range) => self.view().range_bytes(range),
-            TxnOp::DeleteRange(delete) => self.gives(&Op::DeleteRange(delete.clone())),
-            TxnOp::Txn(inner) => self.txn_gives(inner),
+            TxnOp::DeleteRange(delete) => self.reply_bytes(&Op::DeleteRange(delete.clone())),
+            TxnOp::Txn(inner) => self.txn_reply_bytes(inner),
             TxnOp::Put(_) | TxnOp::Empty => 0,
         });
         each.sum()

@@ -11,10 +11,11 @@ use crate::op::{Op, OpReply, PutReply, Reply};
 use crate::txn::put_cost;
 
 impl Store {
-    /// The same as [`Store::apply_op`]; `None`, with nothing changed, unless this is a plain put
-    /// that must succeed.
+    /// Applies a plain put that cannot be refused, with the same result as [`Store::apply_op`]. For
+    /// any other command it returns `None`, and changes nothing.
     pub(super) fn apply_plain(&mut self, payload: &[u8], audience: Audience) -> Option<Reply> {
         let pair = Op::plain_put(payload)?;
+        // This must list every reason for which `apply_op` can refuse a plain put.
         if pair.key.is_empty()
             || self.directory.is_guarded
             || !self.alarms.is_empty()

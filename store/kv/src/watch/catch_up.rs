@@ -10,12 +10,13 @@
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use synod_core::mutant;
 
 use super::event::{Batcher, Queued};
 use super::spans::GroupId;
 use super::stream::WatcherId;
-use super::{Hub, State, WatchOutput};
-use crate::arena::{At, Record, Rev};
+use super::{Hub, WatchOutput};
+use crate::arena::{Record, RecordRef, Rev};
 use crate::mutants::Mutant;
 use crate::view::View;
 
@@ -33,22 +34,42 @@ const REVISION_BYTES_MAX: usize = 4 << 20;
 
 /// Watchers of one group that start at the same revision and share a batch.
 #[derive(Debug)]
-struct Share {
+struct SharedBatch {
+    /// The first revision that these watchers miss.
     next: i64,
     batcher: Batcher,
     watchers: Vec<WatcherId>,
 }
 
+/// The watchers of a pass, by group.
+type BatchesByGroup = HashMap<GroupId, Vec<SharedBatch>, FixedState>;
+
 /// A pass in progress.
 #[derive(Debug)]
 pub(super) struct Pass {
-    shares: HashMap<GroupId, Vec<Share>, FixedState>,
+    batches: BatchesByGroup,
     /// The first revision that any of its watchers misses.
     from: i64,
     /// The compacted revision as its watchers see it.
     compacted: i64,
-    /// The next version of a suspended pass, and its offset in its chunk.
-    next: Option<(Rev, usize)>,
+    /// Where a suspended pass continues. No record moves meanwhile: see [`Hub::pins_history`].
+    resume_at: Option<HistoryPosition>,
+}
+
+/// A version in the history.
+#[derive(Clone, Copy, Debug)]
+struct HistoryPosition {
+    rev: Rev,
+    /// The offset of its record in its chunk.
+    offset: usize,
+}
+
+/// How a walk over the history has ended.
+enum WalkOutcome {
+    /// The batches hold all events up to the revision `reached`.
+    Complete { versions_read: usize, reached: i64 },
+    /// The batches end within a large revision, so they cannot be queued yet.
+    Suspended(HistoryPosition),
 }
 
 impl Hub {
@@ -61,161 +82,215 @@ impl Hub {
     /// still lag.
     pub(crate) fn catch_up(&mut self, view: &View, budget: usize) -> bool {
         let mut left = budget.max(1);
-        while left > 0
-            && let Some(looked) = self.pass(view, left)
-        {
-            left = left.saturating_sub(looked.max(1));
+        while left > 0 {
+            let Some(versions_read) = self.pass(view, left) else { break };
+            left = left.saturating_sub(versions_read.max(1));
         }
         !self.lagging.is_empty()
     }
 
-    /// Begins or continues a pass; returns the number of versions read, or `None` if this call is
-    /// to do no more.
+    /// Begins or continues a pass, and returns the number of versions read. Returns `None` if no
+    /// watcher can be served now, or if the pass was suspended.
     fn pass(&mut self, view: &View, budget: usize) -> Option<usize> {
-        let mut pass = match self.suspended.take().filter(|_| self.is_lagging()) {
+        if !self.is_lagging() {
+            // If a pass is suspended, all its watchers have been canceled.
+            self.suspended = None;
+            return None;
+        }
+        let mut pass = match self.suspended.take() {
             Some(pass) => pass,
             None => {
                 let (from, first) = self.first_servable(view)?;
                 let compacted = self.compacted_for(view, first);
                 if from < compacted {
-                    self.overtaken(first, view.compacted);
+                    // Events that it misses are gone. As in etcd, it is canceled, and never skips
+                    // them.
+                    let compact_revision = view.compacted;
+                    self.cancel_with(first, |watch_id| WatchOutput::Compacted {
+                        watch_id,
+                        compact_revision,
+                    });
                     return Some(1);
                 }
-                Pass { shares: self.shares(view, (from, first)), from, compacted, next: None }
-            }
-        };
-        let Some((looked, reached)) = self.walk(view, &mut pass, budget) else {
-            self.suspended = Some(pass);
-            self.extend_hold();
-            return None;
-        };
-        let mut shares: Vec<(GroupId, Vec<Share>)> = pass.shares.into_iter().collect();
-        shares.sort_unstable_by_key(|(group, _)| *group);
-        for share in shares.into_iter().flat_map(|(_, of_group)| of_group) {
-            if share.next > reached {
-                continue;
-            }
-            let batch = (!share.batcher.is_empty()).then(|| share.batcher.finish(view.revision));
-            for id in share.watchers {
-                if !self.lagging.remove(&(share.next, id)) {
-                    // It was canceled while the pass was suspended.
-                    continue;
+                Pass {
+                    batches: self.choose_watchers(view, (from, first)),
+                    from,
+                    compacted,
+                    resume_at: None,
                 }
-                let further = reached < view.revision;
-                let next = match () {
-                    () if further && Mutant::WatchTellsTwice.is_on() => reached.max(share.next + 1),
-                    () if further && Mutant::WatchSkips.is_on() => reached + 2,
-                    () => reached + 1,
-                };
-                self.bring_forward(view, id, batch.as_ref(), next);
+            }
+        };
+        match self.walk(view, &mut pass, budget) {
+            WalkOutcome::Complete { versions_read, reached } => {
+                self.deliver(view, pass.batches, reached);
+                Some(versions_read)
+            }
+            WalkOutcome::Suspended(position) => {
+                pass.resume_at = Some(position);
+                self.suspended = Some(pass);
+                self.extend_hold();
+                None
             }
         }
-        Some(looked)
     }
 
-    /// The watcher that lags most, among those whose next revision has all its tombstones.
+    /// Queues the batches of a pass that has read the history up to the revision `reached`.
+    fn deliver(&mut self, view: &View, batches: BatchesByGroup, reached: i64) {
+        let mut batches: Vec<(GroupId, Vec<SharedBatch>)> = batches.into_iter().collect();
+        batches.sort_unstable_by_key(|(group, _)| *group);
+        for shared in batches.into_iter().flat_map(|(_, of_group)| of_group) {
+            // The pass ended before the start of these watchers. Moving them back would repeat
+            // events.
+            if shared.next > reached {
+                continue;
+            }
+            let next = reached + 1;
+            mutant!(WatchTellsTwice => let next = repeating_next(view, shared.next, reached));
+            mutant!(WatchSkips => let next = next + i64::from(reached < view.revision));
+            // As in etcd, the header of a lagging watcher's response has the current revision.
+            let batch = if shared.batcher.is_empty() {
+                None
+            } else {
+                Some(shared.batcher.finish(view.revision))
+            };
+            for id in shared.watchers {
+                // The watcher may have been canceled while the pass was suspended.
+                let still_lags = self.lagging.remove(&(shared.next, id));
+                if still_lags {
+                    self.bring_forward(view, id, batch.as_ref(), next);
+                }
+            }
+        }
+    }
+
+    /// Finds the watcher that lags most, with its next revision. Skips watchers that wait for the
+    /// tombstones of a deferred deletion.
     fn first_servable(&self, view: &View) -> Option<(i64, WatcherId)> {
         let mut first = *self.lagging.first()?;
         for deletion in &view.deletions {
             if deletion.rev.main == first.0 {
-                // The null ID sorts after all others.
+                // The default ID sorts after all others, so this skips every watcher at that
+                // revision.
                 first = *self.lagging.range((first.0, WatcherId::default())..).next()?;
             }
         }
         Some(first)
     }
 
+    /// The compacted revision as a watcher sees it: compactions do not affect it while it is held.
     fn compacted_for(&self, view: &View, id: WatcherId) -> i64 {
         if self.watchers[id].is_held { self.hold.compacted } else { view.compacted }
     }
 
-    /// The lagging watchers from `first` on that see the same history as it does.
-    fn shares(
-        &self,
-        view: &View,
-        first: (i64, WatcherId),
-    ) -> HashMap<GroupId, Vec<Share>, FixedState> {
-        let mut shares: HashMap<GroupId, Vec<Share>, FixedState> = HashMap::default();
+    /// Chooses the watchers of a pass: the lagging ones from `first` on that see the same compacted
+    /// revision as `first`.
+    fn choose_watchers(&self, view: &View, first: (i64, WatcherId)) -> BatchesByGroup {
+        let mut batches = BatchesByGroup::default();
         let compacted = self.compacted_for(view, first.1);
         let taken = self.lagging.range(first..).take(PASS_WATCHERS_MAX);
         for (next, id) in taken.filter(|(_, id)| self.compacted_for(view, *id) == compacted) {
-            let of_group = shares.entry(self.watchers[*id].group).or_default();
+            let of_group = batches.entry(self.watchers[*id].group).or_default();
             // The list is sorted, so equal starts are adjacent.
             match of_group.last_mut() {
-                Some(share) if share.next == *next => share.watchers.push(*id),
-                _ => of_group.push(Share {
+                Some(shared) if shared.next == *next => shared.watchers.push(*id),
+                _ => of_group.push(SharedBatch {
                     next: *next,
                     batcher: Batcher::default(),
                     watchers: vec![*id],
                 }),
             }
         }
-        shares
+        batches
     }
 
-    /// Walks the history, and adds matching events to every batch; returns the number of versions
-    /// read and the last complete revision, or `None` if the pass is suspended.
-    fn walk(&self, view: &View, pass: &mut Pass, budget: usize) -> Option<(usize, i64)> {
-        let Pass { shares, from, compacted, next } = pass;
-        let (from, compacted) = (*from, *compacted);
-        let incomplete =
-            view.deletions.iter().map(|deletion| deletion.rev.main).find(|main| *main >= from);
-        let until = incomplete.map_or(view.revision, |main| main - 1);
-        let (start, offset) = next.unwrap_or((Rev { main: from, sub: 0 }, 0));
-        // A pass that was suspended ends with its revision.
-        let (mut revisions, mut current) =
-            if next.is_some() { (PASS_REVISIONS_MAX, start.main) } else { (0, from - 1) };
-        let (mut looked, mut encoded, mut of_revision) = (0, 0, 0);
-        for (at, record) in
-            view.arena.history_at(start, offset).skip_while(|(_, record)| record.main() < from)
-        {
+    /// Reads about `budget` versions of the history, and adds their events to the batches of a
+    /// pass.
+    fn walk(&self, view: &View, pass: &mut Pass, budget: usize) -> WalkOutcome {
+        let from = pass.from;
+        let until = last_complete_revision(view, from);
+        let mut start = HistoryPosition { rev: Rev { main: from, sub: 0 }, offset: 0 };
+        let mut current = from - 1;
+        let mut revisions = 0;
+        if let Some(position) = pass.resume_at {
+            start = position;
+            current = position.rev.main;
+            // The batches are large already, so the pass ends with this revision.
+            revisions = PASS_REVISIONS_MAX;
+        }
+        let mut reached = until;
+        let mut versions_read = 0;
+        let mut versions_of_current = 0;
+        let mut encoded_bytes = 0;
+
+        let history = view.arena.history_at(start.rev, start.offset);
+        for (at, record) in history.skip_while(|(_, record)| record.main() < from) {
             let main = record.main();
             if main > until {
                 break;
             }
+            let is_over_budget = versions_read >= budget;
             if main != current {
-                if revisions == PASS_REVISIONS_MAX
-                    || (revisions > 0 && (looked >= budget || encoded >= PASS_BYTES_MAX))
-                {
-                    return Some((looked, current));
+                // A pass ends only between revisions, because etcd promises that the events of one
+                // revision arrive together. It takes at least one, so that it makes progress.
+                let is_full = is_over_budget
+                    || revisions == PASS_REVISIONS_MAX
+                    || encoded_bytes >= PASS_BYTES_MAX;
+                if is_full && revisions > 0 {
+                    reached = current;
+                    break;
                 }
-                (current, revisions, of_revision) = (main, revisions + 1, 0);
-            } else if (looked >= budget && of_revision >= self.versions_at_once.max(1))
-                || encoded >= REVISION_BYTES_MAX
-            {
-                *next = Some((record.rev(), at.offset() as usize));
-                return None;
-            }
-            if looked >= budget && Mutant::WatchTearsRevisions.is_on() {
-                return Some((looked, current));
-            }
-            (looked, of_revision) = (looked + 1, of_revision + 1);
-            if !is_kept(view, compacted, at, &record) {
-                continue;
-            }
-            self.spans.matching(record.key(), |group| {
-                let Some(of_group) = shares.get_mut(&group) else { return };
-                let key = &self.groups[&group].key;
-                if !key.wants(record.tombstone) {
-                    return;
+                current = main;
+                revisions += 1;
+                versions_of_current = 0;
+            } else {
+                // One revision can have millions of events, which would stall the event loop.
+                let has_read_enough =
+                    is_over_budget && versions_of_current >= self.versions_at_once.max(1);
+                if has_read_enough || encoded_bytes >= REVISION_BYTES_MAX {
+                    let offset = at.offset() as usize;
+                    return WalkOutcome::Suspended(HistoryPosition { rev: record.rev(), offset });
                 }
-                for share in of_group.iter_mut().filter(|share| share.next <= main) {
-                    let before = if key.prev_kv { view.before(&record, compacted) } else { None };
-                    let length = share.batcher.len();
-                    share.batcher.push(&view.arena, &record, before);
-                    encoded += share.batcher.len() - length;
-                }
-            });
+            }
+            mutant!(WatchTearsRevisions => if is_over_budget { reached = current; break });
+            versions_read += 1;
+            versions_of_current += 1;
+            if is_kept(view, pass.compacted, at, &record) {
+                encoded_bytes += self.add_event(view, pass, &record, main);
+            }
         }
-        Some((looked, until))
+        WalkOutcome::Complete { versions_read, reached }
     }
 
-    /// Queues the missed events of a watcher and updates its state.
+    /// Adds the event of a record of the revision `main` to each batch whose watchers miss it.
+    /// Returns the bytes added.
+    #[inline]
+    fn add_event(&self, view: &View, pass: &mut Pass, record: &Record<'_>, main: i64) -> usize {
+        let mut added = 0;
+        self.spans.matching(record.key(), |group| {
+            let Some(of_group) = pass.batches.get_mut(&group) else { return };
+            let key = &self.groups[&group].key;
+            if !key.wants(record.tombstone) {
+                return;
+            }
+            for shared in of_group.iter_mut().filter(|shared| shared.next <= main) {
+                let before = if key.prev_kv { view.before(record, pass.compacted) } else { None };
+                let length = shared.batcher.len();
+                shared.batcher.push(&view.arena, record, before);
+                added += shared.batcher.len() - length;
+            }
+        });
+        added
+    }
+
+    /// Queues a watcher's missed events, and moves it to the revision `next`. If its stream is
+    /// full, it keeps its revision, and a later pass encodes the events again.
     fn bring_forward(&mut self, view: &View, id: WatcherId, batch: Option<&Queued>, next: i64) {
-        if let Some(batch) = batch
-            && !self.offer(id, batch, next)
-        {
-            return self.park(id);
+        if let Some(batch) = batch {
+            let is_queued = self.try_queue_events(id, batch, next);
+            if !is_queued {
+                self.park(id);
+                return;
+            }
         }
         self.watchers.get_mut(id).expect("a known watcher").next = next;
         if next > self.hold.until {
@@ -224,34 +299,35 @@ impl Hub {
         if next > view.revision {
             self.sync(id);
         } else {
-            self.watchers.get_mut(id).expect("a known watcher").state = State::Lagging;
-            self.lagging.insert((next, id));
+            self.start_lagging(id);
         }
     }
+}
 
-    /// Cancels a watcher whose next revision is compacted.
-    fn overtaken(&mut self, id: WatcherId, compact_revision: i64) {
-        let watcher = &self.watchers[id];
-        let (stream, watch_id) = (watcher.stream, watcher.watch_id);
-        self.streams
-            .get_mut(stream)
-            .expect("a watcher's stream is open")
-            .watchers
-            .remove(&watch_id);
-        self.forget(id);
-        self.say(stream, WatchOutput::Compacted { watch_id, compact_revision });
+/// The defect of [`Mutant::WatchTellsTwice`]: the next pass begins with the last revision of this
+/// one.
+fn repeating_next(view: &View, from: i64, reached: i64) -> i64 {
+    if reached < view.revision { reached.max(from + 1) } else { reached + 1 }
+}
+
+/// The revision up to which the history from `from` on has all its tombstones. Reading further
+/// would skip the events of a deferred deletion.
+fn last_complete_revision(view: &View, from: i64) -> i64 {
+    match view.deletions.iter().find(|deletion| deletion.rev.main >= from) {
+        Some(deletion) => deletion.rev.main - 1,
+        None => view.revision,
     }
 }
 
 /// Whether a version of the history is kept. At the compacted revision itself, memory may still
 /// hold removed versions, which must make no difference.
-fn is_kept(view: &View, compacted: i64, at: At, record: &Record<'_>) -> bool {
-    if record.tombstone && record.main() == compacted && Mutant::WatchLosesDeletion.is_on() {
-        return false;
+fn is_kept(view: &View, compacted: i64, at: RecordRef, record: &Record<'_>) -> bool {
+    let main = record.main();
+    if main > compacted {
+        return true;
     }
-    record.main() > compacted
-        || view
-            .index
-            .get(&view.arena, record.key())
-            .is_some_and(|slot| slot.version_at(&view.arena, compacted) == Some(at))
+    // As in etcd, a watch from the compacted revision also reports that revision's deletions.
+    mutant!(WatchLosesDeletion => if record.tombstone && main == compacted { return false });
+    let Some(slot) = view.index.get(&view.arena, record.key()) else { return false };
+    slot.version_at(&view.arena, compacted) == Some(at)
 }

@@ -13,6 +13,7 @@ use crate::record::{KeyValue, put_varint, varint_len};
 
 /// Field 11 of a WatchResponse: an event.
 const TAG_EVENTS: u8 = 0x5a;
+// The fields of an `mvccpb.Event`. A put has the type 0, which protobuf omits.
 const TAG_TYPE: u8 = 0x08;
 const TAG_KV: u8 = 0x12;
 const TAG_PREV_KV: u8 = 0x1a;
@@ -56,12 +57,15 @@ impl EventBatch {
     /// [`EventBatch::fragments`] without copying: the batch of a large deletion may have hundreds
     /// of megabytes.
     fn slices(&self, bytes_max: usize) -> Vec<Bytes> {
-        let (mut pieces, mut start, mut ends) = (Vec::new(), 0, &self.ends[..]);
+        let mut pieces = Vec::new();
+        let mut start = 0;
+        let mut ends = &self.ends[..];
         while !ends.is_empty() {
             let events = ends.partition_point(|end| *end as usize - start <= bytes_max).max(1);
             let end = ends[events - 1] as usize;
             pieces.push(self.bytes.slice(start..end));
-            (start, ends) = (end, &ends[events..]);
+            start = end;
+            ends = &ends[events..];
         }
         pieces
     }
@@ -77,11 +81,12 @@ impl EventBatch {
 #[derive(Clone, Debug)]
 pub struct Queued {
     pub(super) batch: Arc<EventBatch>,
-    unread: Option<Arc<Unread>>,
+    unread: Option<Arc<MissingValues>>,
 }
 
+/// The values that a batch lacks. All streams that share the batch also share one read of them.
 #[derive(Debug)]
-struct Unread {
+struct MissingValues {
     holes: Holes,
     filled: OnceLock<Result<Arc<EventBatch>, OpError>>,
 }
@@ -99,7 +104,8 @@ impl Queued {
     pub fn read(&self) -> Result<Arc<EventBatch>, OpError> {
         let Some(unread) = &self.unread else { return Ok(self.batch.clone()) };
         let fill = || {
-            let (mut bytes, ends) = (self.batch.bytes.clone(), self.batch.ends.clone());
+            let mut bytes = self.batch.bytes.clone();
+            let ends = self.batch.ends.clone();
             unread.holes.clone().fill(&mut bytes)?;
             Ok(Arc::new(EventBatch { revision: self.batch.revision, bytes, ends }))
         };
@@ -120,23 +126,28 @@ impl Batcher {
         self.ends.is_empty()
     }
 
+    /// The bytes of the events so far.
     pub(super) fn len(&self) -> usize {
         self.bytes.len()
     }
 
     /// Appends the event of a record, with the previous pair.
     pub(super) fn push(&mut self, arena: &Arena, record: &Record<'_>, before: Option<Record<'_>>) {
-        // A tombstone's pair has only its key; its event also contains the revision.
-        let gone = record.tombstone.then(|| KeyValue {
+        // A tombstone's pair has only its key. In etcd, its event also has the revision of the
+        // deletion.
+        let deleted = record.tombstone.then(|| KeyValue {
             key: record.key(),
             modified: record.main(),
             ..KeyValue::default()
         });
-        let kv_len = gone.map_or(record.pair_len(), |pair| pair.encoded_len());
-        let field = |length: usize| 1 + varint_len(length as u64) + length;
-        let mut length = field(kv_len) + before.map_or(0, |before| field(before.pair_len()));
-        length += if record.tombstone { 2 } else { 0 };
+        let kv_len = deleted.map_or(record.pair_len(), |pair| pair.encoded_len());
+        let field_len = |length: usize| 1 + varint_len(length as u64) + length;
+        let type_len = if record.tombstone { 2 } else { 0 };
+        let prev_kv_len = before.map_or(0, |before| field_len(before.pair_len()));
+        let length = type_len + field_len(kv_len) + prev_kv_len;
+
         let out = &mut self.bytes;
+        // The event's own tag and length take at most 11 bytes.
         out.reserve(length + 11);
         out.put_u8(TAG_EVENTS);
         put_varint(out, length as u64);
@@ -145,7 +156,7 @@ impl Batcher {
         }
         out.put_u8(TAG_KV);
         put_varint(out, kv_len as u64);
-        match gone {
+        match deleted {
             Some(pair) => pair.encode(out),
             None => self.copier.put(arena, record, out),
         }
@@ -157,10 +168,11 @@ impl Batcher {
         self.ends.push(u32::try_from(out.len()).expect("a batch of less than 4 GiB"));
     }
 
+    /// Completes the batch, with `revision` for the response header.
     pub(super) fn finish(self, revision: i64) -> Queued {
         let holes = self.copier.finish();
         let unread =
-            (!holes.is_empty()).then(|| Arc::new(Unread { holes, filled: OnceLock::new() }));
+            (!holes.is_empty()).then(|| Arc::new(MissingValues { holes, filled: OnceLock::new() }));
         Queued {
             batch: Arc::new(EventBatch { revision, bytes: self.bytes.freeze(), ends: self.ends }),
             unread,

@@ -4,8 +4,8 @@
 //! revision at which the deletion was completed, later compactions neither cancel them nor take
 //! previous pairs from their events. The store frees no version meanwhile.
 
+use super::Hub;
 use super::stream::WatcherId;
-use super::{Hub, State};
 use crate::interval::Interval;
 use crate::view::View;
 
@@ -23,28 +23,32 @@ pub(super) struct Hold {
 impl Hub {
     /// Holds the synced watchers whose interval a deferred deletion of the newest write `concerns`.
     pub(crate) fn hold(&mut self, view: &View, concerns: impl Fn(&Interval) -> bool) {
+        // Watchers that are held already must keep their older compacted revision.
         if self.hold.watchers == 0 {
             self.hold.compacted = view.compacted;
         }
         self.hold.until = view.revision;
         let groups = self.groups.values().filter(|group| {
             let (key, range_end) = group.key.span.bounds();
-            group.key.wants(true)
+            !group.key.no_delete
                 && !group.synced.is_empty()
                 && concerns(&Interval::of(key, &range_end))
         });
         let mut held: Vec<WatcherId> = groups.flat_map(|group| &group.synced).copied().collect();
+        // A watcher that starts in the future does not get this revision.
         held.retain(|id| self.watchers[*id].next <= view.revision);
         for id in held {
             self.unsync(id);
             let watcher = &mut self.watchers[id];
-            (watcher.state, watcher.next, watcher.is_held) = (State::Lagging, view.revision, true);
-            self.lagging.insert((view.revision, id));
+            watcher.next = view.revision;
+            watcher.is_held = true;
+            self.start_lagging(id);
             self.hold.watchers += 1;
         }
     }
 
-    /// The work that held watchers wait for is still in progress.
+    /// Extends the hold to the current revision, because the work that held watchers wait for is
+    /// still in progress.
     pub(crate) fn extend_hold(&mut self) {
         self.hold.until = self.revision;
     }
@@ -56,14 +60,21 @@ impl Hub {
 
     /// Makes a watcher an ordinary one, if it is held.
     pub(super) fn release(&mut self, id: WatcherId) {
-        if let Some(watcher) = self.watchers.get_mut(id) {
-            self.hold.watchers -= usize::from(std::mem::take(&mut watcher.is_held));
+        if let Some(watcher) = self.watchers.get_mut(id)
+            && watcher.is_held
+        {
+            watcher.is_held = false;
+            self.hold.watchers -= 1;
         }
     }
 
-    /// The versions that were pinned are gone.
+    /// Releases all watchers and drops the suspended pass, because a snapshot has replaced the
+    /// versions that they relied on.
     pub(super) fn unpin_history(&mut self) {
-        self.watchers.values_mut().for_each(|watcher| watcher.is_held = false);
-        (self.hold.watchers, self.suspended) = (0, None);
+        for watcher in self.watchers.values_mut() {
+            watcher.is_held = false;
+        }
+        self.hold.watchers = 0;
+        self.suspended = None;
     }
 }

@@ -9,14 +9,25 @@
 //! Watchers with the same range, filters and `prev_kv` option form a group. Events are encoded once
 //! for a group, and its watchers share the bytes.
 //!
-//! etcd's guarantees, and how they are kept: *ordered, unique, reliable, resumable*:
-//! `Watcher::next` is the first revision not queued yet, and only events that begin there are
-//! queued; *atomic*: batches hold whole revisions; *bookmarkable*: progress notifications use the
-//! same queue, after the events; *filter, prev_kv, is-create*: decided when an event is encoded,
-//! from the versions themselves.
+//! Clients rely on etcd's guarantees:
+//!
+//! - *Ordered, unique, reliable, resumable*: no event is reordered, repeated or skipped. Each
+//!   watcher has the first revision that was not queued for it, and continues exactly there.
+//! - *Atomic*: the events of one revision arrive together, because batches hold whole revisions.
+//! - *Bookmarkable*: after a progress notification, no event at or below its revision follows. Only
+//!   synced watchers get one, through the same queue as their events.
 //!
 //! The server opens a stream, creates watchers, and polls the streams that [`Hub::take_ready`]
 //! returns until they have no more messages.
+//!
+//! | file | contents |
+//! |---|---|
+//! | this one | creating watchers; publishing a write to the synced ones |
+//! | `catch_up` | serving lagging watchers from the history |
+//! | `stream`, `event` | a stream's queue, and the encoding of events |
+//! | `spans` | finding the groups that watch a key |
+//! | `hold` | watchers that wait for a large deletion |
+//! | `cancel`, `owners` | snapshots, rollbacks and revoked permissions |
 
 mod cancel;
 mod catch_up;
@@ -32,17 +43,19 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use slotmap::SlotMap;
+use synod_core::mutant;
 
 pub use crate::interval::prefix_end;
 use event::Batcher;
 pub use event::{EventBatch, Queued};
 pub use owners::WatchOwner;
 use spans::{GroupId, Span, Spans};
-use stream::{Stream, WatcherId};
+use stream::{Stream, UnreadableEvent, WatcherId};
 pub use stream::{
     StreamId, TAKEN_BACK, WATCH_QUEUE_BYTES_MAX, WATCH_REPLIES_MAX, WatchOutput, WatchRefusal,
 };
 
+use crate::arena::Record;
 use crate::error::OpError;
 use crate::mutants::Mutant;
 use crate::mvcc::Change;
@@ -92,6 +105,7 @@ struct GroupKey {
     no_delete: bool,
 }
 
+/// Watchers that get the same bytes for each event. A group exists as long as it has a watcher.
 #[derive(Debug)]
 struct Group {
     key: GroupKey,
@@ -101,8 +115,9 @@ struct Group {
     watchers: usize,
 }
 
+/// The list that a watcher is in. It is always in exactly one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum WatcherState {
     /// Synced, at this position of its group's list.
     Synced(usize),
     /// In the hub's list of lagging watchers.
@@ -114,21 +129,37 @@ enum State {
 #[derive(Debug)]
 struct Watcher {
     stream: StreamId,
+    /// The ID by which the client knows the watcher; unique only within the stream.
     watch_id: i64,
     group: GroupId,
-    state: State,
-    /// The first revision that has not been queued.
+    state: WatcherState,
+    /// The first revision that has not been queued. While the watcher is synced, only its own
+    /// events advance this, so it may be far below the store's revision.
     next: i64,
     flags: WatchFlags,
     /// Whether it got anything since the last round of progress notifications.
-    heard: bool,
+    was_active: bool,
     /// Whether it lags because of a deferred deletion; see `hold`.
     is_held: bool,
+}
+
+impl Watcher {
+    fn is_synced(&self) -> bool {
+        matches!(self.state, WatcherState::Synced(_))
+    }
+
+    /// Whether the store's `revision` may be reported as this watcher's progress. A lagging watcher
+    /// would still get earlier events. As in etcd, a watcher that starts in the future gets no
+    /// progress either.
+    fn is_current(&self, revision: i64) -> bool {
+        self.is_synced() && self.next <= revision + 1
+    }
 }
 
 /// All watchers.
 #[derive(Debug)]
 pub struct Hub {
+    /// The store's revision, as of the last published write.
     revision: i64,
     compacted: i64,
     /// Streams and watchers are stored in the order of their creation, so that a write to ten
@@ -145,7 +176,8 @@ pub struct Hub {
     /// The size of all queues.
     bytes: usize,
     next_group: GroupId,
-    /// The groups that match a write; kept to reuse its allocation.
+    /// The groups that match a write, each with the position of a matching change. Kept to reuse
+    /// its allocation.
     concerned: Vec<(GroupId, usize)>,
     /// The maximum size of a stream's queue.
     queue_bytes_max: usize,
@@ -182,6 +214,7 @@ impl Default for Hub {
 }
 
 impl GroupKey {
+    /// Whether the group's filters let a deletion (`tombstone`) or a put pass.
     fn wants(&self, tombstone: bool) -> bool {
         if tombstone { !self.no_delete } else { !self.no_put }
     }
@@ -198,45 +231,37 @@ impl Hub {
         let Some(closed) = self.streams.remove(stream) else { return };
         self.bytes -= closed.bytes;
         for (_, watcher) in closed.watchers {
-            self.forget(watcher);
+            self.remove_watcher(watcher);
         }
     }
 
     /// Creates a watcher; the reply is queued on the stream.
     pub fn create(&mut self, stream: StreamId, request: &WatchRequest) {
-        let Some(it) = self.streams.get_mut(stream) else { return };
+        let Some(open) = self.streams.get_mut(stream) else { return };
         let revision = self.revision;
-        let span = match Span::of(&request.key, &request.range_end) {
-            _ if request.start_revision < 0 => Err(WatchRefusal::NegativeRevision),
-            None => Err(WatchRefusal::EmptyRange),
-            Some(_) if request.watch_id != 0 && it.watchers.contains_key(&request.watch_id) => {
-                Err(WatchRefusal::DuplicateId)
-            }
-            Some(span) => Ok(span),
-        };
-        let span = match span {
+        let span = match check_request(open, request) {
             Ok(span) => span,
-            Err(reason) => return self.say(stream, WatchOutput::Refused { revision, reason }),
-        };
-        let watch_id = match request.watch_id {
-            0 => {
-                while it.watchers.contains_key(&it.next_id) {
-                    it.next_id += 1;
-                }
-                it.next_id += 1;
-                it.next_id - 1
+            Err(reason) => {
+                self.queue_reply(stream, WatchOutput::Refused { revision, reason });
+                return;
             }
-            given => given,
         };
-        self.say(stream, WatchOutput::Created { watch_id, revision });
+        let watch_id = if request.watch_id == 0 { open.take_free_id() } else { request.watch_id };
+        // etcd confirms even a watcher whose start is compacted, and cancels it in a second
+        // message.
+        self.queue_reply(stream, WatchOutput::Created { watch_id, revision });
         if request.start_revision != 0 && request.start_revision < self.compacted {
-            let compact_revision = self.compacted;
-            return self.say(stream, WatchOutput::Compacted { watch_id, compact_revision });
+            self.queue_reply(
+                stream,
+                WatchOutput::Compacted { watch_id, compact_revision: self.compacted },
+            );
+            return;
         }
-        self.enlist(stream, watch_id, span, request);
+        self.add_watcher(stream, watch_id, span, request);
     }
 
-    /// [`Hub::create`] for a user.
+    /// Creates a watcher for a user. It is canceled if that user loses the permission to read its
+    /// keys.
     pub fn create_for(
         &mut self,
         owner: Option<&WatchOwner>,
@@ -250,12 +275,12 @@ impl Hub {
 
     /// Refuses to create a watcher.
     pub fn refuse(&mut self, stream: StreamId, reason: OpError) {
-        let (revision, reason) = (self.revision, WatchRefusal::Denied(reason));
-        self.say(stream, WatchOutput::Refused { revision, reason });
+        let reason = WatchRefusal::Denied(reason);
+        self.queue_reply(stream, WatchOutput::Refused { revision: self.revision, reason });
     }
 
     /// Adds a watcher to a group, and to the synced or the lagging ones.
-    fn enlist(&mut self, stream: StreamId, watch_id: i64, span: Span, request: &WatchRequest) {
+    fn add_watcher(&mut self, stream: StreamId, watch_id: i64, span: Span, request: &WatchRequest) {
         let WatchFlags { prev_kv, no_put, no_delete, .. } = request.flags;
         let key = GroupKey { span, prev_kv, no_put, no_delete };
         let group = match self.groups_by_key.get(&key) {
@@ -274,10 +299,10 @@ impl Hub {
             stream,
             watch_id,
             group,
-            state: State::Lagging,
+            state: WatcherState::Lagging,
             next,
             flags: request.flags,
-            heard: true,
+            was_active: true,
             is_held: false,
         };
         let id = self.watchers.insert(watcher);
@@ -293,21 +318,27 @@ impl Hub {
 
     /// Cancels a watcher. An unknown ID gets no reply, as in etcd.
     pub fn cancel(&mut self, stream: StreamId, watch_id: i64) {
-        let removed = self.streams.get_mut(stream).and_then(|it| it.watchers.remove(&watch_id));
-        if let Some(watcher) = removed {
-            self.forget(watcher);
-            self.say(stream, WatchOutput::Canceled { watch_id, revision: self.revision });
+        let Some(open) = self.streams.get_mut(stream) else { return };
+        if let Some(watcher) = open.watchers.remove(&watch_id) {
+            self.remove_watcher(watcher);
+            self.queue_reply(stream, WatchOutput::Canceled { watch_id, revision: self.revision });
         }
     }
 
     /// Replies to a progress request: one message for the stream, after the queued events, if all
-    /// its watchers are synced. If not, or if it has no watchers, there is no reply.
+    /// its watchers are synced. If not, or if it has no watchers, there is no reply, as in etcd.
     pub fn progress(&mut self, stream: StreamId) {
-        let Some(it) = self.streams.get(stream) else { return };
-        let current = it.watchers.values().all(|id| self.is_current(*id))
-            || Mutant::WatchProgressAhead.is_on();
-        if !it.watchers.is_empty() && current {
-            self.say(stream, WatchOutput::Progress { watch_id: -1, revision: self.revision });
+        let Some(open) = self.streams.get(stream) else { return };
+        // A client resumes after the reported revision, so it would lose the events that a lagging
+        // watcher still misses.
+        let all_current =
+            open.watchers.values().all(|id| self.watchers[*id].is_current(self.revision));
+        mutant!(WatchProgressAhead => let all_current = true);
+        if !open.watchers.is_empty() && all_current {
+            self.queue_reply(
+                stream,
+                WatchOutput::Progress { watch_id: -1, revision: self.revision },
+            );
         }
     }
 
@@ -316,61 +347,56 @@ impl Hub {
     pub fn notify_progress(&mut self) {
         let mut quiet: Vec<(WatcherId, StreamId, i64)> = Vec::new();
         for (id, watcher) in &mut self.watchers {
-            let heard = std::mem::take(&mut watcher.heard);
-            let current =
-                matches!(watcher.state, State::Synced(_)) && watcher.next <= self.revision + 1;
+            let was_active = std::mem::take(&mut watcher.was_active);
+            let is_current = watcher.is_current(self.revision);
             // A client that does not read would otherwise collect one notification in every round.
             let has_room = self.streams[watcher.stream].has_room_for_replies();
-            if watcher.flags.progress_notify && current && !heard && has_room {
+            if watcher.flags.progress_notify && is_current && !was_active && has_room {
                 quiet.push((id, watcher.stream, watcher.watch_id));
             }
         }
         quiet.sort_unstable();
         for (_, stream, watch_id) in quiet {
-            self.say(stream, WatchOutput::Progress { watch_id, revision: self.revision });
+            self.queue_reply(stream, WatchOutput::Progress { watch_id, revision: self.revision });
         }
     }
 
-    /// Whether everything up to the current revision has been queued for a watcher; false for one
-    /// that begins in the future.
-    fn is_current(&self, id: WatcherId) -> bool {
-        let watcher = &self.watchers[id];
-        matches!(watcher.state, State::Synced(_)) && watcher.next <= self.revision + 1
-    }
-
-    /// `None` unless the next message of a stream waits for values on disk. Then the batches to
-    /// [read](Queued::read) on another thread before the stream is polled again; each is returned
-    /// once.
+    /// Returns `None` if a stream can be polled without waiting for the disk. Otherwise returns the
+    /// batches to [read](Queued::read) on another thread first. Further calls return an empty list
+    /// while those are being read.
     pub fn take_unread(&mut self, stream: StreamId) -> Option<Vec<Queued>> {
         self.streams.get_mut(stream)?.take_unread()
     }
 
     /// The next message of a stream; waits for the disk if that is [unread](Hub::take_unread).
     pub fn poll(&mut self, stream: StreamId) -> Option<WatchOutput> {
-        let it = self.streams.get_mut(stream)?;
-        let before = it.bytes;
-        let output = it.pop();
-        self.bytes -= before - it.bytes;
-        if it.bytes < self.queue_bytes_max / 2 && !it.parked.is_empty() {
-            for id in std::mem::take(&mut it.parked) {
-                let watcher =
-                    self.watchers.get_mut(id).expect("a watcher leaves this list when it goes");
-                watcher.state = State::Lagging;
-                self.lagging.insert((watcher.next, id));
+        let open = self.streams.get_mut(stream)?;
+        let bytes_before = open.bytes;
+        let output = open.pop();
+        self.bytes -= bytes_before - open.bytes;
+        // Waits until the queue is half empty, or parked watchers would encode events that do not
+        // fit.
+        if open.bytes < self.queue_bytes_max / 2 && !open.parked.is_empty() {
+            for id in std::mem::take(&mut open.parked) {
+                self.start_lagging(id);
             }
         }
-        Some(output?.unwrap_or_else(|(watch_id, reason)| {
-            if let Some(watcher) = self.streams[stream].watchers.remove(&watch_id) {
-                self.forget(watcher);
+        match output? {
+            Ok(output) => Some(output),
+            // A watcher must not skip an event, so it ends.
+            Err(UnreadableEvent { watch_id, reason }) => {
+                if let Some(watcher) = self.streams[stream].watchers.remove(&watch_id) {
+                    self.remove_watcher(watcher);
+                }
+                Some(WatchOutput::Revoked { watch_id, revision: self.revision, reason })
             }
-            WatchOutput::Revoked { watch_id, revision: self.revision, reason }
-        }))
+        }
     }
 
     /// Whether a stream has a message.
     #[must_use]
     pub fn has_more(&self, stream: StreamId) -> bool {
-        self.streams.get(stream).is_some_and(|it| !it.is_empty())
+        self.streams.get(stream).is_some_and(|open| !open.is_empty())
     }
 
     /// Whether fewer than [`WATCH_REPLIES_MAX`] replies wait on a stream. If not, the server must
@@ -395,12 +421,10 @@ impl Hub {
     /// The streams that got a message since they were last empty, each reported once.
     pub fn take_ready(&mut self) -> Vec<StreamId> {
         let mut ready = std::mem::take(&mut self.ready);
-        ready.retain(|stream| match self.streams.get_mut(*stream) {
-            Some(it) => {
-                it.announced = false;
-                !it.is_empty()
-            }
-            None => false,
+        ready.retain(|stream| {
+            let Some(open) = self.streams.get_mut(*stream) else { return false };
+            open.announced = false;
+            !open.is_empty()
         });
         ready
     }
@@ -423,15 +447,17 @@ impl Hub {
         }
     }
 
-    fn say(&mut self, stream: StreamId, output: WatchOutput) {
-        if let Some(it) = self.streams.get_mut(stream) {
-            it.push(output);
-            announce(&mut self.ready, stream, it);
+    /// Queues a message other than events, if the stream is still open.
+    fn queue_reply(&mut self, stream: StreamId, output: WatchOutput) {
+        if let Some(open) = self.streams.get_mut(stream) {
+            open.push(output);
+            announce(&mut self.ready, stream, open);
         }
     }
 
-    /// Queues events for a watcher if there is room; its next revision is then `next`.
-    fn offer(&mut self, id: WatcherId, batch: &Queued, next: i64) -> bool {
+    /// Queues events for a watcher, and moves it to the revision `next`. Returns false, and changes
+    /// nothing, if there is no room.
+    fn try_queue_events(&mut self, id: WatcherId, batch: &Queued, next: i64) -> bool {
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         let stream = self.streams.get_mut(watcher.stream).expect("a watcher's stream is open");
         let cost = Stream::cost(batch);
@@ -439,11 +465,12 @@ impl Hub {
         let exempt = if watcher.is_held { stream.largest } else { 0 };
         let fits = stream.bytes + cost <= self.queue_bytes_max + exempt
             && self.bytes + cost <= WATCH_TOTAL_BYTES_MAX + exempt;
+        // An empty queue takes any batch. Otherwise a revision above the limit could never be sent.
         if stream.bytes > 0 && !fits {
             return false;
         }
         watcher.next = next;
-        watcher.heard = true;
+        watcher.was_active = true;
         stream.push_events(watcher.watch_id, watcher.flags.fragment, batch.clone());
         announce(&mut self.ready, watcher.stream, stream);
         self.bytes += cost;
@@ -454,39 +481,52 @@ impl Hub {
     fn sync(&mut self, id: WatcherId) {
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         let group = self.groups.get_mut(&watcher.group).expect("a watcher's group exists");
-        watcher.state = State::Synced(group.synced.len());
+        watcher.state = WatcherState::Synced(group.synced.len());
         group.synced.push(id);
     }
 
-    /// Removes a synced watcher from its group's list.
+    /// Lets a watcher that is in no list catch up from its next revision.
+    fn start_lagging(&mut self, id: WatcherId) {
+        let watcher = self.watchers.get_mut(id).expect("a known watcher");
+        watcher.state = WatcherState::Lagging;
+        self.lagging.insert((watcher.next, id));
+    }
+
+    /// Removes a synced watcher from its group's list. The caller must give it another state, or
+    /// forget it.
     fn unsync(&mut self, id: WatcherId) {
         let watcher = &self.watchers[id];
-        let State::Synced(position) = watcher.state else { return };
+        let WatcherState::Synced(position) = watcher.state else { return };
         let group = self.groups.get_mut(&watcher.group).expect("a watcher's group exists");
         group.synced.swap_remove(position);
         if let Some(moved) = group.synced.get(position) {
-            self.watchers.get_mut(*moved).expect("a known watcher").state = State::Synced(position);
+            self.watchers.get_mut(*moved).expect("a known watcher").state =
+                WatcherState::Synced(position);
         }
     }
 
     /// Lets a watcher wait until its stream has room.
     fn park(&mut self, id: WatcherId) {
+        // A held watcher keeps compacted versions in memory. A client that does not read must not
+        // be able to do that.
         self.release(id);
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
-        watcher.state = State::Parked;
+        watcher.state = WatcherState::Parked;
         self.streams.get_mut(watcher.stream).expect("a watcher's stream is open").parked.push(id);
     }
 
     /// Removes a watcher from everything but its stream's list of IDs.
-    fn forget(&mut self, id: WatcherId) {
+    fn remove_watcher(&mut self, id: WatcherId) {
         self.release(id);
         self.unsync(id);
         let Some(watcher) = self.watchers.remove(id) else { return };
-        self.owners.forget(id);
+        self.owners.remove_watcher(id);
         match watcher.state {
-            State::Synced(_) => {}
-            State::Lagging => drop(self.lagging.remove(&(watcher.next, id))),
-            State::Parked => {
+            WatcherState::Synced(_) => {}
+            WatcherState::Lagging => {
+                self.lagging.remove(&(watcher.next, id));
+            }
+            WatcherState::Parked => {
                 if let Some(stream) = self.streams.get_mut(watcher.stream) {
                     stream.parked.retain(|other| *other != id);
                 }
@@ -527,20 +567,10 @@ impl Hub {
                 }
                 let record = view.arena.record(change.at);
                 let before =
-                    change.before.filter(|_| group.key.prev_kv).map(|at| view.arena.record(at));
-                batcher.push(
-                    &view.arena,
-                    &record,
-                    match before {
-                        // The previous pair is that before the whole write, not before an earlier
-                        // change in it.
-                        Some(before) if before.main() == view.revision => {
-                            view.before(&record, view.compacted)
-                        }
-                        before => before,
-                    },
-                );
+                    if group.key.prev_kv { previous_pair(view, change, &record) } else { None };
+                batcher.push(&view.arena, &record, before);
             }
+            // As in etcd, there is no response if the filters drop all events.
             if !batcher.is_empty() {
                 self.fan_out(of_group[0].0, &batcher.finish(view.revision));
             }
@@ -549,6 +579,7 @@ impl Hub {
         self.concerned = concerned;
     }
 
+    /// Queues the batch of one write for a group's synced watchers, and parks those without room.
     fn fan_out(&mut self, group: GroupId, batch: &Queued) {
         // Taking the list out for the loop means one lookup for each watcher and nothing else.
         let synced = self
@@ -556,30 +587,64 @@ impl Hub {
             .get_mut(&group)
             .map(|group| std::mem::take(&mut group.synced))
             .unwrap_or_default();
-        let (mut slow, revision) = (Vec::new(), batch.batch.revision);
+        let revision = batch.batch.revision;
+        let mut slow = Vec::new();
         for id in &synced {
-            let begins_later =
-                self.watchers[*id].next > revision && !Mutant::WatchHearsThePast.is_on();
-            if !begins_later && !self.offer(*id, batch, revision + 1) {
+            // etcd allows a start in the future. Such a watcher is synced, but gets nothing until
+            // then.
+            let begins_later = self.watchers[*id].next > revision;
+            mutant!(WatchHearsThePast => let begins_later = false);
+            if begins_later {
+                continue;
+            }
+            let is_queued = self.try_queue_events(*id, batch, revision + 1);
+            if !is_queued {
                 slow.push(*id);
             }
         }
         self.groups.get_mut(&group).expect("it is still there").synced = synced;
         for id in slow {
-            // It lags from here on; another watcher takes its position in the list.
+            // The events that did not fit are not lost: the watcher will read them from the
+            // history.
             self.unsync(id);
-            let missed = i64::from(Mutant::WatchLosesWhenFull.is_on());
-            self.watchers.get_mut(id).expect("a known watcher").next = revision + missed;
+            self.watchers[id].next = revision;
+            mutant!(WatchLosesWhenFull => self.watchers[id].next += 1);
             self.park(id);
         }
     }
 
-    /// A compaction was applied; watchers below it are canceled when they would catch up.
+    /// Registers an applied compaction. Watchers that lag below it are canceled when they try to
+    /// catch up.
     pub(crate) fn compacted(&mut self, revision: i64) {
         self.compacted = revision;
     }
 }
 
+/// Refuses the requests for a watcher that etcd refuses, and otherwise returns the watched
+/// interval.
+fn check_request(stream: &Stream, request: &WatchRequest) -> Result<Span, WatchRefusal> {
+    if request.start_revision < 0 {
+        return Err(WatchRefusal::NegativeRevision);
+    }
+    let span = Span::of(&request.key, &request.range_end).ok_or(WatchRefusal::EmptyRange)?;
+    if request.watch_id != 0 && stream.watchers.contains_key(&request.watch_id) {
+        return Err(WatchRefusal::DuplicateId);
+    }
+    Ok(span)
+}
+
+/// Finds the previous pair for the event of a change that was just applied, and wrote `record`.
+#[inline]
+fn previous_pair<'a>(view: &'a View, change: &Change, record: &Record<'_>) -> Option<Record<'a>> {
+    let before = view.arena.record(change.before?);
+    // etcd reports the pair from before the whole write, even if the write changes the key twice.
+    if before.main() == view.revision {
+        return view.before(record, view.compacted);
+    }
+    Some(before)
+}
+
+/// Adds a stream to the list for [`Hub::take_ready`], unless it is there already.
 fn announce(ready: &mut Vec<StreamId>, id: StreamId, stream: &mut Stream) {
     if !stream.announced {
         stream.announced = true;

@@ -18,7 +18,7 @@ pub(super) struct Owners {
 }
 
 impl Owners {
-    /// A watcher was created.
+    /// Makes `next` the owner of a new watcher.
     pub(super) fn note(&mut self, id: WatcherId) {
         if let Some(owner) = self.next.take() {
             self.by_watcher.insert(id, owner);
@@ -29,7 +29,7 @@ impl Owners {
         self.by_watcher.get(&id)
     }
 
-    pub(super) fn forget(&mut self, id: WatcherId) {
+    pub(super) fn remove_watcher(&mut self, id: WatcherId) {
         if !self.by_watcher.is_empty() {
             self.by_watcher.remove(&id);
         }

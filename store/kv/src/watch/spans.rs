@@ -21,7 +21,9 @@ use crate::interval::{NO_END, prefix_end};
 pub(super) enum Span {
     Key(Bytes),
     Prefix(Bytes),
+    /// All keys from this one on.
     From(Bytes),
+    /// The keys from a start up to, and without, an end.
     Range(Bytes, Bytes),
 }
 
@@ -46,6 +48,7 @@ impl Span {
     pub(super) fn of(key: &Bytes, range_end: &Bytes) -> Option<Span> {
         // A copy, because the request's bytes are a slice of a large buffer.
         let own = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
+        // In etcd, an empty key is no error here. It means the lowest key, one zero byte.
         let key = if key.is_empty() { own(NO_END) } else { own(key) };
         if range_end.is_empty() {
             return Some(Span::Key(key));
@@ -62,9 +65,7 @@ impl Span {
             Span::Range(key, own(range_end))
         })
     }
-}
 
-impl Span {
     /// The key and the range end that mean the same.
     pub(super) fn bounds(&self) -> (&[u8], Cow<'_, [u8]>) {
         match self {
@@ -93,6 +94,7 @@ impl Spans {
         ids.push(id);
     }
 
+    /// Removes a group, and its interval if no other group has it, so that writes stop checking it.
     pub(super) fn remove(&mut self, span: &Span, id: GroupId) {
         let ids = match span {
             Span::Key(key) => self.keys.get_mut(key),

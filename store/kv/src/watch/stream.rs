@@ -87,7 +87,7 @@ pub enum WatchOutput {
     /// The watcher is gone, because its owner may not see these keys any more, or a value cannot be
     /// read.
     Revoked {
-        /// Its name.
+        /// Its ID.
         watch_id: i64,
         /// For the response header.
         revision: i64,
@@ -121,28 +121,42 @@ const ITEM_BYTES: usize = 64;
 /// The size up to which queued batches are joined into one response.
 const JOIN_BYTES_MAX: usize = 512 << 10;
 
+/// An entry of a stream's queue.
 #[derive(Debug)]
 enum Item {
+    /// A message other than events.
     Ready(WatchOutput),
-    Events { watch_id: i64, fragment: bool, batch: Queued },
+    Events {
+        watch_id: i64,
+        fragment: bool,
+        batch: Queued,
+    },
 }
 
+/// The failure to read a value that a watcher's next event needs.
+pub(super) struct UnreadableEvent {
+    pub(super) watch_id: i64,
+    pub(super) reason: OpError,
+}
+
+/// One stream's watchers, and the messages that its client has not taken yet.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     queue: VecDeque<Item>,
-    /// The size of the queue.
+    /// The sum of [`Stream::cost`] over the queued batches.
     pub(super) bytes: usize,
     /// The number of queued messages that are not events.
     replies: usize,
     /// The size of the largest batch since the queue was empty.
     pub(super) largest: usize,
-    /// Whether the stream was reported to the server as ready.
+    /// Whether the stream is in the hub's list of ready streams.
     pub(super) announced: bool,
+    /// The watchers, by the IDs that the client knows.
     pub(super) watchers: BTreeMap<i64, WatcherId>,
     /// Lagging watchers that wait until the queue has room.
     pub(super) parked: Vec<WatcherId>,
     /// Where the search for a free watcher ID continues.
-    pub(super) next_id: i64,
+    next_id: i64,
     /// Whether another thread is reading the values of its next message.
     is_being_read: bool,
 }
@@ -151,6 +165,16 @@ impl Stream {
     /// What a batch adds to the queue's size.
     pub(super) fn cost(queued: &Queued) -> usize {
         queued.batch.bytes.len() + ITEM_BYTES
+    }
+
+    /// Chooses the ID of a new watcher. As etcd does, it counts up from 0 and skips the IDs in use.
+    pub(super) fn take_free_id(&mut self) -> i64 {
+        while self.watchers.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        let id = self.next_id;
+        self.next_id += 1;
+        id
     }
 
     pub(super) fn push(&mut self, output: WatchOutput) {
@@ -176,17 +200,17 @@ impl Stream {
             _ => None,
         };
         let first = unread(self.queue.front()?)?;
-        Some(match std::mem::replace(&mut self.is_being_read, true) {
-            true => Vec::new(),
-            false => {
-                std::iter::once(first).chain(self.queue.iter().skip(1).filter_map(unread)).collect()
-            }
-        })
+        if self.is_being_read {
+            return Some(Vec::new());
+        }
+        self.is_being_read = true;
+        let later = self.queue.iter().skip(1).filter_map(unread);
+        Some(std::iter::once(first).chain(later).collect())
     }
 
-    /// The next message; adjacent events of one watcher are joined. If a value cannot be read, its
-    /// watcher's events are dropped, and the message is the watcher's end.
-    pub(super) fn pop(&mut self) -> Option<Result<WatchOutput, (i64, OpError)>> {
+    /// Takes the next message, and joins adjacent events of one watcher. If a value cannot be read,
+    /// drops that watcher's events; the caller must then cancel it.
+    pub(super) fn pop(&mut self) -> Option<Result<WatchOutput, UnreadableEvent>> {
         let (watch_id, fragment, queued) = match self.queue.pop_front()? {
             Item::Ready(output) => {
                 self.replies -= 1;
@@ -198,9 +222,9 @@ impl Stream {
         self.bytes -= Stream::cost(&queued);
         let batch = match queued.read() {
             Ok(batch) => batch,
-            Err(error) => {
+            Err(reason) => {
                 self.drop_events_of(watch_id);
-                return Some(Err((watch_id, error)));
+                return Some(Err(UnreadableEvent { watch_id, reason }));
             }
         };
         let mut joined = batch.bytes.len();
@@ -211,6 +235,7 @@ impl Stream {
             if *next != watch_id || joined > JOIN_BYTES_MAX || queued.is_unread() {
                 break;
             }
+            // A batch that failed stays queued: the events before it are sent first.
             let Ok(batch) = queued.read() else { break };
             self.bytes -= Stream::cost(queued);
             self.queue.pop_front();
@@ -220,7 +245,8 @@ impl Stream {
         Some(Ok(WatchOutput::Events { watch_id, revision, batches, fragment }))
     }
 
-    /// Drops what would tell a watcher that it has seen later revisions.
+    /// Drops a watcher's queued events and progress notifications. Either would let its client
+    /// resume after the event that it has missed.
     fn drop_events_of(&mut self, watcher: i64) {
         self.queue.retain(|item| match item {
             Item::Events { watch_id, batch, .. } if *watch_id == watcher => {
