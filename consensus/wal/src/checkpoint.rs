@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use synod_core::{Encode, Index};
+use synod_core::{Encode, Index, mutant};
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::LogError;
@@ -13,15 +13,16 @@ use crate::mutants::Mutant;
 use crate::names;
 use crate::retired::Retired;
 use crate::segment::{
-    BATCH_HEADER_BYTES, HEADER_BYTES, Header, Kind, RECORD_HEADER_BYTES, Run, seal_batch,
+    BATCH_HEADER_BYTES, HEADER_BYTES, Header, Kind, RECORD_HEADER_BYTES, RecordRange, seal_batch,
 };
 
-/// A record of the log; a larger one is refused.
+/// The largest record of the log; a larger one is refused.
 pub const RECORD_BYTES_MAX: usize = 256 << 20;
-/// A batch of records; [`Log::append`](crate::Log::append) refuses a larger one.
+/// The largest batch of records; [`Log::append`](crate::Log::append) refuses a larger one.
 pub const BATCH_BYTES_MAX: usize = 1 << 30;
 /// A checkpoint is written in pieces of about this size.
 const CHECKPOINT_BATCH_BYTES: usize = 1 << 20;
+
 /// The files that a checkpoint has replaced. Dropping it deletes them, on another thread if need
 /// be. Files that remain, after a crash or a failed deletion, are deleted at the next start.
 pub struct Superseded {
@@ -51,18 +52,21 @@ impl Superseded {
         self.remove_all()
     }
 
+    /// Deletes the files; a second call does nothing. The directory needs no sync, because recovery
+    /// starts from the newest checkpoint and ignores older files that a crash brings back.
     fn remove_all(&mut self) -> Result<(), LogError> {
         let mut names: Vec<String> = self.segments.drain(..).map(names::segment).collect();
         let snapshot = std::mem::replace(&mut self.snapshot, Index::ZERO);
         if snapshot > Index::ZERO {
-            let contents = names::list(&*self.disk)?;
-            names.extend(
-                contents
-                    .snapshots
-                    .into_iter()
-                    .filter(|at| *at < snapshot || Mutant::LogRemovesItsSnapshot.is_on())
-                    .map(names::snapshot),
-            );
+            for at in names::list(&*self.disk)?.snapshots {
+                // A restart needs the checkpoint's own snapshot, and a newer one may be waiting for
+                // its checkpoint.
+                let is_replaced = at < snapshot;
+                mutant!(LogRemovesItsSnapshot => let is_replaced = true);
+                if is_replaced {
+                    names.push(names::snapshot(at));
+                }
+            }
         }
         for name in names {
             let _freed_afterwards = self.disk.retire(&name);
@@ -84,14 +88,15 @@ impl Drop for Superseded {
 }
 
 /// Why a segment could not be created.
-pub(crate) enum MakeError {
+pub(crate) enum CreateError {
     Disk(std::io::Error),
+    /// A record of the checkpoint is too large.
     Refused(LogError),
 }
 
-impl From<std::io::Error> for MakeError {
+impl From<std::io::Error> for CreateError {
     fn from(error: std::io::Error) -> Self {
-        MakeError::Disk(error)
+        CreateError::Disk(error)
     }
 }
 
@@ -126,19 +131,19 @@ pub(crate) fn write_checkpoint<R: Encode>(
     file: &dyn DiskFile,
     records: &[R],
     applied: Index,
-) -> Result<u64, MakeError> {
+) -> Result<u64, CreateError> {
     let salt = header.salt();
     let mut buffer = BytesMut::zeroed(BATCH_HEADER_BYTES);
-    let mut batch = Run { first: header.first, count: 0 };
+    let mut batch = RecordRange { first: header.first, count: 0 };
     let mut at = HEADER_BYTES as u64;
     for (i, record) in records.iter().enumerate() {
-        put_record(&mut buffer, |out| record.encode_to(out)).map_err(MakeError::Refused)?;
+        put_record(&mut buffer, |out| record.encode_to(out)).map_err(CreateError::Refused)?;
         batch.count += 1;
         if buffer.len() >= CHECKPOINT_BATCH_BYTES || i + 1 == records.len() {
             seal_batch(&mut buffer, Kind::Checkpoint, batch, applied, salt, at);
             file.write_at(at, &buffer)?;
             at += buffer.len() as u64;
-            batch = Run { first: batch.next(), count: 0 };
+            batch = RecordRange { first: batch.next(), count: 0 };
             buffer.clear();
             buffer.resize(BATCH_HEADER_BYTES, 0);
         }

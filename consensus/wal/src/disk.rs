@@ -1,8 +1,8 @@
 //! The interface to the file system. The log and the snapshots access files only through [`Disk`],
 //! so that a simulator can replace it.
 //!
-//! A disk is one flat folder. The calls are few and synchronous, and each documents what survives a
-//! power failure:
+//! A disk is one flat directory. The calls are few and synchronous, and each documents what
+//! survives a power failure:
 //!
 //! - [`DiskFile::write_at`] guarantees nothing until [`DiskFile::sync_data`] or
 //!   [`DiskFile::sync_all`] has returned. Any part of the unsynced data may survive: nothing,
@@ -12,7 +12,7 @@
 //!   [`Disk::sync_dir`] has returned; any subset of the changes since then may be lost, in any
 //!   order (RocksDB issue 10573: a rename without a directory sync). Syncing a file does not sync
 //!   its name, nor the reverse.
-//! - A failed sync leaves the unsynced bytes of that file unknown for ever; a second sync that
+//! - A failed sync leaves the unsynced bytes of that file unknown permanently; a second sync that
 //!   succeeds proves nothing (the "fsyncgate" of 2018; Rebello et al., ATC 2020). So a failed sync
 //!   is never retried.
 //!
@@ -23,15 +23,15 @@ use std::io;
 
 use crate::retired::Retired;
 
-/// A folder of files.
+/// A directory of files.
 pub trait Disk: Send + Sync {
     /// The full name of a file, for error messages.
     fn path(&self, name: &str) -> String;
 
-    /// The entries of the folder, in the order of their names.
+    /// The entries of the directory, in the order of their names.
     ///
     /// # Errors
-    /// If the folder cannot be read.
+    /// If the directory cannot be read.
     fn list(&self) -> io::Result<Vec<Entry>>;
 
     /// Makes a new, empty file.
@@ -89,7 +89,7 @@ pub trait Disk: Send + Sync {
 /// The size of a volume, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// What this process can still write.
+    /// The bytes that this process can still write.
     pub free: u64,
     /// The capacity.
     pub total: u64,
@@ -125,8 +125,8 @@ pub trait DiskFile: Send + Sync {
     /// [`io::ErrorKind::UnexpectedEof`] when the file ends earlier; or when it cannot be read.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
-    /// As [`DiskFile::read_at`], if that needs no wait for the disk. False, with anything in
-    /// `buffer`, otherwise.
+    /// As [`DiskFile::read_at`], but only from the page cache. Returns false, with anything in
+    /// `buffer`, if the read would have to wait for the disk.
     fn read_cached_at(&self, _offset: u64, _buffer: &mut [u8]) -> bool {
         false
     }
@@ -168,10 +168,10 @@ pub trait DiskFile: Send + Sync {
     fn settle(&self, from: u64) -> io::Result<()>;
 }
 
-/// An entry of the folder.
+/// An entry of the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The name, without the folder.
+    /// The name, without the directory.
     pub name: String,
     /// Its type.
     pub kind: EntryKind,
@@ -179,12 +179,12 @@ pub struct Entry {
     pub length: u64,
 }
 
-/// The type of a folder's entry.
+/// The type of a directory's entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
     /// A regular file: the log creates nothing else.
     File,
-    /// A folder.
+    /// A directory.
     Folder,
     /// A symbolic link.
     Link,

@@ -1,4 +1,4 @@
-//! The errors of a data folder: each names the file, the offset and the remedy.
+//! The errors of a data directory: each names the file, the offset and the remedy.
 
 use std::fmt;
 use std::io;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 #[cfg(unix)]
 use rustix::io::Errno;
-use synod_core::Index;
+use synod_core::{Index, mutant};
 
 use crate::mutants::Mutant;
 
@@ -42,12 +42,12 @@ pub enum LogError {
         /// How much it needs.
         bytes: u64,
     },
-    /// Another process uses this folder.
+    /// Another process uses this directory.
     #[error(
         "{folder} is in use by another process{by}: stop that process, or choose another data directory"
     )]
     InUse {
-        /// The data folder.
+        /// The data directory.
         folder: String,
         /// " (process 123)", when it is known.
         by: String,
@@ -134,7 +134,7 @@ pub enum LogError {
         "{folder} holds {snapshot} but no log: a snapshot newer than the log proves that log files were lost; put them back, or remove the member from the cluster and add it again with an empty data directory"
     )]
     MissingLog {
-        /// The data folder.
+        /// The data directory.
         folder: String,
         /// The snapshot that was found.
         snapshot: String,
@@ -174,10 +174,17 @@ pub struct Damage {
     /// The sequence of the first record that is lost; every earlier one was recovered. 0 when the
     /// whole file is concerned: a header, or a snapshot.
     pub from_sequence: u64,
-    /// The sequence at which readable records go on; `None` when none does.
+    /// The sequence number of the next readable record; `None` if there is none.
     pub to_sequence: Option<u64>,
     /// What is wrong there, and why it is not a torn write.
     pub what: String,
+}
+
+impl Damage {
+    /// Describes damage that cannot be attributed to particular records.
+    pub(crate) fn of_file(file: String, offset: u64, what: String) -> Damage {
+        Damage { file, offset, from_sequence: 0, to_sequence: None, what }
+    }
 }
 
 impl fmt::Display for Damage {
@@ -200,8 +207,8 @@ impl LogError {
         LogError::Io { action, file, source: Arc::new(source) }
     }
 
-    /// What is damaged or missing, if that is the error; without the advice for a member that
-    /// cannot repair it.
+    /// Describes what is damaged or missing; `None` if the error is not damage. Unlike the error's
+    /// message, the text has no advice, because the caller may repair the damage itself.
     #[must_use]
     pub fn damage(&self) -> Option<String> {
         match self {
@@ -237,8 +244,8 @@ impl LogError {
 /// structures damaged.
 #[must_use]
 pub fn is_media_error(error: &io::Error) -> bool {
+    mutant!(ReadErrorIsFatal => return false);
     match error.raw_os_error() {
-        _ if Mutant::ReadErrorIsFatal.is_on() => false,
         Some(EIO) => true,
         #[cfg(unix)]
         Some(_) => match Errno::from_io_error(error) {

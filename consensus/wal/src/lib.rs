@@ -1,11 +1,11 @@
 //! The write-ahead log and the snapshots of one member.
 //!
 //! Records carry checksums; recovery tells a torn tail from corruption; a failed write or sync is
-//! final; folders are synced after a create or a rename; all files are accessed through a [`Disk`],
-//! which a simulator can replace to inject faults. Records are opaque bytes here; `synod-core`'s
-//! [`Wire`](synod_core::Wire) encodes them.
+//! final; directories are synced after a create or a rename; all files are accessed through a
+//! [`Disk`], which a simulator can replace to inject faults. Records are opaque bytes here;
+//! `synod-core`'s [`Wire`](synod_core::Wire) encodes them.
 //!
-//! - [`Log`]: append, sync, checkpoint. [`Recovery`]: what a folder held.
+//! - [`Log`]: append, sync, checkpoint. [`Recovery`]: what a directory held.
 //! - [`Snapshots`]: write one ([`SnapshotWriter`]), receive one ([`Incoming`]), read one
 //!   ([`SnapshotFile`]).
 //! - [`OutlinedLog`]: a log that can be repaired from peers. [`Scrubber`]: finds damage while it
@@ -49,9 +49,17 @@
 //! ```
 //!
 //! The caller's duties: after any error for which [`LogError::is_fatal`] holds, end the process and
-//! open the folder again; acknowledge nothing that was not synced; complete a snapshot before
+//! open the directory again; acknowledge nothing that was not synced; complete a snapshot before
 //! [`Log::checkpoint`] names it; and pass a checkpoint records that replace everything appended
 //! before it.
+//!
+//! # Reading order
+//!
+//! 1. `disk.rs`: what survives a power failure. Every other rule follows from it.
+//! 2. `segment.rs`: the format, and how it tells a torn write from corruption.
+//! 3. `log.rs`: the order of writes, syncs and renames.
+//! 4. `recover.rs`, then `open.rs`: the restart.
+//! 5. `note.rs`, `outlined.rs` and `salvage.rs`: what a member knows about a damaged log.
 
 mod checkpoint;
 mod disk;
@@ -60,6 +68,7 @@ mod log;
 pub mod mutants;
 mod names;
 mod note;
+mod open;
 mod outlined;
 mod raw;
 #[cfg(unix)]

@@ -24,19 +24,18 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use synod_core::repair::Condition;
-use synod_core::{Encode, Index};
+use synod_core::{Encode, Index, mutant};
 
-use crate::checkpoint::{MakeError, Superseded, put_record, write_checkpoint};
+use crate::checkpoint::{CreateError, Superseded, put_record, write_checkpoint};
 use crate::disk::{Disk, DiskFile};
-use crate::error::{Damage, LogError, is_full, is_media_error};
+use crate::error::{Damage, LogError, is_full};
 use crate::mutants::Mutant;
 use crate::names;
 use crate::note::End;
-use crate::recover::{Recovery, recover};
-use crate::salvage::recover_or_salvage;
+use crate::recover::Recovery;
 use crate::scrub::{Extent, Scrubber};
 use crate::segment::{
-    BATCH_HEADER_BYTES, Checkpoint, HEADER_BYTES, Header, Identity, Kind, PAGE_BYTES, Run,
+    BATCH_HEADER_BYTES, Checkpoint, HEADER_BYTES, Header, Identity, Kind, PAGE_BYTES, RecordRange,
     TRAILER_BYTES_MAX, seal_batch,
 };
 use crate::snapshot::Snapshots;
@@ -97,38 +96,44 @@ impl Default for LogOptions {
 
 /// The log of one member. See the crate's documentation for an example.
 ///
-/// Invariants: at most one batch is written and not yet synced; no place in a file is written
-/// twice; after a failed write or sync every call returns that error, for ever.
+/// Recovery depends on three invariants:
+///
+/// - At most one batch is written and not yet synced, so only the last batch can be torn.
+/// - No place in a file is written twice, so the missing parts of a torn batch read as zeros.
+/// - After a failed write or sync, every call returns that error, so no batch follows a hole.
 pub struct Log {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) identity: Identity,
     options: LogOptions,
     /// The live segments, ascending.
     segments: Vec<u64>,
-    active: Option<Active>,
+    /// The last segment; `None` while a damaged log waits for its repair.
+    active: Option<ActiveSegment>,
     /// Room for a batch header, then the records that are not in a batch yet, each with its length
     /// prefix.
     buffer: BytesMut,
+    /// The number of records in `buffer`.
     records: u32,
     /// The sequence number of the first record in `buffer`.
     next: u64,
     /// The last applied position whose records are durable; stored with the next batch.
     pub(crate) applied: Index,
-    /// The snapshot that the log stands on.
+    /// The snapshot that the log is based on.
     pub(crate) snapshot: Index,
     scrubber: Scrubber,
-    /// The size of the next segment.
+    /// The number of bytes that the next segment preallocates for batches.
     segment_bytes: u64,
-    written: Written,
+    last_batch: BatchState,
     /// The segment that will follow the checkpoint in progress.
     following: Option<Header>,
     fatal: Option<LogError>,
+    /// Set if the log was salvaged. Appends are refused until a checkpoint has replaced the log.
     damage: Option<Damage>,
     statistics: Statistics,
 }
 
 /// The segment that is being written.
-struct Active {
+struct ActiveSegment {
     file: Box<dyn DiskFile>,
     header: Header,
     salt: u32,
@@ -136,9 +141,24 @@ struct Active {
     end: u64,
 }
 
+impl ActiveSegment {
+    /// Returns a segment to which no batch was appended yet.
+    fn new(file: Box<dyn DiskFile>, header: Header) -> ActiveSegment {
+        ActiveSegment { file, header, salt: header.salt(), end: header.batches_at() }
+    }
+
+    /// Syncs the file, and never retries. After a failed sync, Linux may mark the unwritten pages
+    /// as clean. A second sync would then succeed, and acknowledge records that are not on disk.
+    fn sync(&self) -> std::io::Result<()> {
+        mutant!(LogConfirmsUnsynced => return Ok(()));
+        mutant!(LogRetriesSync => return self.file.sync_data().or_else(|_| self.file.sync_data()));
+        self.file.sync_data()
+    }
+}
+
 /// The state of the last batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Written {
+enum BatchState {
     /// It is durable.
     Durable,
     /// Durable, and a mark after it proves that.
@@ -165,112 +185,53 @@ pub struct Statistics {
 }
 
 impl Log {
-    /// Opens the log in `disk`, or creates one.
-    ///
-    /// Everything that was found is durable when this returns. Temporary and superseded files are
-    /// deleted.
-    ///
-    /// # Errors
-    /// See [`LogError`]: each names what is wrong with the folder. Nothing was changed then.
-    pub fn open(
+    /// Returns a log without an active segment, which `open.rs` then chooses. `next` is the
+    /// sequence number of the next record.
+    pub(crate) fn new(
         disk: Arc<dyn Disk>,
         identity: Identity,
         options: LogOptions,
-    ) -> Result<(Log, Recovery), LogError> {
-        Log::open_ahead(disk, identity, options, |_| ())
-    }
-
-    /// As [`Log::open`], but passes the snapshot that the log stands on to `ahead` before it reads
-    /// the records, so that both can be loaded at the same time.
-    ///
-    /// # Errors
-    /// As [`Log::open`].
-    pub fn open_ahead(
-        disk: Arc<dyn Disk>,
-        identity: Identity,
-        options: LogOptions,
-        ahead: impl FnOnce(&SnapshotFile),
-    ) -> Result<(Log, Recovery), LogError> {
-        let found = match options.on_damage {
-            OnDamage::Refuse => recover(&disk, identity, options.synced_before, ahead)?,
-            OnDamage::Salvage => recover_or_salvage(&disk, identity, options.synced_before, ahead)?,
-        };
-        let damage = match &found.recovery.condition {
+        recovery: &Recovery,
+        segments: Vec<u64>,
+        next: u64,
+    ) -> Log {
+        let damage = match &recovery.condition {
             Condition::Damaged(salvage) => {
-                let (file, what) = (disk.path(""), salvage.cause.clone());
-                Some(Damage { file, offset: 0, from_sequence: 0, to_sequence: None, what })
+                Some(Damage::of_file(disk.path(""), 0, salvage.cause.clone()))
             }
             _ => None,
         };
-        for name in &found.obsolete {
-            match disk.remove(name) {
-                // A repair has replaced a file whose inode is damaged.
-                Err(error) if is_media_error(&error) && !name.ends_with(names::TEMPORARY) => {}
-                removed => {
-                    removed.map_err(|error| LogError::io("removing", disk.path(name), error))?
-                }
-            }
-        }
-        let mut log = Log {
+        let first_bytes = options.segment_bytes_first.min(options.segment_bytes_max);
+        Log {
             scrubber: Scrubber::new(disk.clone(), identity),
-            snapshot: found.recovery.snapshot.as_ref().map_or(Index::ZERO, SnapshotFile::at),
+            snapshot: recovery.snapshot.as_ref().map_or(Index::ZERO, SnapshotFile::at),
             disk,
             identity,
             options,
-            segments: found.segments,
+            segments,
             active: None,
             buffer: BytesMut::zeroed(BATCH_HEADER_BYTES),
             records: 0,
-            next: found.next,
-            applied: found.recovery.applied,
-            segment_bytes: options
-                .segment_bytes_first
-                .min(options.segment_bytes_max)
-                .max(PAGE_BYTES as u64),
-            written: Written::Durable,
+            next,
+            applied: recovery.applied,
+            segment_bytes: first_bytes.max(PAGE_BYTES as u64),
+            last_batch: BatchState::Durable,
             following: None,
             fatal: None,
             damage,
             statistics: Statistics::default(),
-        };
-        // The names of files may not be durable if the process was killed before it synced the
-        // folder.
-        log.sync_dir()?;
-        if let Some(last) = found.last {
-            let header = last.header;
-            if last.length > header.capacity {
-                // Frees preallocated zeros: only the last segment has any.
-                log.shrink(last.file.as_ref(), header.number, header.capacity)?;
-            }
-            let untouched = last.data_end <= last.end && last.end == header.batches_at();
-            if untouched {
-                // Nothing follows its header: it is as good as new, but has lost its preallocated
-                // room.
-                if last.length < header.capacity {
-                    log.lengthen(last.file.as_ref(), &header)?;
-                }
-                let active = Active { file: last.file, header, salt: header.salt(), end: last.end };
-                log.active = Some(active);
-                log.publish();
-            } else {
-                // Data after the last batch stays: no place is ever written twice.
-                log.start_segment(0)?;
-                log.shrink(last.file.as_ref(), header.number, last.end.max(last.data_end))?;
-            }
-        } else if log.damage.is_none() {
-            log.start_segment(0)?;
         }
-        Ok((log, found.recovery))
     }
 
-    /// Reads a log without opening it for writing: the folder is not changed. Also returns the
-    /// sequence number of the next record.
-    ///
-    /// # Errors
-    /// As [`Log::open`].
-    pub fn examine(disk: Arc<dyn Disk>, identity: Identity) -> Result<(Recovery, u64), LogError> {
-        let found = recover(&disk, identity, 0, |_| ())?;
-        Ok((found.recovery, found.next))
+    /// Continues in the last segment of an earlier process, which has appended nothing to it.
+    pub(crate) fn reuse_segment(&mut self, file: Box<dyn DiskFile>, header: Header) {
+        self.active = Some(ActiveSegment::new(file, header));
+        self.update_scrubber();
+    }
+
+    /// Whether the log was salvaged, and waits for the checkpoint that repairs it.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.damage.is_some()
     }
 
     /// Appends a record in memory. It is durable only after [`Log::sync`].
@@ -290,7 +251,7 @@ impl Log {
     }
 
     fn append_with(&mut self, encode: impl FnOnce(&mut BytesMut)) -> Result<(), LogError> {
-        self.check()?;
+        self.check_usable()?;
         if let Some(damage) = &self.damage {
             return Err(LogError::Damaged(damage.clone()));
         }
@@ -324,43 +285,47 @@ impl Log {
     /// # Errors
     /// [`LogError::NoSpace`]: nothing was written, and the call may be retried. Any other error ends the log.
     pub fn sync(&mut self) -> Result<(), LogError> {
+        // `write` does nothing until the batch in flight is synced.
         self.sync_written()?;
         self.write()?;
         self.sync_written()
     }
 
     /// Writes the appended records as one batch, without a sync. Does nothing while another batch
-    /// is in flight, because a batch proves that the previous one is durable.
+    /// is in flight.
     ///
     /// # Errors
     /// As [`Log::sync`].
     pub fn write(&mut self) -> Result<(), LogError> {
-        self.check()?;
-        if self.records == 0 || self.written == Written::InFlight {
+        self.check_usable()?;
+        // With two batches in flight, a power failure could keep the second and lose the first.
+        // Recovery could not tell that from the loss of an acknowledged batch.
+        if self.records == 0 || self.last_batch == BatchState::InFlight {
             return Ok(());
         }
         let needed = (self.buffer.len() + TRAILER_BYTES_MAX) as u64;
+        // At least one byte stays free, so that `shrink` makes the file shorter than its capacity.
         let has_room =
             self.active.as_ref().is_some_and(|active| active.end + needed < active.header.capacity);
         if !has_room {
             self.start_segment(needed)?;
         }
         let active = self.active.as_mut().expect("a segment was just made");
-        let records = Run { first: self.next, count: self.records };
+        let records = RecordRange { first: self.next, count: self.records };
         seal_batch(&mut self.buffer, Kind::Records, records, self.applied, active.salt, active.end);
         let result = match self.buffer.len() {
             ..STREAMED_BYTES_MIN => active.file.write_at(active.end, &self.buffer),
             _ => active.file.stream_at(active.end, &self.buffer),
         };
         let number = active.header.number;
-        self.end_if_failed("writing", number, result)?;
+        self.fail_on_error("writing", number, result)?;
         let active = self.active.as_mut().expect("it was not ended");
         active.end += self.buffer.len() as u64;
         self.statistics.bytes += self.buffer.len() as u64;
         self.statistics.batches += 1;
         self.next += u64::from(self.records);
-        self.written = Written::InFlight;
-        self.forget_pending();
+        self.last_batch = BatchState::InFlight;
+        self.clear_pending();
         Ok(())
     }
 
@@ -369,19 +334,15 @@ impl Log {
     /// # Errors
     /// Any error ends the log.
     pub fn sync_written(&mut self) -> Result<(), LogError> {
-        self.check()?;
-        if self.written != Written::InFlight {
+        self.check_usable()?;
+        if self.last_batch != BatchState::InFlight {
             return Ok(());
         }
         let active = self.active.as_ref().expect("something was written to it");
         let number = active.header.number;
-        let mut result =
-            if Mutant::LogConfirmsUnsynced.is_on() { Ok(()) } else { active.file.sync_data() };
-        if result.is_err() && Mutant::LogRetriesSync.is_on() {
-            result = active.file.sync_data();
-        }
-        self.end_if_failed("syncing", number, result)?;
-        self.written = Written::Durable;
+        let result = active.sync();
+        self.fail_on_error("syncing", number, result)?;
+        self.last_batch = BatchState::Durable;
         self.statistics.syncs += 1;
         self.scrubber.extent().durable_before = self.next;
         Ok(())
@@ -391,51 +352,43 @@ impl Log {
     /// so call it when idle and before a planned stop. Does nothing if there is a mark already, or
     /// if a batch is still to be synced.
     ///
-    /// Without a mark, recovery could take sectors of the very last batch that the disk lost
-    /// *after* it had confirmed them for a torn write.
+    /// Suppose that the last batch is synced and acknowledged, and the disk later loses one of its
+    /// sectors. Without a mark this looks like a torn write, and recovery would drop the batch.
+    /// With a mark, recovery reports the damage.
     ///
     /// # Errors
     /// [`LogError::NoSpace`]: there is no mark yet, and the call may be retried. Any other error ends the log.
     pub fn mark(&mut self) -> Result<(), LogError> {
-        self.check()?;
+        self.check_usable()?;
         let Some(active) = self.active.as_mut() else { return Ok(()) };
-        if self.records > 0
-            || self.written != Written::Durable
-            || active.end == active.header.batches_at()
-        {
+        let is_idle = self.records == 0 && self.last_batch == BatchState::Durable;
+        let has_batches = active.end != active.header.batches_at();
+        if !is_idle || !has_batches {
             return Ok(());
         }
         let at = active.end.next_multiple_of(PAGE_BYTES as u64);
         let mut mark = BytesMut::zeroed(BATCH_HEADER_BYTES);
-        seal_batch(
-            &mut mark,
-            Kind::Mark,
-            Run { first: self.next, count: 0 },
-            self.applied,
-            active.salt,
-            at,
-        );
+        let no_records = RecordRange { first: self.next, count: 0 };
+        seal_batch(&mut mark, Kind::Mark, no_records, self.applied, active.salt, at);
         if at + mark.len() as u64 >= active.header.capacity {
-            if Mutant::LogSkipsLastMark.is_on() {
-                return Ok(());
-            }
-            // A new segment's header proves the same.
+            mutant!(LogSkipsLastMark => return Ok(()));
+            // The mark does not fit, but a new segment's header is the same proof.
             self.start_segment(0)?;
-            self.written = Written::Marked;
+            self.last_batch = BatchState::Marked;
             return Ok(());
         }
         let number = active.header.number;
         let result = active.file.write_at(at, &mark).and_then(|()| active.file.sync_data());
         active.end = at + mark.len() as u64;
-        self.end_if_failed("marking", number, result)?;
+        self.fail_on_error("marking", number, result)?;
         self.statistics.bytes += mark.len() as u64;
-        self.written = Written::Marked;
+        self.last_batch = BatchState::Marked;
         Ok(())
     }
 
-    /// Starts the log anew: `records`, above the saved snapshot at `snapshot`, replace everything
-    /// appended so far, synced or not ([`Index::ZERO`]: no snapshot). They are durable when this
-    /// returns.
+    /// Replaces the whole log: `records`, above the saved snapshot at `snapshot`, replace
+    /// everything appended so far, synced or not ([`Index::ZERO`]: no snapshot). They are durable
+    /// when this returns.
     ///
     /// Dropping the returned value deletes the older segments and snapshots. Freeing large files
     /// takes a file system many milliseconds, so a server drops it on another thread.
@@ -448,25 +401,26 @@ impl Log {
         snapshot: Index,
         records: &[R],
     ) -> Result<Superseded, LogError> {
-        self.check()?;
-        self.find_snapshot(snapshot)?;
+        self.check_usable()?;
+        self.require_snapshot(snapshot)?;
         let records_count = records.len() as u64;
         // Sequence numbers are never reused, even if their records were dropped.
         let first = self.next + u64::from(self.records);
         let number = self.segments.last().map_or(1, |last| last + 1);
         let checkpoint = Checkpoint { snapshot: snapshot.0, bytes: 0, records: records_count };
-        let mut header = self.header(number, first, 0);
+        let mut header = self.header(number, first);
         header.checkpoint = Some(checkpoint);
         let applied = self.applied;
-        self.make_segment(header, |header, file, size| {
+        self.appcheck_segment_end(header, |header, file, size| {
             let bytes = write_checkpoint(header, file, records, applied)?;
             header.checkpoint = Some(Checkpoint { bytes, ..checkpoint });
             header.capacity = HEADER_BYTES as u64 + bytes + size;
             Ok(())
         })?;
         self.next = first + records_count;
-        self.forget_pending();
-        self.written = Written::Durable;
+        self.clear_pending();
+        self.last_batch = BatchState::Durable;
+        // A checkpoint in progress is older than this one, and must not be finished.
         self.following = None;
         self.damage = None;
         self.statistics.checkpoints += 1;
@@ -482,9 +436,11 @@ impl Log {
     /// [`LogError::NoSpace`]: nothing was begun. Any other error ends the log.
     pub fn begin_checkpoint(&mut self) -> Result<(), LogError> {
         self.following = None;
+        // The new segment's header proves to recovery that all earlier records were durable. So
+        // they are synced first, and then need no mark.
         self.sync()?;
         self.start_segment(0)?;
-        self.written = Written::Marked;
+        self.last_batch = BatchState::Marked;
         self.following = self.active.as_ref().map(|active| active.header);
         Ok(())
     }
@@ -501,23 +457,28 @@ impl Log {
         snapshot: Index,
         records: &[R],
     ) -> Result<Option<Superseded>, LogError> {
-        self.check()?;
-        self.find_snapshot(snapshot)?;
+        self.check_usable()?;
+        self.require_snapshot(snapshot)?;
         let records_count = records.len() as u64;
-        // They reuse the sequence numbers of the records that they replace, of which there are at
-        // least as many.
-        let Some(following) = self.following.take_if(|following| following.first > records_count)
-        else {
+        let Some(following) = self.following else { return Ok(None) };
+        // Recovery allows no gap between segments, so the checkpoint's records take the sequence
+        // numbers just before the following segment. Those numbers start at 1.
+        if following.first <= records_count {
             return Ok(None);
-        };
-        let number =
-            if Mutant::LogCutsTooFar.is_on() { following.number } else { following.number - 1 };
-        let mut header = self.header(number, following.first - records_count, 0);
+        }
+        self.following = None;
+
+        // The following segment holds the records that were acknowledged while the snapshot was
+        // being saved. It must stay, so the checkpoint takes the name of the segment before it.
+        let number = following.number - 1;
+        mutant!(LogCutsTooFar => let number = following.number);
+        let mut header = self.header(number, following.first - records_count);
         let checkpoint = Checkpoint { snapshot: snapshot.0, bytes: 0, records: records_count };
         header.checkpoint = Some(checkpoint);
         let applied = self.applied;
-        // Otherwise the rename would free that segment, on the log's own thread.
+        // Held open, because the rename would otherwise free that segment on the log's own thread.
         let replaced = self.disk.retire(&names::segment(number));
+        // A scrub that sees the file change under its name must not report damage.
         self.scrubber.extent().segments.clear();
         let placed = self.place_segment(&mut header, |header, file| {
             let bytes = write_checkpoint(header, file, records, applied)?;
@@ -527,12 +488,13 @@ impl Log {
             Ok(())
         });
         if let Err(LogError::NoSpace { .. }) = placed {
+            // No file has changed, so the caller may try again.
             self.following = Some(following);
-            self.publish();
+            self.update_scrubber();
         }
         if let Some(fatal) = self.fatal.clone() {
-            // The rename may not be durable, and a second sync proves nothing: the segment must
-            // stay whole.
+            // Dropping `replaced` would truncate the old segment. But the rename may not be
+            // durable, and after a power failure the old segment would be the log again.
             std::mem::forget(replaced);
             return Err(fatal);
         }
@@ -541,38 +503,42 @@ impl Log {
         Ok(Some(self.superseded(header.number, snapshot).with_replaced(replaced)))
     }
 
-    /// Checks that the snapshot of a checkpoint exists.
-    fn find_snapshot(&self, at: Index) -> Result<(), LogError> {
-        if at > Index::ZERO { self.snapshots().open(at).map(|_| ()) } else { Ok(()) }
+    /// Checks that the snapshot of a checkpoint exists. The checkpoint discards the records that
+    /// the snapshot covers, so without the snapshot a restart would have neither.
+    fn require_snapshot(&self, at: Index) -> Result<(), LogError> {
+        if at > Index::ZERO {
+            self.snapshots().open(at)?;
+        }
+        Ok(())
     }
 
-    /// This folder's snapshots, for any thread.
+    /// This directory's snapshots, for any thread.
     #[must_use]
     pub fn snapshots(&self) -> Snapshots {
         Snapshots::new(self.disk.clone(), self.identity.cluster)
     }
 
-    /// Checks this log's files, on any thread.
+    /// Returns a handle that checks this log's files, on any thread.
     #[must_use]
     pub fn scrubber(&self) -> Scrubber {
         self.scrubber.clone()
     }
 
-    /// Shows the present files to the scrub.
-    fn publish(&self) {
+    /// Reports to the scrubber which files and records a restart would need now.
+    fn update_scrubber(&self) {
         let mut extent = self.scrubber.extent();
         let durable_before =
-            if self.written == Written::InFlight { extent.durable_before } else { self.next };
+            if self.last_batch == BatchState::InFlight { extent.durable_before } else { self.next };
         *extent =
             Extent { segments: self.segments.clone(), snapshot: self.snapshot, durable_before };
     }
 
     /// Where the log ends, if everything that was appended is durable.
     pub(crate) fn durable_end(&self) -> Option<End> {
-        let active = self
-            .active
-            .as_ref()
-            .filter(|_| self.records == 0 && self.written != Written::InFlight)?;
+        if self.records > 0 || self.last_batch == BatchState::InFlight {
+            return None;
+        }
+        let active = self.active.as_ref()?;
         Some(End { sequence: self.next, segment: active.header.number, offset: active.end })
     }
 
@@ -582,7 +548,7 @@ impl Log {
         self.statistics
     }
 
-    /// The disk that it is on.
+    /// The disk that holds the log.
     #[must_use]
     pub fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
@@ -594,19 +560,20 @@ impl Log {
         self.fatal.as_ref()
     }
 
-    fn check(&self) -> Result<(), LogError> {
+    fn check_usable(&self) -> Result<(), LogError> {
         self.fatal.clone().map_or(Ok(()), Err)
     }
 
-    /// Stores a fatal error, which every later call returns.
-    pub(crate) fn end<T>(&mut self, error: LogError) -> Result<T, LogError> {
+    /// Returns `error`. If it is fatal, every later call returns it as well.
+    pub(crate) fn fail<T>(&mut self, error: LogError) -> Result<T, LogError> {
         if error.is_fatal() {
             self.fatal.get_or_insert(error.clone());
         }
         Err(error)
     }
 
-    fn end_if_failed(
+    /// Ends the log if `action` has failed on the segment with this number.
+    pub(crate) fn fail_on_error(
         &mut self,
         action: &'static str,
         number: u64,
@@ -614,10 +581,11 @@ impl Log {
     ) -> Result<(), LogError> {
         let Err(error) = result else { return Ok(()) };
         let path = self.disk.path(&names::segment(number));
-        self.end(LogError::io(action, path, error))
+        self.fail(LogError::io(action, path, error))
     }
 
-    fn forget_pending(&mut self) {
+    /// Empties the buffer, once a batch or a checkpoint holds its records.
+    fn clear_pending(&mut self) {
         self.records = 0;
         if self.buffer.capacity() > BUFFER_KEPT_BYTES_MAX {
             self.buffer = BytesMut::new();
@@ -626,37 +594,42 @@ impl Log {
         self.buffer.resize(BATCH_HEADER_BYTES, 0);
     }
 
-    fn header(&self, number: u64, first: u64, capacity: u64) -> Header {
-        Header { identity: self.identity, number, first, capacity, checkpoint: None }
+    /// The header of a new segment, whose capacity is set when the segment is filled.
+    fn header(&self, number: u64, first: u64) -> Header {
+        Header { identity: self.identity, number, first, capacity: 0, checkpoint: None }
     }
 
     /// Starts a new segment with room for a batch of `needed` bytes.
-    fn start_segment(&mut self, needed: u64) -> Result<(), LogError> {
+    pub(crate) fn start_segment(&mut self, needed: u64) -> Result<(), LogError> {
         let number = self.segments.last().map_or(1, |last| last + 1);
-        let header = self.header(number, self.next, 0);
-        let before = self.active.as_ref().map(|active| (active.header.number, active.end));
-        let old = self.make_segment(header, |header, _, size| {
+        let header = self.header(number, self.next);
+        let old = self.appcheck_segment_end(header, |header, _, size| {
             header.capacity = HEADER_BYTES as u64 + size.max(needed + 1);
             Ok(())
         })?;
-        self.publish();
-        if let (Some(old), Some((number, end))) = (old, before) {
-            self.shrink(old.file.as_ref(), number, end)?;
+        self.update_scrubber();
+        // The old segment shrinks only after the new one is durable. In the other order, a crash in
+        // between would leave a short last segment, which recovery reports as damage.
+        if let Some(old) = old {
+            self.shrink(old.file.as_ref(), old.header.number, old.end)?;
         }
         Ok(())
     }
 
     /// Creates a segment after all others and makes it the active one; returns the previous one. A
     /// full disk leaves everything unchanged.
-    fn make_segment(
+    ///
+    /// `fill` writes the checkpoint, if any, and sets the capacity. Its last argument is the number
+    /// of bytes to reserve for batches.
+    fn appcheck_segment_end(
         &mut self,
         mut header: Header,
-        fill: impl FnOnce(&mut Header, &dyn DiskFile, u64) -> Result<(), MakeError>,
-    ) -> Result<Option<Active>, LogError> {
+        fill: impl FnOnce(&mut Header, &dyn DiskFile, u64) -> Result<(), CreateError>,
+    ) -> Result<Option<ActiveSegment>, LogError> {
         // A new log needs its full size, so that a volume that is too small is noticed at the first
         // start.
-        if let Some(space) =
-            self.disk.space(&names::segment(header.number)).filter(|_| !self.segments.is_empty())
+        if let Some(space) = self.disk.space(&names::segment(header.number))
+            && !self.segments.is_empty()
         {
             let share = (space.free / FREE_SPACE_SHARES + 1).next_multiple_of(PAGE_BYTES as u64);
             self.segment_bytes = self.segment_bytes.min(share);
@@ -669,8 +642,7 @@ impl Log {
         self.segments.push(header.number);
         self.segment_bytes = (size * 2).min(self.options.segment_bytes_max).max(size);
         self.statistics.segments += 1;
-        let active = Active { file, header, salt: header.salt(), end: header.batches_at() };
-        Ok(self.active.replace(active))
+        Ok(self.active.replace(ActiveSegment::new(file, header)))
     }
 
     /// Creates a segment's file under a temporary name, fills it, and renames it once it is
@@ -679,39 +651,30 @@ impl Log {
     fn place_segment(
         &mut self,
         header: &mut Header,
-        fill: impl FnOnce(&mut Header, &dyn DiskFile) -> Result<(), MakeError>,
+        fill: impl FnOnce(&mut Header, &dyn DiskFile) -> Result<(), CreateError>,
     ) -> Result<Box<dyn DiskFile>, LogError> {
         let name = names::segment(header.number);
         let temporary = format!("{name}{}", names::TEMPORARY);
         let path = self.disk.path(&temporary);
-        let made = self.disk.create(&temporary).map_err(MakeError::Disk).and_then(|file| {
+        let made = self.disk.create(&temporary).map_err(CreateError::Disk).and_then(|file| {
             fill(header, file.as_ref())?;
             file.write_at(0, &header.encode())?;
             Ok(file)
         });
         let file = match made {
             Ok(file) => file,
-            Err(MakeError::Refused(error)) => {
-                return self.abandon(&temporary, error);
-            }
-            Err(MakeError::Disk(error)) if is_full(&error) => {
+            Err(CreateError::Refused(error)) => return self.abandon(&temporary, error),
+            Err(CreateError::Disk(error)) if is_full(&error) => {
                 let bytes = header.capacity.max(self.segment_bytes);
                 return self.abandon(&temporary, LogError::NoSpace { file: path, bytes });
             }
-            Err(MakeError::Disk(error)) => return self.end(LogError::io("making", path, error)),
+            Err(CreateError::Disk(error)) => return self.fail(LogError::io("making", path, error)),
         };
-        if Mutant::LogRemovesFirst.is_on() && header.checkpoint.is_some() {
-            for number in self.segments.iter().filter(|number| **number <= header.number) {
-                let _ = self.disk.remove(&names::segment(*number));
-            }
-        }
-        let synced = if Mutant::LogRenamesUnsynced.is_on() { Ok(()) } else { file.sync_all() };
-        let placed = synced.and_then(|()| self.disk.rename(&temporary, &name));
-        let is_forgetful = Mutant::LogForgetsFolder.is_on();
-        if let Err(error) =
-            placed.and_then(|()| if is_forgetful { Ok(()) } else { self.disk.sync_dir() })
-        {
-            return self.end(LogError::io("syncing and renaming", path, error));
+        // Older segments are deleted later, by `Superseded`. If they were deleted now, a crash
+        // before the rename would leave no log at all.
+        mutant!(LogRemovesFirst => self.remove_too_early(header));
+        if let Err(error) = sync_and_rename(&*self.disk, &*file, &temporary, &name) {
+            return self.fail(LogError::io("syncing and renaming", path, error));
         }
         Ok(file)
     }
@@ -721,36 +684,58 @@ impl Log {
         match self.disk.remove(temporary) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 let path = self.disk.path(temporary);
-                self.end(LogError::io("removing", path, error))
+                self.fail(LogError::io("removing", path, error))
             }
             _ => Err(error),
         }
     }
 
-    /// Frees the room after the last batch of a segment that now has a successor. A segment shorter
-    /// than its capacity is known to have a successor, so this is synced, too.
-    fn shrink(&mut self, file: &dyn DiskFile, number: u64, length: u64) -> Result<(), LogError> {
+    /// Truncates a segment to `length` bytes, durably. A segment that is shorter than its capacity
+    /// is known to have a successor: that is how recovery notices that the last files were deleted.
+    pub(crate) fn shrink(
+        &mut self,
+        file: &dyn DiskFile,
+        number: u64,
+        length: u64,
+    ) -> Result<(), LogError> {
         let result = file.shrink(length).and_then(|()| file.sync_all());
-        self.end_if_failed("shrinking", number, result)
+        self.fail_on_error("shrinking", number, result)
     }
 
-    /// Extends a segment to its original capacity.
-    fn lengthen(&mut self, file: &dyn DiskFile, header: &Header) -> Result<(), LogError> {
-        let result = file.preallocate(header.capacity).and_then(|()| file.sync_all());
-        self.end_if_failed("lengthening", header.number, result)
-    }
-
-    fn sync_dir(&mut self) -> Result<(), LogError> {
-        let result = self.disk.sync_dir();
-        result.or_else(|error| self.end(LogError::io("syncing", self.disk.path(""), error)))
-    }
-
-    /// The files that the checkpoint in segment `base` replaces.
+    /// Takes the files that the checkpoint in segment `base` replaces out of the log.
     fn superseded(&mut self, base: u64, snapshot: Index) -> Superseded {
         let before = self.segments.partition_point(|number| *number < base);
         let segments = self.segments.drain(..before).collect();
         self.snapshot = snapshot;
-        self.publish();
+        self.update_scrubber();
         Superseded::new(self.disk.clone(), segments, snapshot)
     }
+
+    /// Only for the mutant `LogRemovesFirst`: deletes the segments that `header` will replace.
+    fn remove_too_early(&self, header: &Header) {
+        if header.checkpoint.is_some() {
+            for number in self.segments.iter().filter(|number| **number <= header.number) {
+                let _ = self.disk.remove(&names::segment(*number));
+            }
+        }
+    }
+}
+
+/// Gives a complete file its final name. A crash leaves either the whole file under that name, or
+/// what had the name before.
+fn sync_and_rename(
+    disk: &dyn Disk,
+    file: &dyn DiskFile,
+    from: &str,
+    to: &str,
+) -> std::io::Result<()> {
+    mutant!(LogRenamesUnsynced => return disk.rename(from, to).and_then(|()| disk.sync_dir()));
+    // Without this sync, a power failure could keep the rename and lose the content. The log would
+    // then contain a segment with a torn header or checkpoint.
+    file.sync_all()?;
+    disk.rename(from, to)?;
+    mutant!(LogForgetsFolder => return Ok(()));
+    // Without this sync, a power failure could undo the rename. The next start would delete the
+    // temporary file, with all records that were acknowledged in it meanwhile.
+    disk.sync_dir()
 }

@@ -1,11 +1,11 @@
-//! The names of the files in a data folder.
+//! The names of the files in a data directory.
 //!
 //! ```text
-//! lock                         held while the folder is in use
+//! lock                         held while the directory is in use
 //! log-0000000000000007         segment 7 of the log
 //! snapshot-00000000000003e8    the state after delivery 1000
 //! outline                      what the log holds, without the commands
-//! *.tmp                        an incomplete file; deleted when the folder is opened
+//! *.tmp                        an incomplete file; deleted when the directory is opened
 //! ```
 //!
 //! Files with other names are ignored.
@@ -26,11 +26,12 @@ pub(crate) fn snapshot(at: Index) -> String {
     format!("snapshot-{:016x}", at.0)
 }
 
+/// The temporary name of a snapshot that is being received from a peer.
 pub(crate) fn incoming(at: Index) -> String {
     format!("incoming-{:016x}{TEMPORARY}", at.0)
 }
 
-/// The log's files in a folder, each list in ascending order.
+/// The log's files in a directory, each list in ascending order.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) segments: Vec<u64>,
@@ -38,12 +39,16 @@ pub(crate) struct Contents {
     pub(crate) temporaries: Vec<String>,
 }
 
+/// Parses the number in a file name that begins with `prefix`.
 fn number(name: &str, prefix: &str) -> Option<u64> {
     let digits = name.strip_prefix(prefix)?;
     // Only exact names count: "log-+1" or "log-00001" would otherwise be taken for another file.
-    let plain = digits.len() == 16
+    let is_exact = digits.len() == 16
         && digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
-    plain.then(|| u64::from_str_radix(digits, 16).ok()).flatten()
+    if !is_exact {
+        return None;
+    }
+    u64::from_str_radix(digits, 16).ok()
 }
 
 /// The log's files on a disk.
@@ -51,11 +56,11 @@ pub(crate) fn list(disk: &dyn crate::Disk) -> Result<Contents, LogError> {
     let entries = disk
         .list()
         .map_err(|error| LogError::io("listing the data directory", disk.path(""), error))?;
-    sort_out(&entries, |name| disk.path(name))
+    classify(&entries, |name| disk.path(name))
 }
 
-/// Lists the log's files in a folder. An entry with such a name must be a regular file.
-fn sort_out(entries: &[Entry], path: impl Fn(&str) -> String) -> Result<Contents, LogError> {
+/// Lists the log's files in a directory. An entry with such a name must be a regular file.
+fn classify(entries: &[Entry], path: impl Fn(&str) -> String) -> Result<Contents, LogError> {
     let mut contents = Contents::default();
     for entry in entries {
         let name = entry.name.as_str();
@@ -121,6 +126,6 @@ fn bytes_on(disk: &dyn crate::Disk, prefix: &str) -> std::io::Result<u64> {
         .list()?
         .iter()
         .filter(|entry| number(&entry.name, prefix).is_some())
-        .map(|it| it.length)
+        .map(|entry| entry.length)
         .sum())
 }

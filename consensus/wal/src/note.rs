@@ -28,8 +28,9 @@ const HEADER_BYTES: usize = 16;
 pub(crate) struct End {
     /// The sequence number of the next record.
     pub(crate) sequence: u64,
-    /// The last segment, and the end of the data in it.
+    /// The number of the last segment.
     pub(crate) segment: u64,
+    /// The end of the data in that segment.
     pub(crate) offset: u64,
 }
 
@@ -41,7 +42,7 @@ pub(crate) struct Note {
     pub(crate) end: End,
     /// Set by a planned stop: nothing after `end` was acknowledged.
     pub(crate) is_closed: bool,
-    /// The snapshot that the log stands on.
+    /// The snapshot that the log is based on.
     pub(crate) snapshot: Index,
     pub(crate) outline: Outline,
 }
@@ -52,19 +53,23 @@ wire_struct!(Note { cluster, node, end, is_closed, snapshot, outline });
 impl Note {
     /// The note on a disk, if it is valid and of this member.
     pub(crate) fn read(disk: &dyn Disk, identity: Identity) -> Option<Note> {
-        let (file, mut header) = (disk.open(NAME).ok()?, [0; HEADER_BYTES]);
+        let file = disk.open(NAME).ok()?;
+        let mut header = [0; HEADER_BYTES];
         file.read_at(0, &mut header).ok()?;
         let (sum, length) = header.strip_prefix(MAGIC)?.split_first_chunk()?;
         let length = u64::from(u32::from_le_bytes(length.try_into().ok()?));
+        // A damaged length must not allocate more than the file holds.
         let mut body = vec![0; length.min(file.length().ok()?) as usize];
         file.read_at(HEADER_BYTES as u64, &mut body).ok()?;
-        let body = Some(Bytes::from(body))
-            .filter(|body| crc32c::crc32c(body) == u32::from_le_bytes(*sum))?;
-        Note::decode_all(body)
-            .ok()
-            .filter(|note| (note.cluster, note.node) == (identity.cluster, identity.node))
+        if crc32c::crc32c(&body) != u32::from_le_bytes(*sum) {
+            return None;
+        }
+        let note = Note::decode_all(Bytes::from(body)).ok()?;
+        let is_own = note.cluster == identity.cluster && note.node == identity.node;
+        is_own.then_some(note)
     }
 
+    /// Overwrites the file, without a sync. Afterwards `buffer` holds the bytes that were written.
     pub(crate) fn write(&self, file: &dyn DiskFile, buffer: &mut BytesMut) -> io::Result<()> {
         buffer.clear();
         buffer.resize(HEADER_BYTES, 0);

@@ -46,15 +46,14 @@ impl RawFile {
     /// # Errors
     /// As [`RawFile::open`].
     pub fn snapshot(disk: &dyn Disk, at: Index) -> io::Result<Option<RawFile>> {
-        Ok(RawFile::open(disk, &names::snapshot(at))?.map(|raw| {
-            let stored = raw.length.saturating_sub(HEADER_BYTES as u64);
-            let (chunk, stride) = (CHUNK_BYTES as u64, (CHUNK_BYTES + SUM_BYTES) as u64);
-            RawFile {
-                length: stored / stride * chunk + (stored % stride).min(chunk),
-                is_snapshot: true,
-                ..raw
-            }
-        }))
+        let Some(raw) = RawFile::open(disk, &names::snapshot(at))? else { return Ok(None) };
+        // The footer may be damaged, so the length of the state is estimated from the file's
+        // length: without the header, and without the checksum after each full chunk.
+        let stored = raw.length.saturating_sub(HEADER_BYTES as u64);
+        let chunk = CHUNK_BYTES as u64;
+        let stride = chunk + SUM_BYTES as u64;
+        let length = stored / stride * chunk + (stored % stride).min(chunk);
+        Ok(Some(RawFile { length, is_snapshot: true, ..raw }))
     }
 
     /// Opens every segment of the log and every snapshot, whether a restart would use it or not.
@@ -79,7 +78,7 @@ impl RawFile {
         self.file.settle(0)
     }
 
-    /// The part of `range` that the content has.
+    /// Reads `range`, or as much of it as the content has. Unreadable pages are filled with 0xff.
     ///
     /// # Errors
     /// For a failure that is not damage.
@@ -100,6 +99,7 @@ impl RawFile {
         Ok(bytes)
     }
 
+    /// Repeats a failed read page by page, so that a bad sector loses only its own page.
     fn read_pages(&mut self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
         for (at, page) in aligned(offset, bytes, PAGE_BYTES) {
             match self.file.read_at(at, page) {

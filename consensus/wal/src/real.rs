@@ -1,4 +1,4 @@
-//! A folder of the operating system, locked while it is in use.
+//! A directory of the operating system, locked while it is in use.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
@@ -12,7 +12,7 @@ use crate::error::{LogError, is_media_error};
 use crate::retired::Retired;
 use crate::segment::PAGE_BYTES;
 
-/// The lock file of a folder.
+/// The lock file of a directory.
 const LOCK_NAME: &str = "lock";
 /// The largest size of a page of memory.
 #[cfg(target_os = "linux")]
@@ -22,13 +22,13 @@ const LARGEST_PAGE_BYTES: u64 = 64 << 10;
 #[cfg(target_os = "linux")]
 const PIECE_BYTES: u64 = 512 << 10;
 
-/// A folder of the operating system. Only one process can open it at a time.
+/// A directory of the operating system. Only one process can open it at a time.
 #[derive(Debug)]
 pub struct RealDisk {
     folder: PathBuf,
-    /// Another folder for the log's segments, with its lock.
+    /// Another directory for the log's segments, with its lock.
     log: Option<Box<RealDisk>>,
-    /// The open folder, for `sync_dir`.
+    /// The open directory, for `sync_dir`.
     handle: File,
     /// Holds the lock, which the system releases when the process ends.
     _lock: Option<File>,
@@ -37,11 +37,11 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Opens a data folder. Creates it if there is none, with mode 0700.
+    /// Opens a data directory. Creates it if there is none, with mode 0700.
     ///
     /// # Errors
     /// [`LogError::InUse`] if another process has it open; [`LogError::NotAFile`] if the name is
-    /// not a folder; [`LogError::Io`] if it cannot be created or opened.
+    /// not a directory; [`LogError::Io`] if it cannot be created or opened.
     pub fn open(folder: impl Into<PathBuf>) -> Result<RealDisk, LogError> {
         let folder = folder.into();
         let shown = folder.display().to_string();
@@ -59,7 +59,8 @@ impl RealDisk {
                 .mode(0o700)
                 .create(&folder)
                 .map_err(failed("creating the data directory"))?;
-            // The folder's own name must be durable, too.
+            // The directory's own name must be durable, too. Otherwise a power failure could remove
+            // the directory with all its synced files.
             let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
             File::open(parent.unwrap_or(Path::new(".")))
                 .and_then(|parent| parent.sync_all())
@@ -113,10 +114,10 @@ impl RealDisk {
         if self.is_read_only { Err(io::ErrorKind::ReadOnlyFilesystem.into()) } else { Ok(()) }
     }
 
-    /// Keeps the log's segments in another folder, for example on a faster disk.
+    /// Keeps the log's segments in another directory, for example on a faster disk.
     ///
     /// # Errors
-    /// As [`RealDisk::open`], and if there are segments in the data folder already.
+    /// As [`RealDisk::open`], and if there are segments in the data directory already.
     pub fn with_log_in(mut self, folder: impl Into<PathBuf>) -> Result<RealDisk, LogError> {
         let failed = |error| LogError::io("listing", self.folder.display().to_string(), error);
         let entries = Disk::list(&self).map_err(failed)?;
@@ -135,12 +136,15 @@ impl RealDisk {
         Ok(self)
     }
 
-    /// The folder that a file is in.
+    /// The directory that a file is in.
     fn home(&self, name: &str) -> &RealDisk {
-        self.log.as_deref().filter(|_| is_segment(name)).unwrap_or(self)
+        match &self.log {
+            Some(log) if is_segment(name) => log,
+            _ => self,
+        }
     }
 
-    /// Where a file is.
+    /// The full path of a file.
     fn place(&self, name: &str) -> PathBuf {
         self.home(name).folder.join(name)
     }
@@ -149,7 +153,7 @@ impl RealDisk {
         let file = OpenOptions::new()
             .read(true)
             .write(!self.is_read_only)
-            // A link may lead anywhere, and opening a pipe would block for ever.
+            // A link may lead anywhere, and opening a pipe would block permanently.
             .custom_flags((OFlags::NOFOLLOW | OFlags::NONBLOCK).bits() as i32)
             .open(self.place(name))?;
         if !file.metadata()?.is_file() {
@@ -158,13 +162,13 @@ impl RealDisk {
         Ok(file)
     }
 
-    /// Warnings about the folder, for the operator.
+    /// Warnings about the directory, for the operator.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
-    /// The folder's path.
+    /// The directory's path.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
@@ -176,7 +180,7 @@ fn is_segment(name: &str) -> bool {
     name.starts_with("log-")
 }
 
-/// Locks the folder and writes the process ID into the lock file, for the error message of other
+/// Locks the directory and writes the process ID into the lock file, for the error message of other
 /// processes.
 fn lock(folder: &Path, shown: &str) -> Result<File, LogError> {
     let path = folder.join(LOCK_NAME);
@@ -199,6 +203,7 @@ fn lock(folder: &Path, shown: &str) -> Result<File, LogError> {
     Ok(file)
 }
 
+/// The error for a locked directory, with the process ID from the lock file if it has one.
 fn in_use(lock: &File, shown: &str) -> LogError {
     let mut owner = String::new();
     let known = lock.take(20).read_to_string(&mut owner).is_ok() && !owner.trim().is_empty();
@@ -284,7 +289,8 @@ impl Disk for RealDisk {
     }
 
     fn space(&self, name: &str) -> Option<Space> {
-        let (home, log) = (self.home(name), self.log.as_deref().unwrap_or(self));
+        let home = self.home(name);
+        let log = self.log.as_deref().unwrap_or(self);
         let found = rustix::fs::fstatvfs(&home.handle).ok().filter(|found| found.f_blocks > 0)?;
         // Root may use the blocks that the file system reserves.
         let blocks =
@@ -318,21 +324,25 @@ impl RealFile {
         Box::new(RealFile { file, is_direct: false })
     }
 
+    /// Reads from a file with `O_DIRECT`, which requires that the offset, the length and the
+    /// address in memory are all aligned. So it reads whole pages, and copies the wanted part.
     fn read_aligned(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let skipped = (offset % PAGE_BYTES as u64) as usize;
-        let (needed, from) = (skipped + buffer.len(), offset - skipped as u64);
+        let needed = skipped + buffer.len();
+        let from = offset - skipped as u64;
         let mut memory = vec![0; needed + 2 * PAGE_BYTES];
         let start = memory.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
         let pages = &mut memory[start..start + needed.next_multiple_of(PAGE_BYTES)];
         let mut done = 0;
         while done < needed {
             // Only the end of the file leaves a part of a page.
-            let read = if done % PAGE_BYTES == 0 {
-                self.file.read_at(&mut pages[done..], from + done as u64)?
-            } else {
-                0
-            };
-            done += Some(read).filter(|read| *read > 0).ok_or(io::ErrorKind::UnexpectedEof)?;
+            if done % PAGE_BYTES != 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            match self.file.read_at(&mut pages[done..], from + done as u64)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                read => done += read,
+            }
         }
         buffer.copy_from_slice(&pages[skipped..needed]);
         Ok(())
@@ -378,9 +388,10 @@ impl DiskFile for RealFile {
 
     #[cfg(target_os = "linux")]
     fn read_cached_at(&self, offset: u64, buffer: &mut [u8]) -> bool {
-        let (length, flags) = (buffer.len(), rustix::io::ReadWriteFlags::NOWAIT);
-        rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, flags)
-            == Ok(length)
+        let flags = rustix::io::ReadWriteFlags::NOWAIT;
+        let read =
+            rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, flags);
+        read == Ok(buffer.len())
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -399,7 +410,10 @@ impl DiskFile for RealFile {
             match pwritev2(&self.file, &[io::IoSlice::new(&bytes[..length])], offset, UNCACHED) {
                 // The kernel or the file system does not offer it, and nothing was written.
                 Ok(0) | Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => break,
-                Ok(written) => (offset, bytes) = (offset + written as u64, &bytes[written..]),
+                Ok(written) => {
+                    offset += written as u64;
+                    bytes = &bytes[written..];
+                }
                 Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }

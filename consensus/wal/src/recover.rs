@@ -1,4 +1,4 @@
-//! Recovery: reads a data folder after a planned stop or a crash.
+//! Recovery: reads a data directory after a planned stop or a crash.
 //!
 //! # The rule
 //!
@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::repair::{Condition, Salvage};
-use synod_core::{AnyRecord, Index, ProtocolType, Recovered, WireError};
+use synod_core::{AnyRecord, Index, ProtocolType, Recovered, WireError, mutant};
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Damage, LogError};
@@ -52,7 +52,7 @@ use crate::segment::{
 use crate::snapshot_file::SnapshotFile;
 use crate::window::Window;
 
-/// The contents of a data folder.
+/// The contents of a data directory.
 #[derive(Debug, Default)]
 pub struct Recovery {
     /// Every record since the last checkpoint, in order, the checkpoint's own first. For a damaged
@@ -71,7 +71,7 @@ pub struct Recovery {
     pub torn: Option<TornTail>,
     /// Whether the files are damaged; only with [`OnDamage::Salvage`](crate::OnDamage).
     pub condition: Condition<Bytes>,
-    /// The folder held no log: the member is new, or its disk was wiped. The caller must tell
+    /// The directory held no log: the member is new, or its disk was wiped. The caller must tell
     /// which: a member that has voted must not come back without its votes.
     pub fresh: bool,
     /// Warnings for the operator.
@@ -79,7 +79,8 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// The decoded records, and their snapshot. `applied` is what the caller knows from elsewhere.
+    /// Decodes the records for the replica. `applied` is an applied position that the caller has
+    /// stored outside the log; the higher of the two positions counts.
     ///
     /// # Errors
     /// The number of the first record that cannot be decoded, and why.
@@ -145,7 +146,7 @@ pub(crate) struct LastSegment {
     pub(crate) length: u64,
 }
 
-/// Reads the folder without changing it. Passes the snapshot to `ahead` before it reads the
+/// Reads the directory without changing it. Passes the snapshot to `ahead` before it reads the
 /// records.
 pub(crate) fn recover(
     disk: &Arc<dyn Disk>,
@@ -156,6 +157,8 @@ pub(crate) fn recover(
     let folder = disk.path("");
     let contents = names::list(&**disk)?;
     if contents.segments.is_empty() {
+        // A log is created before its first snapshot. To start as a new member now would forget the
+        // votes in the lost log.
         if let Some(newest) = contents.snapshots.last() {
             return Err(LogError::MissingLog { folder, snapshot: names::snapshot(*newest) });
         }
@@ -166,13 +169,15 @@ pub(crate) fn recover(
     let mut reader = Reader::new(disk.as_ref(), identity);
     let live = reader.live_segments(&contents.segments)?;
     let base = live[0].header;
-    let at = Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot));
+    // The records continue the snapshot that the checkpoint names. A newer one may exist, if the
+    // process stopped between saving it and writing its checkpoint.
+    let at = base.snapshot();
     if at > Index::ZERO {
         let snapshot = open_snapshot(disk, identity, at, &contents)?;
         ahead(&snapshot);
         reader.recovery.snapshot = Some(snapshot);
     }
-    use_blocks_again();
+    make_allocator_reuse_blocks();
     let mut last = None;
     let segments: Vec<u64> = live.iter().map(|segment| segment.header.number).collect();
     let mut live = live.into_iter().peekable();
@@ -181,49 +186,46 @@ pub(crate) fn recover(
         last = Some(reader.read_segment(segment, following.as_ref())?);
     }
     let next = reader.expected;
-    if let Some(last) =
-        last.as_ref().filter(|_| next < synced_before && !Mutant::LogTrustsZeroedEnd.is_on())
-    {
+    // Zeros over the last batches and their mark look like a log that was never longer.
+    let ends_too_early = next < synced_before;
+    mutant!(LogTrustsZeroedEnd => let ends_too_early = false);
+    if ends_too_early && let Some(last) = &last {
         let what = format!(
             "the log ends here, but the file `applied` shows that it was synced up to record {}; if this directory is a \
              copy of a running member's, delete that file to start with the rest",
             synced_before - 1
         );
-        reader.damaged(
-            &disk.path(&names::segment(last.header.number)),
-            last.end as usize,
-            None,
-            what,
-        )?;
+        let path = disk.path(&names::segment(last.header.number));
+        reader.damaged(&path, last.end as usize, None, what)?;
     }
     if next > NUMBER_MAX / 2 {
         // Far below the largest possible number, so that additions elsewhere cannot overflow.
         let file = disk.path(&names::segment(*segments.last().unwrap_or(&0)));
         let what = format!("it claims to hold record {next}, which is out of range");
-        let damage = Damage { file, offset: 0, from_sequence: 0, to_sequence: None, what };
-        return Err(LogError::Damaged(damage));
+        return Err(LogError::Damaged(Damage::of_file(file, 0, what)));
     }
     let mut recovery = reader.recovery;
     recovery.unused_snapshots =
         contents.snapshots.iter().copied().filter(|other| *other > at).collect();
-    let obsolete = contents.temporaries.into_iter();
-    let obsolete = obsolete
-        .chain(contents.segments.iter().filter(|n| **n < base.number).map(|n| names::segment(*n)));
-    let obsolete =
-        obsolete.chain(contents.snapshots.iter().filter(|i| **i < at).map(|i| names::snapshot(*i)));
-    Ok(OpenedLog { recovery, segments, last, next, obsolete: obsolete.collect() })
+    let mut obsolete = contents.temporaries;
+    let old_segments = contents.segments.into_iter().filter(|number| *number < base.number);
+    obsolete.extend(old_segments.map(names::segment));
+    let old_snapshots = contents.snapshots.into_iter().filter(|other| *other < at);
+    obsolete.extend(old_snapshots.map(names::snapshot));
+    Ok(OpenedLog { recovery, segments, last, next, obsolete })
 }
 
 /// Makes the allocator reuse large blocks. Batches are large and are freed one by one as they are
 /// applied; the store should grow into that memory instead of touching new pages. glibc maps each
 /// large block separately, but only those above the largest such block that was freed before
 /// (mallopt(3), `M_MMAP_THRESHOLD`); other allocators lose nothing.
-fn use_blocks_again() {
+fn make_allocator_reuse_blocks() {
     const BLOCK_BYTES: usize = 16 << 20;
     // Keeps the compiler from removing the unused allocation.
     drop(std::hint::black_box(Vec::<u8>::with_capacity(BLOCK_BYTES)));
 }
 
+/// Opens the snapshot that the checkpoint names. If it is missing, the error lists the others.
 fn open_snapshot(
     disk: &Arc<dyn Disk>,
     identity: Identity,
@@ -250,12 +252,14 @@ struct Segment {
     length: u64,
 }
 
+/// Reads the live segments in order, and collects their records.
 struct Reader<'a> {
     disk: &'a dyn Disk,
     identity: Identity,
     recovery: Recovery,
     /// The sequence number of the next record.
     expected: u64,
+    /// The memory that all windows reuse.
     buffer: Vec<u8>,
 }
 
@@ -283,7 +287,7 @@ impl<'a> Reader<'a> {
             }
         }
         let base = live.last().expect("the caller saw at least one").header;
-        if base.checkpoint.is_none() && base.number != 1 {
+        if !base.begins_log() {
             return Err(self.missing(base.number - 1));
         }
         self.expected = base.first;
@@ -295,6 +299,7 @@ impl<'a> Reader<'a> {
         LogError::MissingSegment { file: self.disk.path(&names::segment(number)) }
     }
 
+    /// Opens a segment, and checks its header and its length.
     fn open_segment(&mut self, number: u64, is_last: bool) -> Result<Segment, LogError> {
         let name = names::segment(number);
         let path = self.disk.path(&name);
@@ -305,12 +310,9 @@ impl<'a> Reader<'a> {
         let file = self.disk.open(&name).map_err(failed("opening"))?;
         let length = file.length().map_err(failed("reading the length"))?;
         // A file is renamed only when its header is durable, so a header cannot be torn.
-        let rotten = |what: String| {
-            let (file, from_sequence) = (path.clone(), 0);
-            LogError::Damaged(Damage { file, offset: 0, from_sequence, to_sequence: None, what })
-        };
+        let corrupt = |what: String| LogError::Damaged(Damage::of_file(path.clone(), 0, what));
         if length < HEADER_BYTES as u64 {
-            return Err(rotten(format!(
+            return Err(corrupt(format!(
                 "the file has {length} bytes, its header alone has {HEADER_BYTES}"
             )));
         }
@@ -318,44 +320,48 @@ impl<'a> Reader<'a> {
         file.read_at(0, &mut bytes).map_err(failed("reading"))?;
         let header = match Header::decode(&bytes) {
             Ok(header) => header,
-            Err(BadHeader::Rotten(what)) => return Err(rotten(what.to_owned())),
+            Err(BadHeader::Corrupt(what)) => return Err(corrupt(what.to_owned())),
             Err(BadHeader::Newer(found)) => {
                 return Err(LogError::NewerFormat { file: path, found, known: FORMAT_VERSION });
             }
         };
-        let (found, expected) = (header.identity, self.identity);
-        if found.cluster != expected.cluster {
-            let (found, expected) = (found.cluster, expected.cluster);
-            return Err(LogError::WrongCluster { file: path, found, expected });
-        }
-        if found.node != expected.node {
-            let (found, expected) = (found.node.0, expected.node.0);
-            return Err(LogError::WrongNode { file: path, found, expected });
-        }
+        self.check_owner(&path, header.identity)?;
         if header.number != number {
             return Err(LogError::Misnamed { file: path, found: header.number });
         }
         if header.number > NUMBER_MAX || header.first > NUMBER_MAX {
-            return Err(rotten("its number is out of range".to_owned()));
+            return Err(corrupt("its number is out of range".to_owned()));
         }
         if length > header.capacity {
-            let (made, whole) = (
-                header.capacity.max(HEADER_BYTES as u64),
-                usize::try_from(length).unwrap_or(usize::MAX),
-            );
+            // The log never writes beyond the capacity. Only zeros after the last segment are
+            // harmless: a file system may have grown the file before a crash.
+            let capacity = header.capacity.max(HEADER_BYTES as u64);
+            let whole = usize::try_from(length).unwrap_or(usize::MAX);
             let mut window = Window::new(&*file, whole, std::mem::take(&mut self.buffer));
             let is_end =
-                is_last && window.is_zero_from(made as usize).map_err(failed("reading"))?;
+                is_last && window.is_zero_from(capacity as usize).map_err(failed("reading"))?;
             self.buffer = window.into_buffer();
             if !is_end {
                 let what =
                     format!("it has {length} bytes, but was created with {}", header.capacity);
-                let damage =
-                    Damage { file: path, offset: made, from_sequence: 0, to_sequence: None, what };
-                return Err(LogError::Damaged(damage));
+                return Err(LogError::Damaged(Damage::of_file(path, capacity, what)));
             }
         }
         Ok(Segment { header, file, length })
+    }
+
+    /// Refuses another member's segment: this member would take over its votes, and forget its own.
+    fn check_owner(&self, path: &str, owner: Identity) -> Result<(), LogError> {
+        let Identity { cluster, node } = self.identity;
+        if owner.cluster != cluster {
+            let file = path.to_owned();
+            return Err(LogError::WrongCluster { file, found: owner.cluster, expected: cluster });
+        }
+        if owner.node != node {
+            let file = path.to_owned();
+            return Err(LogError::WrongNode { file, found: owner.node.0, expected: node.0 });
+        }
+        Ok(())
     }
 
     /// Reads the records of one segment. `following` is the header of the next segment.
@@ -367,27 +373,31 @@ impl<'a> Reader<'a> {
         let Segment { header, file, length: whole } = segment;
         let path = self.disk.path(&names::segment(header.number));
         let failed = |error| LogError::io("reading", path.clone(), error);
-        // The rest is zero.
+        // `open_segment` has checked that only zeros lie beyond the capacity.
         let length = usize::try_from(whole.min(header.capacity)).unwrap_or(usize::MAX);
         if following.is_none() {
-            // After a process was killed, its last writes may be readable from the page cache
-            // without being durable, even after a failed sync. Only the last batch can be: none is
-            // written before the previous one is synced.
+            // If the process was killed before a sync, or the sync failed, the last batch may exist
+            // only in the page cache. The member would act on its records, and lose them at the
+            // next power failure. So the batch is synced, and read again from the disk. All earlier
+            // batches were synced before it was written.
             let last = self.last_batch(&header, &*file, length).map_err(failed)?;
             file.settle(last).map_err(|error| LogError::io("syncing", path.clone(), error))?;
         }
-        let (mut at, is_all) = self.read_sound(&header, &*file, length).map_err(failed)?;
-        let (mut bytes, mut end) = (Vec::new(), at);
-        if !is_all {
+        let (mut at, only_zeros_follow) =
+            self.read_valid_prefix(&header, &*file, length).map_err(failed)?;
+        let mut bytes = Vec::new();
+        let mut end = at;
+        if !only_zeros_follow {
+            // Something is torn or damaged. Only this rare case needs the whole file in memory.
             bytes.try_reserve_exact(length).map_err(|error| failed(error.into()))?;
             bytes.resize(length, 0);
             file.read_at(0, &mut bytes).map_err(failed)?;
             end = data_end(&bytes);
-            at = self.read_on(&header, &path, &bytes[..], at, end)?;
+            at = self.read_past_unreadable(&header, &path, &bytes[..], at, end)?;
         }
         let ending =
-            Ending { path: &path, bytes: &bytes, length, at, data_end: end, header: &header };
-        self.end_segment(&ending, following)?;
+            SegmentEnd { path: &path, bytes: &bytes, length, at, data_end: end, header: &header };
+        self.check_segment_end(&ending, following)?;
         Ok(LastSegment { header, file, end: at as u64, data_end: end as u64, length: whole })
     }
 
@@ -399,7 +409,8 @@ impl<'a> Reader<'a> {
         length: usize,
     ) -> io::Result<u64> {
         let mut window = Window::new(file, length, std::mem::take(&mut self.buffer));
-        let (mut last, mut at) = (HEADER_BYTES, HEADER_BYTES);
+        let mut last = HEADER_BYTES;
+        let mut at = HEADER_BYTES;
         while let Some((found, batch)) = window.batch(at, header.salt())? {
             last = found;
             at = found.saturating_add(batch.bytes());
@@ -409,8 +420,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads batches while each is valid and follows the previous one. Returns where that ends, and
-    /// whether nothing follows.
-    fn read_sound(
+    /// whether only zeros follow.
+    fn read_valid_prefix(
         &mut self,
         header: &Header,
         file: &dyn DiskFile,
@@ -418,22 +429,26 @@ impl<'a> Reader<'a> {
     ) -> io::Result<(usize, bool)> {
         let mut window = Window::new(file, length, std::mem::take(&mut self.buffer));
         let mut at = HEADER_BYTES;
-        while let Some((found, batch)) = window.batch(at, header.salt())?
-            && self.is_next(header, found, &batch)
-            && let Some(body) =
-                window.copy(found + BATCH_HEADER_BYTES, batch.body.bytes as usize)?
-            && self.take(&body, &batch).is_some()
-        {
+        while let Some((found, batch)) = window.batch(at, header.salt())? {
+            if !self.is_next(header, found, &batch) {
+                break;
+            }
+            let body = window.copy(found + BATCH_HEADER_BYTES, batch.body.bytes as usize)?;
+            let Some(body) = body else { break };
+            let is_intact = self.collect_records(&body, &batch);
+            if !is_intact {
+                break;
+            }
             at = found + batch.bytes();
         }
-        let is_all = window.is_zero_from(at)?;
+        let only_zeros_follow = window.is_zero_from(at)?;
         self.buffer = window.into_buffer();
-        Ok((at, is_all))
+        Ok((at, only_zeros_follow))
     }
 
-    /// Continues after an invalid place, and skips what cannot be read. Returns the end of the last
-    /// valid batch.
-    fn read_on(
+    /// Searches for valid batches after the unreadable bytes at `at`, and applies rules 1 and 2
+    /// within the segment. Returns the end of the last valid batch.
+    fn read_past_unreadable(
         &mut self,
         header: &Header,
         path: &str,
@@ -444,25 +459,31 @@ impl<'a> Reader<'a> {
         let salt = header.salt();
         // Each iteration reads a batch, or skips unreadable bytes, or finds the end.
         loop {
-            let batch = BatchHeader::decode(bytes, at, salt)
-                .filter(|batch| self.is_next(header, at, batch));
-            if let Some(batch) = batch
+            if let Some(batch) = BatchHeader::decode(bytes, at, salt)
+                && self.is_next(header, at, &batch)
                 && let Some(body) = body(bytes, at, &batch)
-                && self.take(&Bytes::copy_from_slice(body), &batch).is_some()
             {
-                at += batch.bytes();
-                continue;
+                let is_intact = self.collect_records(&Bytes::copy_from_slice(body), &batch);
+                if is_intact {
+                    at += batch.bytes();
+                    continue;
+                }
             }
             // A valid header alone proves that all earlier records were durable; to continue
             // *without* a loss the batch must be whole.
             let expected = self.expected;
             let found = find_batch(&bytes[..data_end], at + 1, salt, |found_at, found| {
-                let is_whole =
-                    || body(bytes, found_at, found).is_some_and(|body| is_whole(body, found));
-                found.records.first > expected || found.records.first == expected && is_whole()
+                if found.records.first == expected {
+                    body(bytes, found_at, found).is_some_and(|body| is_whole(body, found))
+                } else {
+                    found.records.first > expected
+                }
             });
             let Some((found_at, found)) = found else { return Ok(at) };
-            if found.records.first > self.expected || (at as u64) < header.batches_at() {
+            let skips_records = found.records.first > expected;
+            let is_in_checkpoint = (at as u64) < header.batches_at();
+            if skips_records || is_in_checkpoint {
+                // Rule 1.
                 let what = format!(
                     "it does not match its checksum, and a later write at offset {found_at} proves that \
                      it was once complete"
@@ -470,6 +491,7 @@ impl<'a> Reader<'a> {
                 self.damaged(path, at, Some(found.records.first), what)?;
                 self.expected = found.records.first;
             } else if !is_zero(&bytes[at..found_at]) {
+                // Rule 2: a damaged mark, for example.
                 let bytes = found_at - at;
                 let what =
                     format!("{path}: {bytes} unreadable bytes at offset {at} held no record");
@@ -479,63 +501,71 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether this batch, at `at`, is the expected one.
+    /// Whether the batch at offset `at` begins with the expected record, and is of the kind that
+    /// belongs in this part of the segment.
     fn is_next(&self, header: &Header, at: usize, batch: &BatchHeader) -> bool {
         let in_checkpoint = (at as u64) < header.batches_at();
         batch.records.first == self.expected && in_checkpoint == (batch.kind == Kind::Checkpoint)
     }
 
-    /// Reads the records of a batch, if it is whole. They get memory of their own, so that a record
-    /// does not keep a whole segment in memory.
-    fn take(&mut self, body: &Bytes, batch: &BatchHeader) -> Option<()> {
+    /// Adds the records of a batch to the result. Returns false, and adds none, if the batch is not
+    /// intact. The records share the memory of `body`, so it should not be a slice of a segment.
+    fn collect_records(&mut self, body: &Bytes, batch: &BatchHeader) -> bool {
         if !is_whole(body, batch) {
-            return None;
+            return false;
         }
-        if Mutant::LogDamageIsTorn.is_on() && self.recovery.torn.is_some() {
-            self.expected = batch.records.next();
-            return Some(());
-        }
+        mutant!(LogDamageIsTorn => if self.recovery.torn.is_some() { return self.skip(batch) });
         let records = &mut self.recovery.records;
         let before = records.len();
         let Some(applied) = split_body(body, batch.records.count, records) else {
             records.truncate(before);
-            return None;
+            return false;
         };
         self.recovery.applied = self.recovery.applied.max(applied);
         self.expected = batch.records.next();
-        Some(())
+        true
     }
 
-    /// Classifies the data after the last valid batch of a segment.
-    fn end_segment(
+    /// Checks that no acknowledged record is missing after the last valid batch of a segment.
+    fn check_segment_end(
         &mut self,
-        end: &Ending<'_>,
+        end: &SegmentEnd<'_>,
         following: Option<&Header>,
     ) -> Result<(), LogError> {
-        let Ending { path, bytes, length, at, data_end, header } = *end;
-        let nothing_left = at >= data_end;
+        let SegmentEnd { path, at, data_end, header, .. } = *end;
+        // A checkpoint is synced before its segment gets its name, so it cannot be torn.
         if (at as u64) < header.batches_at() {
             let what = "the checkpoint that the segment begins with cannot be read".to_owned();
             self.damaged(path, at, following.map(|following| following.first), what)?;
         }
-        if let Some(following) = following {
-            if following.first != self.expected {
-                let (next, first) = (names::segment(following.number), following.first);
-                let what = if nothing_left {
-                    format!(
-                        "records are missing: it ends before sequence {}, and {next} begins with {first}",
-                        self.expected
-                    )
-                } else {
-                    format!(
-                        "it does not match its checksum, and the later segment {next} proves that it was once complete"
-                    )
-                };
-                self.damaged(path, at, Some(first), what)?;
-                self.expected = first;
-            }
+        let Some(following) = following else { return self.check_tail(end) };
+        if following.first == self.expected {
+            // Rule 2: any bytes that remain here held no acknowledged record.
             return Ok(());
         }
+        // Rule 1.
+        let next = names::segment(following.number);
+        let first = following.first;
+        let what = if at >= data_end {
+            format!(
+                "records are missing: it ends before sequence {}, and {next} begins with {first}",
+                self.expected
+            )
+        } else {
+            format!(
+                "it does not match its checksum, and the later segment {next} proves that it was once complete"
+            )
+        };
+        self.damaged(path, at, Some(first), what)?;
+        self.expected = first;
+        Ok(())
+    }
+
+    /// Decides whether the last segment ends cleanly, with a torn write, or with damage.
+    fn check_tail(&mut self, end: &SegmentEnd<'_>) -> Result<(), LogError> {
+        let SegmentEnd { path, bytes, length, at, data_end, header } = *end;
+        // A segment is shrunk to its data when it gets a successor. If that successor was deleted,
+        // every remaining batch is valid, and only the length shows the loss.
         if (length as u64) < header.capacity && length - at.max(data_end) < PAGE_BYTES {
             let what = format!(
                 "it has {length} bytes, but the last segment of a log has {}: it was truncated, or later \
@@ -544,18 +574,23 @@ impl<'a> Reader<'a> {
             );
             return self.damaged(path, at, None, what);
         }
-        if nothing_left {
+        if at >= data_end {
             return Ok(());
         }
-        if let Some((found, belongs)) = find_misplaced(bytes, at..data_end, header.salt())
-            && !Mutant::LogMisplacedIsTorn.is_on()
-        {
+        // Rule 4. A misdirected write leaves zeros where it belonged, as a torn write does. But its
+        // sync has succeeded, so its records may have been acknowledged.
+        let misplaced = find_misplaced(bytes, at..data_end, header.salt());
+        mutant!(LogMisplacedIsTorn => let misplaced = None);
+        if let Some((found, belongs)) = misplaced {
             let what = format!(
                 "data written to offset {belongs} is at offset {found}: the disk wrote it to the wrong place"
             );
             return self.damaged(path, at, None, what);
         }
-        if could_be_torn(bytes, at, header.salt()) && !Mutant::LogTornIsDamage.is_on() {
+        // Rule 3. Without it, an ordinary power failure could keep the member from starting.
+        let is_torn = could_be_torn(bytes, at, header.salt());
+        mutant!(LogTornIsDamage => let is_torn = false);
+        if is_torn {
             let bytes = (data_end - at) as u64;
             self.recovery.torn = Some(TornTail { file: path.to_owned(), offset: at as u64, bytes });
             self.recovery.warnings.push(format!(
@@ -564,11 +599,13 @@ impl<'a> Reader<'a> {
             ));
             return Ok(());
         }
+        // Rule 4: all of the batch was written, and it has changed since.
         let what = "it does not match its checksum, and the damage does not look like a torn write";
         self.damaged(path, at, None, what.to_owned())
     }
 
-    /// Refuses the damage.
+    /// Fails with the damage at `offset`, which has destroyed the records from the expected one up
+    /// to `to_sequence`. Only a mutant returns `Ok`.
     fn damaged(
         &mut self,
         path: &str,
@@ -576,24 +613,32 @@ impl<'a> Reader<'a> {
         to_sequence: Option<u64>,
         what: String,
     ) -> Result<(), LogError> {
-        if Mutant::LogDamageIsTorn.is_on() {
-            let file = path.to_owned();
-            self.recovery.torn = Some(TornTail { file, offset: offset as u64, bytes: 0 });
-            return Ok(());
-        }
-        let (file, from_sequence) = (path.to_owned(), self.expected);
+        mutant!(LogDamageIsTorn => return self.mistake_for_torn(path, offset));
         Err(LogError::Damaged(Damage {
-            file,
+            file: path.to_owned(),
             offset: offset as u64,
-            from_sequence,
+            from_sequence: self.expected,
             to_sequence,
             what,
         }))
     }
+
+    /// Only for the mutant `LogDamageIsTorn`: reports damage as a torn tail.
+    fn mistake_for_torn(&mut self, path: &str, offset: usize) -> Result<(), LogError> {
+        let file = path.to_owned();
+        self.recovery.torn = Some(TornTail { file, offset: offset as u64, bytes: 0 });
+        Ok(())
+    }
+
+    /// Only for the mutant `LogDamageIsTorn`: accepts a batch, but drops its records.
+    fn skip(&mut self, batch: &BatchHeader) -> bool {
+        self.expected = batch.records.next();
+        true
+    }
 }
 
 /// The place where reading a segment stopped.
-struct Ending<'a> {
+struct SegmentEnd<'a> {
     path: &'a str,
     /// The whole segment; empty if only zeros follow what was read.
     bytes: &'a [u8],
@@ -612,7 +657,7 @@ mod tests {
 
     use super::*;
     use crate::log::{Log, LogOptions, OnDamage};
-    use crate::segment::{BATCH_HEADER_BYTES, Checkpoint, Run, seal_batch};
+    use crate::segment::{BATCH_HEADER_BYTES, Checkpoint, RecordRange, seal_batch};
     use crate::sim_disk::SimDisk;
 
     const IDENTITY: Identity = Identity { cluster: 2, node: NodeId(1) };
@@ -650,7 +695,7 @@ mod tests {
             seal_batch(
                 &mut batch,
                 kind,
-                Run { first: *first, count: *records },
+                RecordRange { first: *first, count: *records },
                 Index::ZERO,
                 header.salt(),
                 at as u64,

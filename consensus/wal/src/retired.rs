@@ -10,7 +10,7 @@ use std::fs::File;
 #[cfg(unix)]
 use std::{io, os::unix::fs::MetadataExt};
 
-/// Freed in one step: the log's syncs wait a few milliseconds for it.
+/// The bytes that are freed in one step. The log's syncs wait a few milliseconds for each step.
 const STEP_BYTES: u64 = 2 << 20;
 
 /// A file that is about to be removed or replaced. Dropping it afterwards frees its space.
@@ -24,16 +24,19 @@ pub struct Retired {
 impl Retired {
     fn free(&self) -> io::Result<()> {
         let found = self.file.metadata()?;
-        // It stays whole for another name, such as a backup's hard link, and for readers, who hold
-        // a shared lock.
-        if found.len() <= STEP_BYTES || found.nlink() > 0 || self.file.try_lock().is_err() {
+        // A file that still has a name, such as a backup's hard link, must stay whole.
+        if found.len() <= STEP_BYTES || found.nlink() > 0 {
             return Ok(());
         }
-        // Otherwise a power cut could bring the name back, with a part of the file.
+        // So must a file that is being read. Each reader holds a shared lock.
+        let Ok(()) = self.file.try_lock() else { return Ok(()) };
+        // The removal must be durable first. Otherwise a power failure could bring the name back,
+        // with a truncated file.
         self.folder.sync_all()?;
-        (0..found.len().div_ceil(STEP_BYTES))
-            .rev()
-            .try_for_each(|steps| self.file.set_len(steps * STEP_BYTES))
+        for steps in (0..found.len().div_ceil(STEP_BYTES)).rev() {
+            self.file.set_len(steps * STEP_BYTES)?;
+        }
+        Ok(())
     }
 }
 

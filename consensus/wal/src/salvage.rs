@@ -5,13 +5,17 @@
 //! whatever surrounds it. The [outline](crate::note) stands in for the records before it. The
 //! result is *complete* if the end of the log is certain, and every record up to there is either
 //! outlined or readable.
+//!
+//! A wrong "complete" loses data. Suppose that the member has acknowledged entry 9, and the end of
+//! its log is destroyed. If it believed that its log ends with entry 8, it could vote for a leader
+//! that lacks the committed entry 9. With an incomplete log, it first asks every voter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_core::Index;
 use synod_core::repair::{Condition, Salvage};
+use synod_core::{Index, mutant};
 
 use crate::disk::Disk;
 use crate::error::LogError;
@@ -40,8 +44,10 @@ pub struct FoundBatch {
 /// What can be read of one segment.
 struct SalvagedSegment {
     number: u64,
+    /// `None` if the header is damaged, or belongs to another segment.
     header: Option<Header>,
     batches: Vec<FoundBatch>,
+    /// The end of the last byte that is not zero.
     data_end: usize,
     /// Whether it has its preallocated room, as only the last segment does.
     has_room: bool,
@@ -66,12 +72,12 @@ pub fn batches_on(
 pub struct ReadableLog {
     /// Every readable record, in order.
     pub records: Vec<Bytes>,
-    /// So many of them form a log that the member once had: a whole checkpoint, and what follows it
-    /// without a gap.
+    /// The number of leading `records` that form a log which the member once had: a whole
+    /// checkpoint, and what follows it without a gap.
     pub consistent: usize,
     /// The applied position that those records state.
     pub applied: Index,
-    /// The snapshot that the log stands on, or else the newest one; zero for none.
+    /// The snapshot that the log is based on, or else the newest one; zero for none.
     pub snapshot: Index,
     /// The number of records that are known to be lost.
     pub lost: u64,
@@ -89,12 +95,12 @@ impl ReadableLog {
         identity: Identity,
         synced_before: u64,
     ) -> Result<ReadableLog, LogError> {
-        let (contents, note) = (names::list(disk)?, Note::read(disk, identity));
+        let contents = names::list(disk)?;
+        let note = Note::read(disk, identity);
         let live = read_live(disk, identity, &contents.segments)?;
         let first = live.first().and_then(|first| first.header);
-        let base = first.filter(|it| it.checkpoint.is_some() || it.number == 1);
-        let named =
-            base.map(|base| Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot)));
+        let base = first.filter(Header::begins_log);
+        let named = base.map(|base| base.snapshot());
         let snapshot = named.or(contents.snapshots.last().copied()).unwrap_or_default();
         let mut log = ReadableLog { snapshot, ..ReadableLog::default() };
         let mut next = first.map(|header| header.first);
@@ -103,22 +109,25 @@ impl ReadableLog {
             log.lost = log.lost.saturating_add(gap);
             log.records.extend_from_slice(&batch.records);
             if base.is_some() && log.lost == 0 {
-                (log.consistent, log.applied) = (log.records.len(), log.applied.max(batch.applied));
+                log.consistent = log.records.len();
+                log.applied = log.applied.max(batch.applied);
             }
             next = Some(batch.header.records.next());
         }
-        if base
-            .and_then(|base| base.checkpoint)
-            .is_some_and(|it| it.records > log.consistent as u64)
-        {
-            (log.consistent, log.applied) = (0, Index::ZERO);
+        // A checkpoint takes effect as a whole, so the member never had only a part of one.
+        let checkpoint = base.and_then(|base| base.checkpoint);
+        if checkpoint.is_some_and(|checkpoint| checkpoint.records > log.consistent as u64) {
+            log.consistent = 0;
+            log.applied = Index::ZERO;
         }
+
         let end = synced_before.max(note.as_ref().map_or(0, |note| note.end.sequence));
-        let behind = next.map_or(0, |next| end.saturating_sub(next));
+        let lost_at_end = next.map_or(0, |next| end.saturating_sub(next));
         let is_closed = note.is_some_and(|note| note.is_closed && Some(note.end.sequence) == next);
         let ends_cleanly = live.last().is_some_and(|last| last.has_room && last.ends_cleanly);
-        log.lost = log.lost.saturating_add(behind);
-        log.is_end_lost = behind > 0 || !(is_closed || ends_cleanly);
+        let is_end_certain = is_closed || ends_cleanly;
+        log.lost = log.lost.saturating_add(lost_at_end);
+        log.is_end_lost = lost_at_end > 0 || !is_end_certain;
         Ok(log)
     }
 
@@ -148,10 +157,15 @@ pub(crate) fn recover_or_salvage(
 ) -> Result<OpenedLog, LogError> {
     let note = Note::read(&**disk, identity);
     let synced_before = synced_before.max(note.as_ref().map_or(0, |note| note.end.sequence));
+    // A log whose last batches were zeroed is valid in itself. Only its length gives it away.
+    let is_too_short = |found: &OpenedLog| {
+        mutant!(LogTrustsZeroedEnd => return false);
+        found.next < synced_before
+    };
     let cause = match recover(disk, identity, 0, ahead) {
         Err(error) => error.damage().ok_or(error)?,
         Ok(found) if found.recovery.fresh => format!("{} has no log", disk.path("")),
-        Ok(found) if found.next < synced_before && !Mutant::LogTrustsZeroedEnd.is_on() => {
+        Ok(found) if is_too_short(&found) => {
             let file = disk.path(&names::segment(found.segments.last().copied().unwrap_or(1)));
             format!(
                 "{file} ends before record {}, but was synced up to record {}",
@@ -167,6 +181,7 @@ pub(crate) fn recover_or_salvage(
     salvage(disk, identity, note, synced_before, cause)
 }
 
+/// Collects the outline and the readable records of a damaged log. `cause` describes the damage.
 fn salvage(
     disk: &Arc<dyn Disk>,
     identity: Identity,
@@ -180,38 +195,35 @@ fn salvage(
     let numbered = |batch: &FoundBatch| (batch.header.records.first..).zip(batch.records.clone());
     let mut records: BTreeMap<u64, Bytes> = batches().flat_map(numbered).collect();
     let headers = live.iter().filter_map(|segment| Some(segment.header?.first));
-    let seen = batches().map(|batch| batch.header.records.next()).chain(headers).max().unwrap_or(0);
+    let readable_end =
+        batches().map(|batch| batch.header.records.next()).chain(headers).max().unwrap_or(0);
     let noted = note.as_ref().map(|note| note.end).unwrap_or_default();
-    let end = seen.max(synced_before).max(1);
+    // The log had at least the records before this sequence number.
+    let end = readable_end.max(synced_before).max(1);
+    let is_end_certain = is_end_certain(live.last(), note.as_ref(), readable_end, end);
 
-    let last = live.last().filter(|last| last.has_room && last.number >= noted.segment);
-    let ends_as_noted = note.as_ref().is_some_and(|note| note.is_closed)
-        || last.is_some_and(|last| {
-            (last.number, last.data_end as u64) == (noted.segment, noted.offset)
-        });
-    let is_end_certain = ends_as_noted && noted.sequence == end
-        || last.is_some_and(|last| last.ends_cleanly) && seen == end;
-
-    // A checkpoint replaces what an older note describes, and may reuse its sequence numbers.
-    let base = live
-        .first()
-        .and_then(|first| first.header)
-        .filter(|it| it.checkpoint.is_some() || it.number == 1);
-    let is_replaced = batches().any(|batch| {
+    // A crash right after a checkpoint can leave the note of the log that the checkpoint has
+    // replaced. That note is useless, because the checkpoint may reuse its sequence numbers.
+    let is_note_outdated = batches().any(|batch| {
         batch.header.kind == Kind::Checkpoint && batch.header.records.next() > noted.sequence
     });
-    let note = note.filter(|_| !is_replaced);
-    let named = base.map(|base| Index(base.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot)));
+    let note = if is_note_outdated { None } else { note };
+    let base = live.first().and_then(|first| first.header).filter(Header::begins_log);
+    let named = base.map(|base| base.snapshot());
     let snapshot = named.or(note.as_ref().map(|note| note.snapshot)).filter(|at| *at > Index::ZERO);
 
-    let from = note.as_ref().map(|_| noted.sequence).or(base.map(|base| base.first));
-    // A damaged header may begin at any number, and an open range would overflow at the highest.
-    let sequences = from.into_iter().flat_map(|from| from..=u64::MAX);
-    let continuing: Vec<Bytes> =
-        sequences.map_while(|sequence| records.remove(&sequence)).collect();
-    let is_complete = is_end_certain
-        && from.is_some_and(|from| from + continuing.len() as u64 == end)
-        || Mutant::SalvageIgnoresLostEnd.is_on();
+    // The records that count continue the outline, or else begin the log.
+    let from = match &note {
+        Some(note) => Some(note.end.sequence),
+        None => base.map(|base| base.first),
+    };
+    let continuing = match from {
+        Some(from) => take_consecutive(&mut records, from),
+        None => Vec::new(),
+    };
+    let is_complete =
+        is_end_certain && from.is_some_and(|from| from + continuing.len() as u64 == end);
+    mutant!(SalvageIgnoresLostEnd => let is_complete = true);
     let outline = note.map(|note| note.outline).unwrap_or_default();
     let recovery = Recovery {
         records: continuing,
@@ -227,14 +239,51 @@ fn salvage(
     };
     // The repaired log must come after the segments that were deleted, in case they are put back.
     let mut segments = contents.segments;
-    segments.extend(Some(noted.segment).filter(|number| number > segments.last().unwrap_or(&0)));
-    if let Some(found) = segments.last().copied().filter(|last| end.max(*last) > NUMBER_MAX / 4) {
+    if noted.segment > segments.last().copied().unwrap_or(0) {
+        segments.push(noted.segment);
+    }
+    // The repaired log continues from these numbers, so they must be far from those that recovery
+    // refuses.
+    if let Some(&found) = segments.last()
+        && end.max(found) > NUMBER_MAX / 4
+    {
         return Err(LogError::Misnamed { file: disk.path(&names::segment(found)), found });
     }
     Ok(OpenedLog { recovery, segments, last: None, next: end, obsolete: contents.temporaries })
 }
 
-/// The segments from the newest one with a checkpoint on.
+/// Whether it is certain that no record from the sequence number `end` on was acknowledged.
+/// `readable_end` is the sequence number up to which valid batches and segment headers reach.
+fn is_end_certain(
+    last: Option<&SalvagedSegment>,
+    note: Option<&Note>,
+    readable_end: u64,
+    end: u64,
+) -> bool {
+    let noted = note.map(|note| note.end).unwrap_or_default();
+    // The last file proves nothing if it was truncated, or had a successor that is now missing.
+    let last = last.filter(|last| last.has_room && last.number >= noted.segment);
+
+    // After a power failure the note may be older than the log. It is known to be current only
+    // after a planned stop, or if the segment has no data after the noted offset.
+    let is_closed = note.is_some_and(|note| note.is_closed);
+    let ends_as_noted = last
+        .is_some_and(|last| last.number == noted.segment && last.data_end as u64 == noted.offset);
+    let is_note_current = is_closed || ends_as_noted;
+
+    let note_proves_end = is_note_current && noted.sequence == end;
+    let segment_proves_end = last.is_some_and(|last| last.ends_cleanly) && readable_end == end;
+    note_proves_end || segment_proves_end
+}
+
+/// Removes and returns the records from the sequence number `from` up to the first gap.
+fn take_consecutive(records: &mut BTreeMap<u64, Bytes>, from: u64) -> Vec<Bytes> {
+    // A damaged header may begin at any number, and an open range would overflow at the highest.
+    (from..=u64::MAX).map_while(|sequence| records.remove(&sequence)).collect()
+}
+
+/// Reads the segments from the newest checkpoint on. If a segment's header is damaged, its batches
+/// still show that it has a checkpoint.
 fn read_live(
     disk: &dyn Disk,
     identity: Identity,
@@ -256,6 +305,7 @@ fn read_live(
     Ok(live)
 }
 
+/// Reads what is left of a segment. A file that is missing or has a damaged inode counts as empty.
 fn read_segment(
     disk: &dyn Disk,
     identity: Identity,
@@ -268,16 +318,22 @@ fn read_segment(
     file.settle()?;
     let mut segment = scan(&file.read(0..u64::MAX)?, identity, number);
     // An unreadable page may hold any number of acknowledged batches, so it is never a torn write.
-    segment.ends_cleanly &=
-        file.unreadable_end <= segment.batches.last().map_or(0, |last| last.range.end as u64);
+    let batches_end = segment.batches.last().map_or(0, |last| last.range.end as u64);
+    if file.unreadable_end > batches_end {
+        segment.ends_cleanly = false;
+    }
     Ok(segment)
 }
 
+/// Finds every valid batch in the bytes of a segment, and examines how the segment ends.
 fn scan(bytes: &[u8], identity: Identity, number: u64) -> SalvagedSegment {
     let header = bytes.first_chunk().and_then(|head| Header::decode(head).ok());
     let header = header.filter(|header| (header.identity, header.number) == (identity, number));
+    // The salt depends only on the owner and the file's number, so it survives a damaged header.
     let salt = Header { identity, number, first: 0, capacity: 0, checkpoint: None }.salt();
-    let (mut batches, mut at, data_end) = (Vec::new(), HEADER_BYTES, data_end(bytes));
+    let data_end = data_end(bytes);
+    let mut batches = Vec::new();
+    let mut at = HEADER_BYTES;
     let is_valid =
         |at, batch: &BatchHeader| body(bytes, at, batch).is_some_and(|body| is_whole(body, batch));
     while let Some((found, batch)) = find_batch(&bytes[..data_end], at, salt, is_valid) {
@@ -294,18 +350,15 @@ fn scan(bytes: &[u8], identity: Identity, number: u64) -> SalvagedSegment {
             && find_batch(&bytes[..data_end], at + 1, salt, |_, _| true).is_none()
             && find_misplaced(bytes, at..data_end, salt).is_none()
     };
-    let has_begun = match header {
+    // A checkpoint is synced before its segment gets its name, so a log cannot end within one.
+    let is_past_checkpoint = match header {
         Some(header) => at as u64 >= header.batches_at(),
         None => batches.last().is_some_and(|batch| batch.header.kind != Kind::Checkpoint),
     };
-    let has_room = header.is_some_and(|it| bytes.len() as u64 >= it.capacity)
+    let has_no_damaged_tail = || at >= data_end || is_torn();
+    let ends_cleanly = is_past_checkpoint && has_no_damaged_tail();
+    // The padding before a mark is shorter than a page, so a page of zeros is unused room.
+    let has_room = header.is_some_and(|header| bytes.len() as u64 >= header.capacity)
         || bytes.len() - data_end >= PAGE_BYTES;
-    SalvagedSegment {
-        number,
-        header,
-        data_end,
-        has_room,
-        ends_cleanly: has_begun && (at >= data_end || is_torn()),
-        batches,
-    }
+    SalvagedSegment { number, header, batches, data_end, has_room, ends_cleanly }
 }

@@ -16,7 +16,7 @@ use crate::window::Window;
 /// The files that a restart would need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Extent {
-    /// Empty while the log changes them, or waits for its repair.
+    /// The live segments. Empty while the log replaces one of them, or waits for its repair.
     pub(crate) segments: Vec<u64>,
     pub(crate) snapshot: Index,
     /// The records before this sequence number are durable.
@@ -50,13 +50,14 @@ impl Scrubber {
         let before = self.extent().clone();
         let checked = self.check_all(&before, pace);
         let after = self.extent();
-        if after.snapshot == before.snapshot && after.segments.starts_with(&before.segments) {
-            checked
-        } else {
-            Ok(())
-        }
+        // A checkpoint may have replaced or deleted files during the check. That is not damage.
+        let are_still_live =
+            after.snapshot == before.snapshot && after.segments.starts_with(&before.segments);
+        if are_still_live { checked } else { Ok(()) }
     }
 
+    /// Checks the segments and then the snapshot. The newest segment comes first, because each
+    /// header says up to which record the segment before it must reach.
     fn check_all(
         &self,
         extent: &Extent,
@@ -64,25 +65,20 @@ impl Scrubber {
     ) -> Result<(), LogError> {
         let mut until = extent.durable_before;
         for &number in extent.segments.iter().rev() {
-            let (name, is_last) =
-                (names::segment(number), || self.extent().segments.last() == Some(&number));
+            let name = names::segment(number);
+            // Asked after the file's length is read: the log may start a new segment at any time.
+            let is_last = || self.extent().segments.last() == Some(&number);
             let file = self.disk.path(&name);
             let read = self
                 .disk
                 .open_uncached(&name)
-                .and_then(|it| walk(&*it, number, until, is_last, pace));
+                .and_then(|opened| check_segment(&*opened, number, until, is_last, pace));
             match read {
-                Ok(Walk::Whole { first }) => until = first,
-                Ok(Walk::Ended) => return Ok(()),
-                Ok(Walk::Damaged { offset }) => {
+                Ok(SegmentCheck::Whole { first }) => until = first,
+                Ok(SegmentCheck::Canceled) => return Ok(()),
+                Ok(SegmentCheck::Damaged { offset }) => {
                     let what = "it was truncated, or does not match its checksum".to_owned();
-                    return Err(LogError::Damaged(Damage {
-                        file,
-                        offset,
-                        from_sequence: 0,
-                        to_sequence: None,
-                        what,
-                    }));
+                    return Err(LogError::Damaged(Damage::of_file(file, offset, what)));
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     return Err(LogError::MissingSegment { file });
@@ -101,47 +97,52 @@ impl Scrubber {
     }
 }
 
-enum Walk {
-    Whole {
-        first: u64,
-    },
-    Damaged {
-        offset: u64,
-    },
-    /// The caller has ended it.
-    Ended,
+/// The result of checking one segment.
+enum SegmentCheck {
+    /// The segment is intact, and begins with the sequence number `first`.
+    Whole { first: u64 },
+    /// The segment cannot be read from `offset` on.
+    Damaged { offset: u64 },
+    /// `pace` has stopped the check.
+    Canceled,
 }
 
-/// Checks the records of a segment before the sequence number `until`.
-fn walk(
+/// Checks the records of a segment before the sequence number `until`. Later records may be in the
+/// middle of their write.
+fn check_segment(
     file: &dyn DiskFile,
     number: u64,
     until: u64,
     is_last: impl Fn() -> bool,
     pace: &mut dyn FnMut(usize) -> bool,
-) -> io::Result<Walk> {
+) -> io::Result<SegmentCheck> {
     let length = file.length()?;
     let mut window = Window::new(file, usize::try_from(length).unwrap_or(usize::MAX), Vec::new());
     let header =
         window.at(0, HEADER_BYTES)?.and_then(|head| Header::decode(head.first_chunk()?).ok());
     let Some(header) = header.filter(|header| header.number == number) else {
-        return Ok(Walk::Damaged { offset: 0 });
+        return Ok(SegmentCheck::Damaged { offset: 0 });
     };
-    if length > header.capacity || length < header.capacity && is_last() {
-        return Ok(Walk::Damaged { offset: length.min(header.capacity) });
+    // Only a segment with a successor is shorter than its capacity.
+    let is_truncated = length < header.capacity && is_last();
+    if is_truncated || length > header.capacity {
+        return Ok(SegmentCheck::Damaged { offset: length.min(header.capacity) });
     }
-    let (mut at, mut next) = (HEADER_BYTES, header.first);
+    let mut at = HEADER_BYTES;
+    let mut next = header.first;
     while next < until {
-        let damaged = Ok(Walk::Damaged { offset: at as u64 });
+        let damaged = Ok(SegmentCheck::Damaged { offset: at as u64 });
         let Some((found, batch)) = window.batch(at, header.salt())? else { return damaged };
         let body = window.at(found + BATCH_HEADER_BYTES, batch.body.bytes as usize)?;
         if batch.records.first != next || !body.is_some_and(|body| is_whole(body, &batch)) {
             return damaged;
         }
-        if !pace(found + batch.bytes() - at) {
-            return Ok(Walk::Ended);
+        let may_continue = pace(found + batch.bytes() - at);
+        if !may_continue {
+            return Ok(SegmentCheck::Canceled);
         }
-        (at, next) = (found + batch.bytes(), batch.records.next());
+        at = found + batch.bytes();
+        next = batch.records.next();
     }
-    Ok(Walk::Whole { first: header.first })
+    Ok(SegmentCheck::Whole { first: header.first })
 }

@@ -32,7 +32,7 @@
 
 use std::ops::Range;
 
-use synod_core::{Index, NodeId};
+use synod_core::{Index, NodeId, mutant};
 
 use crate::mutants::Mutant;
 
@@ -102,7 +102,7 @@ pub(crate) struct Checkpoint {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BadHeader {
     /// The checksum does not match, or the magic is missing.
-    Rotten(&'static str),
+    Corrupt(&'static str),
     /// A later version of this program wrote it.
     Newer(u32),
 }
@@ -111,19 +111,19 @@ pub(crate) enum BadHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchHeader {
     pub(crate) kind: Kind,
-    pub(crate) records: Run,
+    pub(crate) records: RecordRange,
     pub(crate) body: Body,
 }
 
 /// Consecutive records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct RecordRange {
     /// The sequence number of the first one.
     pub(crate) first: u64,
     pub(crate) count: u32,
 }
 
-impl Run {
+impl RecordRange {
     /// The sequence number after the last one.
     pub(crate) fn next(self) -> u64 {
         self.first.saturating_add(u64::from(self.count))
@@ -183,13 +183,14 @@ impl Header {
         out
     }
 
-    /// Magic, version and the checksum over 128 bytes have the same place in every version.
+    /// Decodes a header. The magic, the version and the checksum have the same place in every
+    /// format version, so a newer format can be told from damage.
     pub(crate) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Header, BadHeader> {
         if bytes[..8] != *MAGIC {
-            return Err(BadHeader::Rotten("it does not begin like a log segment"));
+            return Err(BadHeader::Corrupt("it does not begin like a log segment"));
         }
         if u32_at(bytes, HEADER_BYTES - 4) != crc32c::crc32c(&bytes[..HEADER_BYTES - 4]) {
-            return Err(BadHeader::Rotten("the header does not match its checksum"));
+            return Err(BadHeader::Corrupt("the header does not match its checksum"));
         }
         let version = u32_at(bytes, 8);
         if version > FORMAT_VERSION {
@@ -211,6 +212,16 @@ impl Header {
         let mut salt = crc32c::crc32c(&self.identity.cluster.to_le_bytes());
         salt = crc32c::crc32c_append(salt, &self.identity.node.0.to_le_bytes());
         crc32c::crc32c_append(salt, &self.number.to_le_bytes())
+    }
+
+    /// Whether the log needs no earlier segment: this one has a checkpoint, or is the very first.
+    pub(crate) fn begins_log(&self) -> bool {
+        self.checkpoint.is_some() || self.number == 1
+    }
+
+    /// The snapshot that the segment's checkpoint names; zero for none.
+    pub(crate) fn snapshot(&self) -> Index {
+        Index(self.checkpoint.map_or(0, |checkpoint| checkpoint.snapshot))
     }
 
     /// The offset of the first batch that is not part of the checkpoint.
@@ -257,9 +268,12 @@ impl BatchHeader {
             _ => return None,
         };
         let first = u64_at(bytes, 8);
-        (first <= NUMBER_MAX).then(|| BatchHeader {
+        if first > NUMBER_MAX {
+            return None;
+        }
+        Some(BatchHeader {
             kind,
-            records: Run { first, count: u32_at(bytes, 16) },
+            records: RecordRange { first, count: u32_at(bytes, 16) },
             body: Body {
                 bytes: u32_at(bytes, 4),
                 zero_sectors: u32_at(bytes, 20),
@@ -295,7 +309,7 @@ fn batch_header_sum(header: &[u8], salt: u32, offset: u64) -> u32 {
 pub(crate) fn seal_batch(
     buffer: &mut bytes::BytesMut,
     kind: Kind,
-    records: Run,
+    records: RecordRange,
     applied: Index,
     salt: u32,
     offset: u64,
@@ -314,7 +328,8 @@ pub(crate) fn seal_batch(
             sum: crc32c::crc32c(body),
         },
     };
-    // The header affects whether its last sector is all zero: it never is, because of the magic.
+    // The count of zero sectors covers the header, and is stored in it. Storing the count cannot
+    // change it, because the header's first and last bytes are never zero.
     buffer[..BATCH_HEADER_BYTES].copy_from_slice(&header.encode(salt, offset));
     header.body.zero_sectors = zero_sectors(buffer, offset);
     buffer[..BATCH_HEADER_BYTES].copy_from_slice(&header.encode(salt, offset));
@@ -371,19 +386,26 @@ pub(crate) fn could_be_torn(segment: &[u8], offset: usize, salt: u32) -> bool {
     if let Some(header) = BatchHeader::decode(segment, offset, salt) {
         let Some(end) = offset.checked_add(header.bytes()).filter(|end| *end <= segment.len())
         else {
-            return false; // It was written into preallocated room.
+            // The log writes only into preallocated room, so no batch reaches beyond the file.
+            return false;
         };
         let missing = segment[end - 1] == 0
             || zero_sectors(&segment[offset..end], offset as u64) > header.body.zero_sectors;
         return missing && is_zero(&segment[end..]);
     }
     let header_end = (offset + BATCH_HEADER_BYTES).min(segment.len());
-    if is_zero(&segment[header_end.saturating_sub(1).max(offset)..]) {
+    let is_cut_within_header = is_zero(&segment[header_end.saturating_sub(1).max(offset)..]);
+    if is_cut_within_header {
         return true;
     }
-    if precedes_damaged_mark(segment, offset, salt) && !Mutant::LogGapIsTorn.is_on() {
+    // The padding before a mark looks like a sector that was never written. If the mark and the
+    // batch after it are both damaged, that acknowledged batch would be dropped as torn.
+    let is_padding = precedes_damaged_mark(segment, offset, salt);
+    mutant!(LogGapIsTorn => let is_padding = false);
+    if is_padding {
         return false;
     }
+    // The header lies in one or two sectors, and either may be missing.
     let mut from = offset;
     while from < header_end {
         let sector_end = ((from / SECTOR_BYTES + 1) * SECTOR_BYTES).min(segment.len());
@@ -405,6 +427,7 @@ fn precedes_damaged_mark(segment: &[u8], offset: usize, salt: u32) -> bool {
     let magic = &segment[page + BATCH_HEADER_BYTES - BATCH_MAGIC.len()..];
     let flipped_bits: u32 =
         BATCH_MAGIC.iter().zip(magic).map(|(right, found)| (right ^ found).count_ones()).sum();
+    // The damage may have hit the magic itself.
     flipped_bits <= 1
         && is_zero(&segment[offset..page])
         && !is_zero(rest)
@@ -445,14 +468,16 @@ pub(crate) fn find_misplaced(
     salt: u32,
 ) -> Option<(usize, usize)> {
     let magic_at = BATCH_HEADER_BYTES - BATCH_MAGIC.len();
-    let found = segment.get(range.clone())?.windows(BATCH_HEADER_BYTES).enumerate();
-    let alike = found.filter(|(_, bytes)| {
+    let windows = segment.get(range.clone())?.windows(BATCH_HEADER_BYTES).enumerate();
+    // A candidate has a header's fixed bytes: the magic, a valid kind, and the reserved zeros.
+    let candidates = windows.filter(|(_, bytes)| {
         bytes[magic_at..] == BATCH_MAGIC
             && matches!(bytes[..4], [1..=3, 0, 0, 0])
             && is_zero(&bytes[28..32])
     });
-    // Client data may look like one, so the search is bounded.
-    alike.take(64).find_map(|(at, bytes)| {
+    // Each candidate costs one checksum per sector of the segment. Clients' data may look like a
+    // header, so their number is bounded.
+    candidates.take(64).find_map(|(at, bytes)| {
         let at = range.start + at;
         let places = (at % SECTOR_BYTES..segment.len()).step_by(SECTOR_BYTES);
         places
@@ -464,9 +489,8 @@ pub(crate) fn find_misplaced(
 
 /// Whether a batch's body matches its checksum.
 pub(crate) fn is_whole(body: &[u8], header: &BatchHeader) -> bool {
-    body.last() == Some(&BATCH_END)
-        && (crc32c::crc32c(body) == header.body.sum
-            || crate::mutants::Mutant::LogChecksNoSums.is_on())
+    mutant!(LogChecksNoSums => return body.last() == Some(&BATCH_END));
+    body.last() == Some(&BATCH_END) && crc32c::crc32c(body) == header.body.sum
 }
 
 /// The body of the batch at `offset`.

@@ -1,4 +1,4 @@
-//! The snapshots of a data folder: write one, receive one from a peer, open one.
+//! The snapshots of a data directory: write one, receive one from a peer, open one.
 //!
 //! `snapshot_file.rs` describes the format.
 
@@ -12,7 +12,7 @@ use crate::names;
 use crate::snapshot_file::{SNAPSHOT_BYTES_MAX, SnapshotFile};
 use crate::snapshot_writer::{Incoming, SnapshotWriter};
 
-/// The snapshots of one data folder. Cheap to clone and to use on another thread.
+/// The snapshots of one data directory. Cheap to clone and to use on another thread.
 #[derive(Clone)]
 pub struct Snapshots {
     disk: Arc<dyn Disk>,
@@ -51,7 +51,7 @@ impl Snapshots {
         Ok(Incoming::new(writer, total))
     }
 
-    /// Deletes the snapshot at `at`, on which no log may stand.
+    /// Deletes the snapshot at `at`. The log's checkpoint must not name it.
     ///
     /// # Errors
     /// If it cannot be deleted.

@@ -39,7 +39,7 @@ pub(crate) const SUM_BYTES: usize = 4;
 /// The unit of reading and checking.
 pub const CHUNK_BYTES: usize = 256 << 10;
 
-/// A snapshot of the store; a larger one is refused.
+/// The largest snapshot of the store; a larger one is refused.
 pub const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
 
 /// A complete snapshot. Each read checks the checksums of the chunks that it touches.
@@ -52,8 +52,11 @@ struct Shared {
     path: String,
     file: Box<dyn DiskFile>,
     at: Index,
+    /// The length of the state.
     bytes: u64,
+    /// The checksum of the whole state.
     sum: u32,
+    /// The header's checksum, which ties the chunks and the footer to this snapshot.
     salt: u32,
     /// The last chunk that was read and checked; readers take small steps.
     cache: Mutex<Cache>,
@@ -61,8 +64,8 @@ struct Shared {
 
 #[derive(Default)]
 struct Cache {
-    /// The chunk's number plus one; 0 for none.
-    number: u64,
+    /// The chunk's number; `None` unless `chunk` has passed its check.
+    number: Option<u64>,
     chunk: Vec<u8>,
 }
 
@@ -75,6 +78,8 @@ impl SnapshotFile {
         SnapshotFile::of(disk.open(&names::snapshot(at)), &**disk, cluster, at)
     }
 
+    /// Checks the header, the footer and the length of a file that the caller has tried to open.
+    /// The chunks are checked when they are read.
     pub(crate) fn of(
         opened: io::Result<Box<dyn DiskFile>>,
         disk: &dyn Disk,
@@ -96,7 +101,7 @@ impl SnapshotFile {
         let length = file.length().map_err(failed("reading the length"))?;
         let least = (HEADER_BYTES + FOOTER_BYTES) as u64;
         if length < least {
-            return Err(rotten(
+            return Err(corrupt(
                 &path,
                 0,
                 format!("it has {length} bytes, a snapshot has at least {least}"),
@@ -109,11 +114,11 @@ impl SnapshotFile {
         let footer_at = length - FOOTER_BYTES as u64;
         file.read_at(footer_at, &mut footer).map_err(failed("reading"))?;
         let (bytes, sum) = check_footer(&footer, salt)
-            .map_err(|what| rotten(&path, footer_at, what.to_owned()))?;
+            .map_err(|what| corrupt(&path, footer_at, what.to_owned()))?;
         let chunks = bytes.div_ceil(CHUNK_BYTES as u64);
         let expected = bytes.checked_add(chunks * SUM_BYTES as u64 + least);
         if expected != Some(length) {
-            return Err(rotten(
+            return Err(corrupt(
                 &path,
                 footer_at,
                 format!("{bytes} bytes of state do not fit in {length}"),
@@ -155,18 +160,20 @@ impl SnapshotFile {
         self.verify_paced(&mut |_| true)
     }
 
+    /// As [`SnapshotFile::verify`]. `pace` gets the size of each chunk, and may stop the check.
     pub(crate) fn verify_paced(&self, pace: &mut dyn FnMut(usize) -> bool) -> Result<(), LogError> {
         let mut cache = Cache::default();
         let mut sum = 0;
         for number in 0..self.shared.bytes.div_ceil(CHUNK_BYTES as u64) {
             self.shared.load(number, &mut cache)?;
             sum = crc32c::crc32c_append(sum, &cache.chunk);
-            if !pace(cache.chunk.len()) {
+            let may_continue = pace(cache.chunk.len());
+            if !may_continue {
                 return Ok(());
             }
         }
         if sum != self.shared.sum {
-            return Err(rotten(
+            return Err(corrupt(
                 &self.shared.path,
                 0,
                 "the file does not match its checksum".to_owned(),
@@ -185,10 +192,10 @@ impl fmt::Debug for SnapshotFile {
 impl Shared {
     /// Loads chunk `number` into `cache` and checks it.
     fn load(&self, number: u64, cache: &mut Cache) -> Result<(), LogError> {
-        if cache.number == number + 1 {
+        if cache.number == Some(number) {
             return Ok(());
         }
-        cache.number = 0;
+        cache.number = None;
         let from = number * CHUNK_BYTES as u64;
         let length = (self.bytes - from).min(CHUNK_BYTES as u64) as usize;
         cache.chunk.resize(length + SUM_BYTES, 0);
@@ -198,14 +205,14 @@ impl Shared {
             .map_err(|error| LogError::io("reading", self.path.clone(), error))?;
         let found = chunk_sum(self.salt, number, crc32c::crc32c(&cache.chunk[..length]));
         if cache.chunk[length..] != found.to_le_bytes() {
-            return Err(rotten(
+            return Err(corrupt(
                 &self.path,
                 offset,
                 format!("chunk {number} does not match its checksum"),
             ));
         }
         cache.chunk.truncate(length);
-        cache.number = number + 1;
+        cache.number = Some(number);
         Ok(())
     }
 }
@@ -247,6 +254,7 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes[at..at + N].try_into().expect("the caller stays inside the array")
 }
 
+/// Checks that the header is intact and belongs to this cluster and index. Returns its checksum.
 fn check_header(
     header: &[u8; HEADER_BYTES],
     path: &str,
@@ -254,11 +262,11 @@ fn check_header(
     at: Index,
 ) -> Result<u32, LogError> {
     if header[..8] != *MAGIC {
-        return Err(rotten(path, 0, "it does not begin like a snapshot".to_owned()));
+        return Err(corrupt(path, 0, "it does not begin like a snapshot".to_owned()));
     }
     let sum = crc32c::crc32c(&header[..HEADER_BYTES - SUM_BYTES]);
     if sum.to_le_bytes() != header[HEADER_BYTES - SUM_BYTES..] {
-        return Err(rotten(path, 0, "the header does not match its checksum".to_owned()));
+        return Err(corrupt(path, 0, "the header does not match its checksum".to_owned()));
     }
     let version = u32::from_le_bytes(number(header, 8));
     if version > FORMAT_VERSION {
@@ -277,12 +285,12 @@ fn check_header(
         return Err(LogError::Misnamed { file: path.to_owned(), found });
     }
     if u32::from_le_bytes(number(header, 12)) != CHUNK_BYTES as u32 {
-        return Err(rotten(path, 12, format!("its chunks are not of {CHUNK_BYTES} bytes")));
+        return Err(corrupt(path, 12, format!("its chunks are not of {CHUNK_BYTES} bytes")));
     }
     Ok(sum)
 }
 
-/// The length of the state, and its checksum.
+/// Checks the footer. Returns the length of the state, and the state's checksum.
 fn check_footer(footer: &[u8; FOOTER_BYTES], salt: u32) -> Result<(u64, u32), &'static str> {
     let sum = crc32c::crc32c(&footer[..FOOTER_BYTES - SUM_BYTES]);
     if footer[..8] != *END_MAGIC {
@@ -301,11 +309,12 @@ fn check_footer(footer: &[u8; FOOTER_BYTES], salt: u32) -> Result<(u64, u32), &'
     Ok((bytes, u32::from_le_bytes(number(footer, 16))))
 }
 
+/// The stored checksum of a chunk whose bytes have the checksum `plain`. It covers the snapshot and
+/// the chunk's number, so that an intact chunk in the wrong place is detected.
 pub(crate) fn chunk_sum(salt: u32, number: u64, plain: u32) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(salt, &number.to_le_bytes()), &plain.to_le_bytes())
 }
 
-fn rotten(path: &str, offset: u64, what: String) -> LogError {
-    let file = path.to_owned();
-    LogError::Damaged(Damage { file, offset, from_sequence: 0, to_sequence: None, what })
+fn corrupt(path: &str, offset: u64, what: String) -> LogError {
+    LogError::Damaged(Damage::of_file(path.to_owned(), offset, what))
 }

@@ -37,13 +37,17 @@ pub struct SnapshotWriter {
     salt: u32,
     /// The chunk that is being filled, with room for its checksum.
     chunk: Vec<u8>,
+    /// The number of complete chunks.
     chunks: u64,
     /// The offset of the next chunk.
     offset: u64,
+    /// The bytes that were written since the last sync.
     unsynced: u64,
     /// The bytes of the state in complete chunks.
     written: u64,
+    /// The checksum of the state in complete chunks.
     sum: u32,
+    /// The first error. It is final, because the file may have a hole after a failed write or sync.
     failed: Option<LogError>,
 }
 
@@ -118,7 +122,7 @@ impl SnapshotWriter {
     ///
     /// # Errors
     /// As [`SnapshotWriter::append`]; the snapshot then does not exist, now or after a restart. The
-    /// exception is a failed sync of the folder, the last step: the snapshot may or may not
+    /// exception is a failed sync of the directory, the last step: the snapshot may or may not
     /// survive, and the error is fatal.
     pub fn finish(mut self) -> Result<SnapshotFile, LogError> {
         self.check()?;
@@ -135,12 +139,15 @@ impl SnapshotWriter {
         self.put(&footer)?;
         let path = self.disk.path(&self.name);
         let size = self.offset;
+        // Without this sync, a power failure could keep the rename and lose the content.
         self.file.sync_all().map_err(|error| failure("syncing", &path, size, error))?;
         let name = names::snapshot(self.at);
         self.disk
             .rename(&self.name, &name)
             .map_err(|error| failure("renaming", &path, size, error))?;
         self.name.clear();
+        // The name must be durable before a checkpoint refers to it. Otherwise a power failure
+        // could keep the checkpoint, which has discarded the old records, and lose the snapshot.
         self.disk
             .sync_dir()
             .map_err(|error| LogError::io(SYNCING_DIRECTORY, self.disk.path(&name), error))?;
@@ -156,6 +163,7 @@ impl SnapshotWriter {
         Err(error)
     }
 
+    /// Writes the buffered chunk with its checksum, and empties the buffer.
     fn put_chunk(&mut self) -> Result<(), LogError> {
         let plain = crc32c::crc32c(&self.chunk);
         // A second pass over the chunk takes less time than `crc32c_combine`.
@@ -171,6 +179,7 @@ impl SnapshotWriter {
         Ok(())
     }
 
+    /// Appends bytes to the file, and syncs it after every [`SYNC_EVERY_BYTES`].
     fn put(&mut self, bytes: &[u8]) -> Result<(), LogError> {
         let path = || self.disk.path(&self.name);
         if let Err(error) = self.file.write_at(self.offset, bytes) {
@@ -204,7 +213,7 @@ impl io::Write for SnapshotWriter {
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if !self.name.is_empty() {
-            // A file that cannot be deleted now is deleted when the folder is opened again.
+            // A file that cannot be deleted now is deleted when the directory is opened again.
             let _ = self.disk.remove(&self.name);
         }
     }
@@ -240,7 +249,8 @@ impl Incoming {
     /// [`LogError::NotAsSent`] for a gap or for more bytes than announced; otherwise as
     /// [`SnapshotWriter::append`].
     pub fn append(&mut self, offset: u64, bytes: &[u8]) -> Result<(), LogError> {
-        let (at, received) = (self.at(), self.received());
+        let at = self.at();
+        let received = self.received();
         if offset > received {
             let what = format!(
                 "bytes from {offset} on were sent, but only those before {received} are here"
@@ -265,7 +275,9 @@ impl Incoming {
     /// # Errors
     /// [`LogError::NotAsSent`] if not; otherwise as [`SnapshotWriter::finish`].
     pub fn finish(mut self, sum: u32) -> Result<SnapshotFile, LogError> {
-        let (at, received, total) = (self.at(), self.received(), self.total);
+        let at = self.at();
+        let received = self.received();
+        let total = self.total;
         if received != total {
             let what = format!("{received} of {total} bytes were received");
             return Err(LogError::NotAsSent { at, what });
@@ -281,6 +293,7 @@ impl Incoming {
     }
 }
 
+/// Wraps an error of the disk. A full disk gets its own variant, so that the caller can retry.
 fn failure(action: &'static str, path: &str, bytes: u64, error: io::Error) -> LogError {
     if is_full(&error) {
         return LogError::NoSpace { file: path.to_owned(), bytes };

@@ -52,9 +52,9 @@ impl<'a> Window<'a> {
         Ok(Some(&self.bytes[at - self.from..end - self.from]))
     }
 
-    /// The header and the offset of the batch that follows the end `at` of another: directly, or at
-    /// the next page after zeros, as a mark does. `None` if there is no valid batch of this
-    /// segment.
+    /// Returns the offset and the header of the next batch, given that the previous batch ends at
+    /// `at`. A batch follows directly; a mark follows zeros, at the next page. `None` if there is
+    /// no valid header of this segment.
     ///
     /// # Errors
     /// If the file cannot be read.

@@ -7,7 +7,7 @@ use std::io;
 /// A call to the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Call {
-    /// The folder is read.
+    /// The directory is read.
     List,
     /// A file is made.
     Create,
@@ -17,7 +17,7 @@ pub enum Call {
     Rename,
     /// A name goes.
     Remove,
-    /// The folder is synced.
+    /// The directory is synced.
     SyncDir,
     /// Room is reserved.
     Preallocate,
@@ -106,12 +106,13 @@ pub struct Trap {
 /// The number of passes and of power failures at each crash point.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
-    /// Crash point, passes, power failures; sorted by crash point.
+    /// Each crash point with its passes and its power failures, in the order of first use.
     pub sites: Vec<(Site, u64, u64)>,
 }
 
 impl Coverage {
-    fn entry(&mut self, site: Site) -> &mut (Site, u64, u64) {
+    /// Adds to the counts of a crash point.
+    fn count(&mut self, site: Site, passes: u64, power_failures: u64) {
         let place = match self.sites.iter().position(|(known, ..)| *known == site) {
             Some(place) => place,
             None => {
@@ -119,15 +120,15 @@ impl Coverage {
                 self.sites.len() - 1
             }
         };
-        &mut self.sites[place]
+        let (_, all_passes, all_power_failures) = &mut self.sites[place];
+        *all_passes += passes;
+        *all_power_failures += power_failures;
     }
 
     /// Adds another disk's counts.
     pub fn add(&mut self, other: &Coverage) {
-        for (site, passed, cut) in &other.sites {
-            let entry = self.entry(*site);
-            entry.1 += passed;
-            entry.2 += cut;
+        for &(site, passes, power_failures) in &other.sites {
+            self.count(site, passes, power_failures);
         }
     }
 }
@@ -142,6 +143,7 @@ pub(super) struct Gate {
     /// The number of calls so far, reads included.
     pub(super) calls: u64,
     trap: Option<Trap>,
+    /// The call that fails permanently, since a trap has triggered.
     failing: Option<Call>,
     /// The crash point, if the power fails after the present call.
     cut_behind: Option<Site>,
@@ -217,7 +219,7 @@ impl Gate {
             return Ok(());
         }
         let site = Site { call, file: kind_of(name), moment: Moment::Before };
-        self.coverage.entry(site).1 += 1;
+        self.coverage.count(site, 1, 0);
         if self.failing == Some(call) {
             return Err(io::Error::other("simulated: the disk fails"));
         }
@@ -233,7 +235,7 @@ impl Gate {
         self.trap = None;
         match effect {
             Effect::CutBefore => {
-                self.coverage.entry(site).2 += 1;
+                self.coverage.count(site, 0, 1);
                 self.died_at = Some(site);
                 Err(dead())
             }
@@ -253,9 +255,7 @@ impl Gate {
     pub(super) fn leave(&mut self) -> io::Result<()> {
         match self.cut_behind.take() {
             Some(site) => {
-                let entry = self.coverage.entry(site);
-                entry.1 += 1;
-                entry.2 += 1;
+                self.coverage.count(site, 1, 1);
                 self.died_at = Some(site);
                 Err(dead())
             }

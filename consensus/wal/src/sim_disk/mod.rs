@@ -1,15 +1,15 @@
 //! A simulated disk that guarantees only what real disks guarantee.
 //!
-//! It implements [`Disk`] in memory and tracks, for every file and for the folder, what was synced
-//! and what was only written. On a power failure ([`SimDisk::power_cut`]) unsynced data may be lost
-//! in any of the ways of real disks and file systems: all of it, a suffix (torn at any byte), any
-//! set of 512-byte sectors, folder entries without their files or files without their names
-//! ([`Loss`]). When only the process is killed ([`SimDisk::process_ended`]) nothing is lost,
+//! It implements [`Disk`] in memory and tracks, permanentlyy file and for the directory, what was
+//! synced and what was only written. On a power failure ([`SimDisk::power_cut`]) unsynced data may
+//! be lost in any of the ways of real disks and file systems: all of it, a suffix (torn at any
+//! byte), any set of 512-byte sectors, directory entries without their files or files without their
+//! names ([`Loss`]). When only the process is killed ([`SimDisk::process_ended`]) nothing is lost,
 //! because the page cache survives.
 //!
 //! Every call passes a *gate* (`gate`), which counts it by crash point, and can cut the power
-//! there, fail once or for ever, or tear the write. So every write, sync, rename and removal is a
-//! crash point, and coverage is counted.
+//! there, fail once or permanently, or tear the write. So every write, sync, rename and removal is
+//! a crash point, and coverage is counted.
 //!
 //! `damage` corrupts durable data (bit rot, misdirected and lost writes, a wiped disk). For tests,
 //! `edit` changes chosen bytes, and [`SimDisk::on_call`] fails chosen calls. Left out: permissions;
@@ -46,13 +46,13 @@ pub enum Loss {
     Nothing,
     /// Everything.
     Everything,
-    /// Writes reached the disk in order up to some byte; the one under way is torn there.
+    /// Writes reached the disk in order up to some byte; the one in flight is torn there.
     Suffix,
     /// Any set of sectors reached the disk.
     Sectors,
-    /// Whole writes and folder changes survive or are lost independently of one another.
+    /// Whole writes and directory changes survive or are lost independently of one another.
     Reordered,
-    /// File contents survive, but the folder's changes are lost.
+    /// File contents survive, but the directory's changes are lost.
     Names,
 }
 
@@ -75,9 +75,13 @@ pub struct SimDisk {
 }
 
 struct State {
+    /// The files by inode.
     files: BTreeMap<u64, File>,
+    /// The inode of each name, as a running process sees the directory.
     names: BTreeMap<String, u64>,
+    /// The inode of each name that survives every power failure.
     names_durable: BTreeMap<String, u64>,
+    /// The changes of the directory since its last sync, in order.
     name_changes: Vec<NameChange>,
     next_inode: u64,
     /// The capacity in bytes; writes beyond it fail with "no space".
@@ -181,8 +185,10 @@ impl SimDisk {
             Loss::Suffix => rng.below(changes.len() as u64 + 1) as usize,
             Loss::Sectors | Loss::Reordered => changes.len(),
         };
+        let is_in_order = !matches!(loss, Loss::Sectors | Loss::Reordered);
         for change in &changes[..kept] {
-            if !matches!(loss, Loss::Sectors | Loss::Reordered) || rng.chance(0.5) {
+            let survives = is_in_order || rng.chance(0.5);
+            if survives {
                 change.apply(names_durable);
             }
         }
@@ -267,15 +273,19 @@ impl SimDisk {
     pub fn copy(&self, seed: u64) -> SimDisk {
         let copy = SimDisk::new(seed);
         {
-            let (state, mut target) = (self.state(), copy.state());
+            let state = self.state();
+            let mut target = copy.state();
             target.names.clone_from(&state.names);
             target.names_durable.clone_from(&state.names_durable);
             target.next_inode = state.next_inode;
             for (inode, file) in &state.files {
-                let (durable, now, writes) =
-                    (file.durable.clone(), file.now.clone(), file.writes.clone());
-                let same =
-                    File { durable, now, writes, open: 0, unreadable: file.unreadable.clone() };
+                let same = File {
+                    durable: file.durable.clone(),
+                    now: file.now.clone(),
+                    writes: file.writes.clone(),
+                    open: 0,
+                    unreadable: file.unreadable.clone(),
+                };
                 target.files.insert(*inode, same);
             }
         }
@@ -350,6 +360,7 @@ fn keep_prefix(durable: &mut Content, writes: &[Write], mut keep: usize) {
     }
 }
 
+/// Applies to `durable` the parts of a file's unsynced writes that survive this kind of loss.
 fn survive(durable: &mut Content, writes: &[Write], loss: Loss, rng: &mut Rng) {
     match loss {
         Loss::Nothing | Loss::Names => writes.iter().for_each(|write| write.apply(durable)),
@@ -395,7 +406,7 @@ impl State {
     }
 
     /// Drops files that have no name and no open handle.
-    fn forget_the_nameless(&mut self) {
+    fn drop_unlinked_files(&mut self) {
         let State { files, names, names_durable, name_changes, .. } = self;
         if files.len() > names.len() && name_changes.is_empty() {
             let named = |inode: &u64| {
@@ -489,12 +500,14 @@ impl Disk for SimDisk {
             return passed;
         }
         for change in std::mem::take(name_changes) {
-            if !fails || rng.chance(0.5) {
+            // A failed sync keeps some changes. The others are forgotten, so no retry saves them.
+            let survives = !fails || rng.chance(0.5);
+            if survives {
                 change.apply(names_durable);
             }
         }
         passed?;
-        state.forget_the_nameless();
+        state.drop_unlinked_files();
         state.gate.leave()
     }
 }

@@ -11,13 +11,15 @@ impl SimDisk {
     /// Limits the capacity; `u64::MAX` for no limit.
     pub fn set_capacity(&self, bytes: u64) {
         let mut state = self.state();
-        (state.capacity, state.is_log_apart) = (bytes, false);
+        state.capacity = bytes;
+        state.is_log_apart = false;
     }
 
-    /// Leaves so many free bytes for all files but the log, which gets no limit.
+    /// Leaves `free` bytes for all files but the log, which gets no limit.
     pub fn limit_data_volume(&self, free: u64) {
         let mut state = self.state();
-        (state.capacity, state.is_log_apart) = (state.data_bytes() + free, true);
+        state.capacity = state.data_bytes() + free;
+        state.is_log_apart = true;
     }
 }
 
@@ -29,10 +31,12 @@ impl State {
 
     /// The used bytes and the capacity of a file's volume. The sum is skipped without a limit.
     pub(super) fn room(&self, name: &str) -> (u64, u64) {
-        if self.capacity == u64::MAX || self.is_log_apart && is_log(name) {
+        let is_on_log_volume = self.is_log_apart && is_log(name);
+        if self.capacity == u64::MAX || is_on_log_volume {
             return (0, u64::MAX);
         }
-        (if self.is_log_apart { self.data_bytes() } else { self.used() }, self.capacity)
+        let used = if self.is_log_apart { self.data_bytes() } else { self.used() };
+        (used, self.capacity)
     }
 
     pub(super) fn space(&self, name: &str) -> Option<Space> {
