@@ -16,7 +16,7 @@ use zstd::bulk::{Compressor, Decompressor};
 
 use crate::Rev;
 
-/// What a value takes in a plain block, besides its own bytes.
+/// The bytes that precede each value in a plain block: its revision and its length.
 pub(crate) const ENTRY_BYTES: usize = 16;
 const HEADER_BYTES: usize = 12;
 /// The fastest level with entropy coding, which short texts need most.
@@ -29,7 +29,8 @@ thread_local! {
 
 /// A block that is not compressed.
 #[derive(Clone, Debug)]
-pub(crate) struct Plain {
+pub(crate) struct PlainBlock {
+    /// The revision of the block's last value.
     pub(crate) last: Rev,
     pub(crate) bytes: Bytes,
 }
@@ -103,8 +104,14 @@ pub(crate) fn unpack(stored: &[u8], file: u64, offset: u64, plain_bytes: usize) 
 /// there.
 pub(crate) fn recognise(bytes: &[u8], file: u64, offset: u64) -> Option<(usize, Bytes)> {
     let number = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
-    // Spares a checksum at nearly every offset of a damaged stretch.
-    number(HEADER_BYTES).filter(|magic| *magic == zstd::zstd_safe::MAGICNUMBER)?;
-    let stored = bytes.get(..HEADER_BYTES + number(4)? as usize)?;
-    Some((stored.len(), unpack(stored, file, offset, number(8)? as usize)?))
+    // A scan tries every offset of a damaged stretch. The frame's magic number rules out nearly all
+    // of them without a checksum.
+    if number(HEADER_BYTES)? != zstd::zstd_safe::MAGICNUMBER {
+        return None;
+    }
+    let frame_bytes = number(4)? as usize;
+    let plain_bytes = number(8)? as usize;
+    let stored = bytes.get(..HEADER_BYTES + frame_bytes)?;
+    let plain = unpack(stored, file, offset, plain_bytes)?;
+    Some((stored.len(), plain))
 }

@@ -1,5 +1,5 @@
-//! Plain blocks in bounded memory. The oldest leaves first, unless it was read since it last came
-//! up.
+//! A cache of plain blocks in bounded memory, with second-chance eviction: the oldest block leaves
+//! first, but a block that was read goes to the back of the queue once instead.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 /// A block's file and offset.
 pub(crate) type Key = (u64, u64);
 
-/// No block takes more than this part of the cache, so that one long value does not empty it.
+/// No block takes more than the cache's size divided by this, so that one long value does not empty
+/// the cache.
 const SHARE: usize = 4;
 
 #[derive(Debug)]
@@ -18,12 +19,20 @@ pub(crate) struct Cache {
     held: Mutex<CachedBlocks>,
 }
 
+/// Invariant: `queue` has each key of `blocks` once, and `bytes` is the size of those blocks.
 #[derive(Debug, Default)]
 struct CachedBlocks {
-    /// Each block, and whether it was read.
-    blocks: BTreeMap<Key, (Bytes, bool)>,
+    blocks: BTreeMap<Key, CachedBlock>,
+    /// The next candidate for eviction is at the front.
     queue: VecDeque<Key>,
     bytes: usize,
+}
+
+#[derive(Debug)]
+struct CachedBlock {
+    plain: Bytes,
+    /// Whether the block was read since it last entered the queue.
+    was_read: bool,
 }
 
 impl Cache {
@@ -37,33 +46,35 @@ impl Cache {
 
     pub(crate) fn get(&self, key: Key) -> Option<Bytes> {
         let mut held = self.held.lock();
-        let (block, was_read) = held.blocks.get_mut(&key)?;
-        *was_read = true;
-        Some(block.clone())
+        let block = held.blocks.get_mut(&key)?;
+        block.was_read = true;
+        Some(block.plain.clone())
     }
 
     pub(crate) fn insert(&self, key: Key, block: &Bytes) {
         if block.len() > self.bytes_max / SHARE {
             return;
         }
-        // Freed after the lock is released.
+        // Declared before the guard, so that evicted blocks are freed after the lock is released.
         let mut evicted = Vec::new();
         let mut held = self.held.lock();
         if held.blocks.contains_key(&key) {
             return;
         }
-        while held.bytes + block.len() > self.bytes_max
-            && let Some(oldest) = held.queue.pop_front()
-        {
-            if held.blocks.get_mut(&oldest).is_some_and(|(_, was_read)| std::mem::take(was_read)) {
+        while held.bytes + block.len() > self.bytes_max {
+            let Some(oldest) = held.queue.pop_front() else { break };
+            if let Some(candidate) = held.blocks.get_mut(&oldest)
+                && candidate.was_read
+            {
+                candidate.was_read = false;
                 held.queue.push_back(oldest);
-            } else if let Some((gone, _)) = held.blocks.remove(&oldest) {
-                held.bytes -= gone.len();
-                evicted.push(gone);
+            } else if let Some(gone) = held.blocks.remove(&oldest) {
+                held.bytes -= gone.plain.len();
+                evicted.push(gone.plain);
             }
         }
         held.bytes += block.len();
-        held.blocks.insert(key, (block.clone(), false));
+        held.blocks.insert(key, CachedBlock { plain: block.clone(), was_read: false });
         held.queue.push_back(key);
     }
 
@@ -73,9 +84,10 @@ impl Cache {
         let gone: Vec<_> =
             held.blocks.extract_if((file, 0)..=(file, u64::MAX), |_, _| true).collect();
         if !gone.is_empty() {
-            held.bytes -= gone.iter().map(|(_, (block, _))| block.len()).sum::<usize>();
+            held.bytes -= gone.iter().map(|(_, block)| block.plain.len()).sum::<usize>();
             held.queue.retain(|key| key.0 != file);
         }
+        // The blocks are freed after the lock is released.
         drop(held);
     }
 }

@@ -1,7 +1,17 @@
 //! The segments of one member: sealing runs, and deleting the files that nothing needs.
 //!
-//! A run counts as sealed only when its blocks and its file's name are synced. After any failure
-//! the run stays in memory and the file gets no more blocks, so a failed sync is never repeated.
+//! A snapshot names sealed runs instead of copying their values, and then the log that held those
+//! values is discarded. From then on the segment has the member's only copy. Three rules protect
+//! it:
+//!
+//! 1. **A run is sealed only when its blocks and its file's name are synced.** Otherwise a power
+//!    failure could keep the snapshot and lose the blocks that it names.
+//! 2. **After a failed write or sync, a segment gets no more blocks.** The system may have dropped
+//!    the unwritten pages, so a second sync would prove nothing. The run stays in memory, and goes
+//!    to a new segment.
+//! 3. **A segment is deleted only when neither a state in memory nor a snapshot on disk needs it.**
+//!    After a compaction the running store may be done with a segment, but a restart would begin
+//!    from the last snapshot, which still names it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -11,16 +21,16 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use parking_lot::{Condvar, Mutex};
-use synod_core::Index;
+use synod_core::{Index, mutant};
 use synod_wal::Disk;
 
 use crate::block;
 use crate::cache::Cache;
 use crate::mutants::Mutant;
 use crate::options::Options;
-use crate::run::{Block, Run, Sealed};
+use crate::run::{Block, BlockRun, RunLocation};
 use crate::scratch::Scratch;
-use crate::segment::{self, HEADER, Segment, Shared, within};
+use crate::segment::{self, HEADER, Segment, Shared, with_path};
 use crate::volume::Volume;
 
 /// Runs that share one sync when sealing is behind.
@@ -53,6 +63,7 @@ pub struct Files {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) shared: Arc<Shared>,
     queue: Mutex<Queue>,
+    /// Wakes the sealing thread when a run is queued, or the queue is closed.
     queued: Condvar,
     /// The segment for new values; locked while runs are sealed.
     fresh: Mutex<Option<Arc<Segment>>>,
@@ -65,27 +76,52 @@ pub struct Files {
     next_number: AtomicU64,
     /// Locked while segments that have left `known` are still on the disk.
     deleting: Mutex<()>,
-    known: Mutex<Known>,
+    known: Mutex<Inventory>,
 }
 
 /// The runs that wait for their seal, oldest first, with their sizes.
 #[derive(Default)]
 struct Queue {
-    runs: VecDeque<(Weak<Run>, u64)>,
+    /// The references are weak, so that the runs of a dropped state are never written.
+    runs: VecDeque<(Weak<BlockRun>, u64)>,
     bytes: u64,
     is_closed: bool,
 }
 
+/// The segments on the disk, and the snapshots that need them.
 #[derive(Default)]
-struct Known {
+struct Inventory {
     /// Every segment on the disk; `None` unless it was opened.
     segments: BTreeMap<u64, Option<Arc<Segment>>>,
     /// The segments that each snapshot names.
     snapshots: BTreeMap<Index, BTreeSet<u64>>,
-    /// The snapshots that may be read although their files are gone.
+    /// The snapshots that may be read although their files are gone; see [`Files::guard`].
     guarded: Vec<(Index, Weak<()>)>,
-    /// How often a snapshot was announced.
+    /// The number of calls of [`Files::keep_for`], which shows whether one has raced with a sweep.
     announcements: u64,
+}
+
+impl Inventory {
+    fn open_segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
+        self.segments.values().flatten()
+    }
+
+    /// The size of the open segments that no state in memory uses.
+    fn unused_bytes(&self) -> u64 {
+        let unused = self.segments.values().filter(|segment| is_unused(segment));
+        unused.flatten().map(|segment| segment.length()).sum()
+    }
+
+    /// Forgets the snapshots whose files are gone, except those that are still being read.
+    fn forget_snapshots(&mut self, gone: &BTreeSet<Index>) {
+        for at in gone {
+            let is_guarded =
+                self.guarded.iter().any(|(other, guard)| other == at && guard.strong_count() > 0);
+            if !is_guarded {
+                self.snapshots.remove(at);
+            }
+        }
+    }
 }
 
 impl Files {
@@ -95,13 +131,13 @@ impl Files {
     /// # Errors
     /// If the disk cannot be listed.
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> io::Result<Arc<Files>> {
-        let entries = disk.list().map_err(|error| within(&disk.path(""), &error))?;
+        let entries = disk.list().map_err(|error| with_path(&disk.path(""), &error))?;
         let found = entries.iter().filter_map(|entry| segment::number_of(&entry.name));
         Ok(Files::new(disk, options, found.collect()))
     }
 
-    /// Nameless files in a directory, which end with the process. Where none can be written, values
-    /// stay in memory.
+    /// Keeps values in nameless files in a directory, which disappear when the process exits. If no
+    /// file can be written there, values stay in memory.
     #[must_use]
     pub fn scratch(directory: &Path) -> Arc<Files> {
         // Few files, because the limit of open ones may be low; they are never reclaimed.
@@ -129,9 +165,9 @@ impl Files {
             volume: Mutex::default(),
             next_number: first_number.into(),
             deleting: Mutex::default(),
-            known: Mutex::new(Known {
+            known: Mutex::new(Inventory {
                 segments: found.into_iter().map(|number| (number, None)).collect(),
-                ..Known::default()
+                ..Inventory::default()
             }),
         })
     }
@@ -145,10 +181,9 @@ impl Files {
     /// The current figures.
     #[must_use]
     pub fn numbers(&self) -> Numbers {
-        let file_bytes =
-            self.known.lock().segments.values().flatten().map(|segment| segment.length()).sum();
+        let file_bytes = self.known.lock().open_segments().map(|segment| segment.length()).sum();
         let damaged_files =
-            self.known.lock().segments.values().flatten().filter(|it| it.is_damaged()).count();
+            self.known.lock().open_segments().filter(|segment| segment.is_damaged()).count();
         Numbers {
             damaged_files,
             file_bytes,
@@ -163,7 +198,9 @@ impl Files {
         self.queue.lock().bytes
     }
 
-    pub(crate) fn enqueue(&self, run: &Arc<Run>) {
+    /// Queues a full run for the sealing thread. If that thread is far behind, the caller seals
+    /// runs itself, which slows writes down to the disk's speed instead of filling the memory.
+    pub(crate) fn enqueue(&self, run: &Arc<BlockRun>) {
         assert!(run.sealed().is_none(), "only a new run waits for its seal");
         let mut queue = self.queue.lock();
         queue.runs.push_back((Arc::downgrade(run), run.bytes));
@@ -183,11 +220,11 @@ impl Files {
     /// If they cannot be written; they keep waiting then.
     pub fn seal(&self) -> io::Result<bool> {
         let mut fresh = self.fresh.lock();
-        // One run may fit where several do not.
+        // After a failure the disk may be nearly full, and one run may fit where several do not.
         let count = if self.volume.lock().failure.is_some() { 1 } else { RUNS_AT_ONCE };
         let oldest: Vec<_> = self.queue.lock().runs.iter().take(count).cloned().collect();
-        // The others belonged to a state that was replaced.
-        let runs: Vec<Arc<Run>> = oldest.iter().filter_map(|(run, _)| run.upgrade()).collect();
+        // A run that no longer exists belonged to a state that was replaced.
+        let runs: Vec<Arc<BlockRun>> = oldest.iter().filter_map(|(run, _)| run.upgrade()).collect();
         let written = self.check_room(&runs).and_then(|()| self.write(&mut fresh, &runs, true));
         let mut queue = self.queue.lock();
         if written.is_ok() {
@@ -205,9 +242,11 @@ impl Files {
         written.map(|()| !oldest.is_empty())
     }
 
-    /// New values leave room for a snapshot, without which no file can be deleted.
-    fn check_room(&self, runs: &[Arc<Run>]) -> io::Result<()> {
-        let (volume, bytes) = (self.measure(), runs.iter().map(|run| run.bytes).sum::<u64>());
+    /// Refuses runs that would take the last part of the reserve. On a completely full volume no
+    /// snapshot could be written, and without a new snapshot no segment can be deleted.
+    fn check_room(&self, runs: &[Arc<BlockRun>]) -> io::Result<()> {
+        let volume = self.measure();
+        let bytes: u64 = runs.iter().map(|run| run.bytes).sum();
         if bytes <= volume.free().saturating_sub(volume.floor(&self.options)) {
             return Ok(());
         }
@@ -240,60 +279,87 @@ impl Files {
         self.queued.notify_all();
     }
 
-    /// Appends runs to the segment in `to`, or to a new one, and seals them.
+    /// Appends runs to the segment in `to`, or to a new one, and seals them. Afterwards `to` holds
+    /// the segment if it may get more runs.
     pub(crate) fn write(
         &self,
         to: &mut Option<Arc<Segment>>,
-        runs: &[Arc<Run>],
-        caches: bool,
+        runs: &[Arc<BlockRun>],
+        fills_cache: bool,
     ) -> io::Result<()> {
         if runs.is_empty() {
             return Ok(());
         }
-        // It goes back only if everything succeeds.
-        let segment = to.take().map_or_else(|| self.create(), Ok)?;
+        // Rule 2: the segment is put back only if everything succeeds.
+        let segment = match to.take() {
+            Some(segment) => segment,
+            None => self.create()?,
+        };
         assert!(
             segment.number >= self.first_number,
             "the files of an earlier process get no more blocks"
         );
         let start = segment.length();
         let mut bytes = if start == 0 { HEADER.to_vec() } else { Vec::new() };
-        let (mut places, mut plains) = (Vec::new(), Vec::new());
+        let mut locations = Vec::new();
+        let mut plain_blocks = Vec::new();
         for run in runs {
-            let (first, mut blocks) = (bytes.len(), Vec::new());
+            let first = bytes.len();
+            let mut blocks = Vec::new();
             for plain in run.plain() {
                 let offset = start + bytes.len() as u64;
                 block::pack(&plain.bytes, segment.number, offset, &mut bytes)?;
-                let (end, plain_bytes) = ((bytes.len() - first) as u32, plain.bytes.len() as u32);
-                blocks.push(Block { last: plain.last, end, plain_bytes });
-                plains.push((offset, plain.bytes));
+                blocks.push(Block {
+                    last: plain.last,
+                    end: (bytes.len() - first) as u32,
+                    plain_bytes: plain.bytes.len() as u32,
+                });
+                plain_blocks.push((offset, plain.bytes));
             }
-            places.push(Sealed {
+            locations.push(RunLocation {
                 segment: segment.clone(),
                 offset: start + first as u64,
                 blocks: blocks.into(),
             });
         }
-        let written = segment.file.write_at(start, &bytes).and_then(|()| match start {
-            0 => segment.file.sync_all().and_then(|()| self.disk.sync_dir()),
-            _ => segment.file.sync_data(),
-        });
+
+        let written = self.write_durably(&segment, start, &bytes);
         if written.as_ref().is_err_and(synod_wal::is_full) {
             // Nothing refers to the part that was written, and its space is needed.
             let _ = segment.file.shrink(start);
         }
-        written.map_err(|error| within(&segment.path, &error))?;
+        written.map_err(|error| with_path(&segment.path, &error))?;
         let before = segment.length.swap(start + bytes.len() as u64, Relaxed);
         assert_eq!(before, start, "a segment has one writer");
-        for (offset, plain) in plains.iter().filter(|_| caches) {
-            self.shared.cache.insert((segment.number, *offset), plain);
+
+        if fills_cache {
+            for (offset, plain) in &plain_blocks {
+                self.shared.cache.insert((segment.number, *offset), plain);
+            }
         }
-        runs.iter().zip(places).for_each(|(run, sealed)| run.seal(sealed));
-        *to = Some(segment)
-            .filter(|segment| segment.length() < self.volume.lock().segment_bytes(&self.options));
+        // Rule 1: only now may a snapshot name the runs.
+        for (run, location) in runs.iter().zip(locations) {
+            run.seal(location);
+        }
+        let full_bytes = self.volume.lock().segment_bytes(&self.options);
+        if segment.length() < full_bytes {
+            *to = Some(segment);
+        }
         Ok(())
     }
 
+    /// Writes `bytes` at `offset` of a segment, so that they survive a power failure.
+    fn write_durably(&self, segment: &Segment, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        segment.file.write_at(offset, bytes)?;
+        if offset > 0 {
+            return segment.file.sync_data();
+        }
+        // The file is new, and syncing a file does not sync its name.
+        segment.file.sync_all()?;
+        self.disk.sync_dir()
+    }
+
+    /// Creates an empty segment with the next number.
     fn create(&self) -> io::Result<Arc<Segment>> {
         let number = self.next_number.fetch_add(1, Relaxed);
         let segment = Arc::new(Segment::create(&*self.disk, number, self.shared.clone())?);
@@ -315,12 +381,17 @@ impl Files {
     pub(crate) fn durable_segments(&self) -> BTreeMap<u64, Arc<Segment>> {
         let _deleting = self.deleting.lock();
         let numbers: Vec<u64> = self.known.lock().segments.keys().copied().collect();
-        let opened =
-            numbers.into_iter().filter_map(|number| Some((number, self.segment(number).ok()?)));
-        // An earlier process may have ended before its sync. Opening the log has synced the names.
-        opened
-            .filter(|(number, it)| *number >= self.first_number || it.file.settle(0).is_ok())
-            .collect()
+        let mut durable = BTreeMap::new();
+        for number in numbers {
+            let Ok(segment) = self.segment(number) else { continue };
+            if number < self.first_number {
+                // An earlier process may have been killed before its sync, so the last blocks may
+                // be only in the page cache. Opening the log has already synced the file's name.
+                let Ok(()) = segment.file.settle(0) else { continue };
+            }
+            durable.insert(number, segment);
+        }
+        durable
     }
 
     /// Appends no more to the segments that `is_spent` chooses, so that they can be deleted.
@@ -337,10 +408,12 @@ impl Files {
         known.announcements += 1;
     }
 
-    /// Keeps the segments of the snapshot at `at` as long as the result exists.
+    /// Keeps the segments of the snapshot at `at` until the result is dropped, even if the
+    /// snapshot's file is deleted while it is being read.
     #[must_use]
     pub fn guard(&self, at: Index) -> Arc<()> {
-        let (guard, mut known) = (Arc::new(()), self.known.lock());
+        let guard = Arc::new(());
+        let mut known = self.known.lock();
         known.guarded.retain(|(_, guard)| guard.strong_count() > 0);
         known.guarded.push((at, Arc::downgrade(&guard)));
         guard
@@ -353,19 +426,17 @@ impl Files {
     /// If the disk cannot be listed, or a file cannot be deleted; the next start finds it again.
     pub fn sweep(&self) -> io::Result<usize> {
         let deleted = self.delete_unneeded(0)?;
-        let unused = |known: &Known| {
-            known.segments.values().filter(|it| is_unused(it)).flatten().map(|it| it.length()).sum()
-        };
-        let stale: u64 = unused(&self.known.lock());
+        // The unused segments that remain are kept for a snapshot, so a newer one would free them.
+        let stale = self.known.lock().unused_bytes();
         let crowding = self.crowding_bytes()?;
         let mut volume = self.volume.lock();
         volume.stale_bytes = stale + crowding;
         volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
-        // Each failed seal leaves an empty file, whose deletion is no progress.
-        let freed = deleted
-            .iter()
-            .filter(|bytes| **bytes != Some(0) || Mutant::EmptyFileFreesSpace.is_on());
-        volume.files_deleted += freed.count() as u64;
+        // Each failed seal leaves an empty file. If its deletion counted as progress, failing
+        // snapshots would follow each other without a pause.
+        let freed = deleted.iter().filter(|bytes| **bytes != Some(0)).count();
+        mutant!(EmptyFileFreesSpace => let freed = deleted.len());
+        volume.files_deleted += freed as u64;
         Ok(deleted.len())
     }
 
@@ -378,59 +449,71 @@ impl Files {
     /// opened.
     pub(crate) fn delete_unneeded(&self, first: u64) -> io::Result<Vec<Option<u64>>> {
         let _deleting = self.deleting.lock();
-        let (mut gone, before): (BTreeSet<Index>, u64) = {
-            let known = self.known.lock();
-            if known.snapshots.len() <= SNAPSHOTS_USUAL && !known.segments.values().any(is_unused) {
-                return Ok(Vec::new());
-            }
-            (known.snapshots.keys().copied().collect(), known.announcements)
-        };
-        // One listing can miss a file that is being renamed.
+        let known = self.known.lock();
+        if known.snapshots.len() <= SNAPSHOTS_USUAL && !known.segments.values().any(is_unused) {
+            return Ok(Vec::new());
+        }
+        let mut gone: BTreeSet<Index> = known.snapshots.keys().copied().collect();
+        let announcements = known.announcements;
+        drop(known);
+
+        // One listing can miss a snapshot that is being renamed, whose segments would then be
+        // deleted. A snapshot is renamed only once, so it cannot be missed twice.
         for _ in 0..2 {
             let present = synod_wal::snapshots_on(&*self.disk)?;
             gone.retain(|at| !present.contains(at));
         }
-        let doomed: BTreeMap<u64, Option<u64>> = {
-            let Known { segments, snapshots, guarded, announcements } = &mut *self.known.lock();
-            gone.retain(|at| {
-                !guarded.iter().any(|(other, guard)| other == at && guard.strong_count() > 0)
-            });
-            // A snapshot that had failed may have been begun again since the listing.
-            snapshots.retain(|at, _| !gone.contains(at) || *announcements != before);
-            let is_named = |number: &u64| snapshots.values().any(|named| named.contains(number));
-            let doomed = segments
-                .extract_if(first.., |number, segment| is_unused(segment) && !is_named(number));
-            let close = |(number, segment): (u64, Option<Arc<Segment>>)| {
-                assert!(
-                    number < self.next_number.load(Relaxed),
-                    "the name of a deleted segment is never used again"
-                );
-                assert!(
-                    segment.as_ref().is_none_or(|it| it.number == number),
-                    "the unused segment is the one that is deleted"
-                );
-                (number, segment.map(|it| it.length()))
-            };
-            doomed.map(close).collect()
-        };
-        for number in doomed.keys() {
+
+        let mut known = self.known.lock();
+        // A failed snapshot may have been begun again at the same index since the listing. So after
+        // any announcement the listing is outdated, and all snapshots stay until the next sweep.
+        if known.announcements == announcements {
+            known.forget_snapshots(&gone);
+        }
+        let unneeded = self.close_unneeded(&mut known, first);
+        drop(known);
+
+        for number in unneeded.keys() {
             self.shared.cache.forget(*number);
             let name = segment::name(*number);
             let _freed_afterwards = self.disk.retire(&name);
             match self.disk.remove(&name) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(within(&self.disk.path(&name), &error));
+                    return Err(with_path(&self.disk.path(&name), &error));
                 }
                 _ => {}
             }
         }
-        Ok(doomed.into_values().collect())
+        Ok(unneeded.into_values().collect())
+    }
+
+    /// Closes the segments from number `first` on that rule 3 allows to delete, and removes them
+    /// from `known`. Returns their numbers, each with its length if the segment was open.
+    fn close_unneeded(&self, known: &mut Inventory, first: u64) -> BTreeMap<u64, Option<u64>> {
+        let Inventory { segments, snapshots, .. } = known;
+        let is_named = |number: &u64| snapshots.values().any(|named| named.contains(number));
+        let unneeded =
+            segments.extract_if(first.., |number, segment| is_unused(segment) && !is_named(number));
+        let mut lengths = BTreeMap::new();
+        for (number, segment) in unneeded {
+            assert!(
+                number < self.next_number.load(Relaxed),
+                "the name of a deleted segment is never used again"
+            );
+            assert!(
+                segment.as_ref().is_none_or(|segment| segment.number == number),
+                "the unused segment is the one that is deleted"
+            );
+            lengths.insert(number, segment.map(|segment| segment.length()));
+        }
+        lengths
     }
 }
 
-/// Whether no state in memory has a run in this segment, and nothing appends to it.
+/// Whether no state in memory has a run in this segment, and nothing appends to it. Runs, readers
+/// and writers each hold a reference, so only the reference in [`Inventory`] is left.
 fn is_unused(segment: &Option<Arc<Segment>>) -> bool {
-    segment.as_ref().is_none_or(|it| Arc::strong_count(it) == 1)
+    segment.as_ref().is_none_or(|segment| Arc::strong_count(segment) == 1)
 }
 
 impl fmt::Debug for Files {

@@ -13,7 +13,7 @@
 //!   snapshot
 //! - `repair`: the scrub, and replacing the runs of damaged files; `scan`: finding blocks without a
 //!   table
-//! - `volume`: free space and the reserve; `reception`: the values of a peer's state
+//! - `volume`, `space`: free space and the reserve; `reception`: the values of a peer's state
 //! - `block`, `segment`: the format; `scratch`: nameless files for commands that have no data
 //!   directory
 //!

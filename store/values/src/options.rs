@@ -8,9 +8,9 @@ pub struct Options {
     /// A block ends with the value that makes it this long. Longer ones compress better, and take
     /// longer to read.
     pub block_bytes: usize,
-    /// The same for a run.
+    /// A run ends with the value that makes it this long, before compression.
     pub run_bytes: usize,
-    /// The same for a segment, after compression.
+    /// A segment ends with the write that makes it this long, after compression.
     pub segment_bytes: u64,
     /// With more bytes waiting for their seal, the thread that appends values seals them.
     pub unsealed_bytes_max: u64,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::Rev;
 use crate::block;
 use crate::cache::Key;
-use crate::segment::{Segment, damaged, within};
+use crate::segment::{Segment, damaged, with_path};
 
 /// Bytes that one request may decompress on a thread that must not wait: about a fifth of a
 /// millisecond.
@@ -19,7 +19,7 @@ const AT_ONCE_BYTES: usize = 128 << 10;
 /// Where a value is.
 #[derive(Clone, Debug)]
 pub enum Place {
-    /// Here: it is not sealed yet.
+    /// In memory, because the value is not sealed yet.
     Memory(Bytes),
     /// In a segment.
     Disk(Stored),
@@ -31,8 +31,11 @@ pub enum Place {
 #[derive(Clone, Debug)]
 pub struct Stored {
     pub(crate) segment: Arc<Segment>,
+    /// The offset of the value's block in the segment.
     pub(crate) offset: u64,
+    /// The size of that block on disk.
     pub(crate) bytes: u32,
+    /// The size of that block after decompression.
     pub(crate) plain_bytes: u32,
     pub(crate) rev: Rev,
 }
@@ -47,7 +50,7 @@ impl Stored {
         block::unpack(stored, self.segment.number, self.offset, self.plain_bytes as usize)
     }
 
-    /// Reads the plain block, bypassing the cache.
+    /// Reads the plain block, bypassing the cache. Damage marks the segment for a repair.
     pub(crate) fn load(&self) -> io::Result<Bytes> {
         let Stored { segment, offset, .. } = self;
         let mut stored = vec![0; self.bytes as usize];
@@ -56,9 +59,9 @@ impl Stored {
         });
         plain.map_err(|error| {
             segment.shared.reads_failed.fetch_add(1, Relaxed);
-            within(
+            with_path(
                 &format!("{}: the block at offset {offset}", segment.path),
-                &segment.failed(error),
+                &segment.note_read_failure(error),
             )
         })
     }
@@ -72,7 +75,8 @@ pub struct Reader {
     fills_cache: bool,
     logs_failures: bool,
     uses_cache: bool,
-    /// Neighbouring revisions share a block.
+    /// The block that was read last. Neighbouring revisions share a block, so the next value is
+    /// often in it.
     last: Option<(Key, Bytes)>,
 }
 
@@ -102,25 +106,34 @@ impl Reader {
         Reader { logs_failures: false, uses_cache: false, ..Reader::passing() }
     }
 
-    /// The value, if neither the disk nor much work is needed: its block is in the cache, or in the
-    /// system's.
+    /// Reads a value on a thread that must not wait. `None` if that needs the disk, or more
+    /// decompression than one request may do: call [`Reader::read`] on another thread then.
     pub fn try_read(&mut self, place: &Place) -> Option<Bytes> {
         let stored = match place {
             Place::Memory(value) => return Some(value.clone()),
             Place::Disk(stored) => stored,
             Place::Missing(_) => return None,
         };
-        let plain = self.cached(stored).or_else(|| {
-            self.budget = self.budget.checked_sub(stored.plain_bytes as usize)?;
-            let mut bytes = vec![0; stored.bytes as usize];
-            let is_read = stored.segment.file.read_cached_at(stored.offset, &mut bytes);
-            let plain = is_read.then(|| stored.unpack(&bytes)).flatten()?;
-            Some(self.keep(stored, plain))
-        })?;
+        let plain = match self.cached(stored) {
+            Some(plain) => plain,
+            None => self.load_from_page_cache(stored)?,
+        };
         block::find(&plain, stored.rev).map(|value| plain.slice_ref(value))
     }
 
-    /// The value, after waiting for the disk if need be.
+    /// Decompresses a block, if the budget allows it and the system's page cache has the block.
+    fn load_from_page_cache(&mut self, stored: &Stored) -> Option<Bytes> {
+        self.budget = self.budget.checked_sub(stored.plain_bytes as usize)?;
+        let mut bytes = vec![0; stored.bytes as usize];
+        let is_read = stored.segment.file.read_cached_at(stored.offset, &mut bytes);
+        if !is_read {
+            return None;
+        }
+        let plain = stored.unpack(&bytes)?;
+        Some(self.keep(stored, plain))
+    }
+
+    /// Reads a value, and waits for the disk if necessary.
     ///
     /// # Errors
     /// If its block cannot be read, or is damaged. The error names the file and the offset, and is
@@ -136,12 +149,15 @@ impl Reader {
                 Ok(plain.slice_ref(value))
             }),
         };
-        if let Some(error) = value.as_ref().err().filter(|_| self.logs_failures) {
+        if self.logs_failures
+            && let Err(error) = &value
+        {
             tracing::error!(%error, "cannot read a value");
         }
         value
     }
 
+    /// Returns the plain block of a value, from a cache or from the disk.
     fn plain(&mut self, stored: &Stored) -> io::Result<Bytes> {
         match self.cached(stored) {
             Some(plain) => Ok(plain),
@@ -157,6 +173,7 @@ impl Reader {
         }
     }
 
+    /// Remembers a block that was just decompressed for later reads, and returns it.
     fn keep(&mut self, stored: &Stored, plain: Bytes) -> Bytes {
         assert_eq!(plain.len(), stored.plain_bytes as usize, "only a whole block is kept");
         if self.fills_cache {

@@ -8,23 +8,30 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use crate::run::{Block, Run, Sealed};
+use crate::run::{Block, BlockRun, RunLocation};
 use crate::scan::BlockIndex;
 use crate::segment::Segment;
 use crate::{Files, Rev, Values};
 
-/// A state that is being received. Drop it after a state that was not saved: that deletes its
-/// segments.
+/// A state that is being received. If the state was not saved, drop it first and the reception
+/// afterwards: the reception then deletes the state's segments.
 pub struct Reception<'a> {
     files: &'a Files,
     /// The first segment that it may delete.
     first: u64,
-    /// The blocks that may be reused, and their segments, which are kept meanwhile.
-    own: Option<(BlockIndex, BTreeMap<u64, Arc<Segment>>)>,
+    /// `None` if there is room to write all values again.
+    own: Option<ReusableBlocks>,
     reused: Option<ReusedRun>,
 }
 
-/// Neighbouring blocks that hold the last values.
+/// The blocks that the member has on its disk already.
+struct ReusableBlocks {
+    index: BlockIndex,
+    /// The segments of those blocks by number. The references keep a sweep from deleting them.
+    segments: BTreeMap<u64, Arc<Segment>>,
+}
+
+/// A run of existing, neighbouring blocks that is being collected. It holds the latest values.
 struct ReusedRun {
     segment: Arc<Segment>,
     offset: u64,
@@ -36,7 +43,8 @@ impl Files {
     #[must_use]
     pub fn receive(&self) -> Reception<'_> {
         self.volume.lock().is_receiving = true;
-        // A repair may find a last copy in any existing file.
+        // While a segment is damaged, any existing file may hold the last copy of one of its
+        // values. Then only segments that are created from now on may be deleted.
         let first = if self.numbers().damaged_files > 0 {
             self.own_numbers().end
         } else {
@@ -46,14 +54,16 @@ impl Files {
         Reception { files: self, first, own: None, reused: None }
     }
 
-    /// Fails if the last attempt to seal has failed, and so does another.
+    /// Tries to seal again if the last attempt has failed, and returns the new attempt's error.
     fn check_sealing(&self) -> io::Result<()> {
         let has_failed = self.volume.lock().failure.is_some();
         if has_failed { self.seal().map(drop) } else { Ok(()) }
     }
 
+    /// Deletes the unneeded segments from number `first` on, such as those of a failed reception.
     fn drop_unfinished(&self, first: u64) {
-        // A segment that two states share is freed only with both.
+        // Further values go to a new segment, because a segment that two states share is freed only
+        // when both are gone.
         self.stop_appending(|_| true);
         // The regular sweep and the sealing thread report failures.
         let _ = self.delete_unneeded(first);
@@ -72,7 +82,8 @@ impl Reception<'_> {
         let volume = self.files.measure();
         if bytes > volume.rewritable_bytes().saturating_sub(volume.reserve(&self.files.options)) {
             let segments = self.files.durable_segments();
-            self.own = Some((BlockIndex::of(self.files.disk.clone())?, segments));
+            let index = BlockIndex::of(self.files.disk.clone())?;
+            self.own = Some(ReusableBlocks { index, segments });
         }
         Ok(())
     }
@@ -82,7 +93,8 @@ impl Reception<'_> {
     /// # Errors
     /// If values cannot be written, and would pile up in memory.
     pub fn push(&mut self, values: &mut Values, rev: Rev, value: &[u8]) -> io::Result<()> {
-        if !self.reuse(values, rev, value)? {
+        let is_reused = self.reuse(values, rev, value)?;
+        if !is_reused {
             self.end_reused_run(values);
             values.push(rev, value);
         }
@@ -91,24 +103,29 @@ impl Reception<'_> {
 
     /// Refers to a block that has the value; false if there is none.
     fn reuse(&mut self, values: &mut Values, rev: Rev, value: &[u8]) -> io::Result<bool> {
-        let Some((index, segments)) = &mut self.own else { return Ok(false) };
+        let Some(ReusableBlocks { index, segments }) = &mut self.own else { return Ok(false) };
         drop(index.advance_to(rev)?);
-        let found = index.places_of(value).find_map(|(number, place, plain_bytes)| {
-            let segment =
-                segments.get(&number).filter(|it| !it.is_damaged() && place.end <= it.length())?;
-            Some((segment.clone(), place, plain_bytes as u32))
+        let found = index.blocks_with(value).find_map(|block| {
+            let segment = segments.get(&block.location.segment)?;
+            // A block beyond the segment's length is readable, but was never synced.
+            let is_usable = !segment.is_damaged() && block.location.range.end <= segment.length();
+            is_usable.then(|| (segment.clone(), block))
         });
-        let Some((segment, place, plain_bytes)) = found else { return Ok(false) };
+        let Some((segment, found)) = found else { return Ok(false) };
+        let place = found.location.range.clone();
+        let plain_bytes = found.plain.len() as u32;
         let block =
             |offset: u64| Block { last: rev, end: (place.end - offset) as u32, plain_bytes };
         if let Some(run) = self.reused.as_mut().filter(|run| run.segment.number == segment.number) {
             let last = run.blocks.last_mut().expect("a run has a block");
             let end = run.offset + u64::from(last.end);
             if place.end == end {
+                // The value is in the same block as the previous one.
                 last.last = rev;
                 return Ok(true);
             }
             if place.start == end && (last.end as usize) < self.files.options.run_bytes {
+                // The value is in the next block of the file, and the run has room for it.
                 run.blocks.push(block(run.offset));
                 return Ok(true);
             }
@@ -119,13 +136,15 @@ impl Reception<'_> {
         Ok(true)
     }
 
+    /// Appends the collected run to the state. Revisions must ascend, so that precedes any value
+    /// that does not continue the run.
     fn end_reused_run(&mut self, values: &mut Values) {
         if let Some(ReusedRun { segment, offset, blocks }) = self.reused.take() {
-            values.adopt(Run::found(Sealed { segment, offset, blocks: blocks.into() }));
+            values.adopt(BlockRun::on_disk(RunLocation { segment, offset, blocks: blocks.into() }));
         }
     }
 
-    /// Follows the last value.
+    /// Completes the state after its last value, and seals all full runs.
     ///
     /// # Errors
     /// If values cannot be written.

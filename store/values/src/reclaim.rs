@@ -12,21 +12,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use synod_core::space::Room;
-
 use crate::Rev;
 use crate::block::ENTRY_BYTES;
 use crate::files::Files;
 use crate::reader::Reader;
-use crate::run::Run;
+use crate::run::BlockRun;
 use crate::segment::{HEADER, Segment};
 use crate::values::{OpenRun, Values};
 
-/// The runs that replace the first ones of a state.
+/// The result of one round of reclaiming, for [`Values::replace`].
 #[derive(Debug, Default)]
 pub struct Reclaimed {
-    before: Vec<Arc<Run>>,
-    after: Vec<Arc<Run>>,
+    /// The runs of the frozen state. The live state may have appended more since.
+    before: Vec<Arc<BlockRun>>,
+    /// The runs that replace them.
+    after: Vec<Arc<BlockRun>>,
     /// What is left for another round.
     pub remainder: Remainder,
 }
@@ -37,7 +37,8 @@ pub enum Remainder {
     /// Nothing.
     #[default]
     None,
-    /// Segments, the smallest of which keeps so many bytes: see [`Files::can_rewrite`].
+    /// Segments that did not fit in this round. The number is the least that one of them needs to
+    /// be rewritten, in bytes: see [`Files::can_rewrite`].
     Postponed(u64),
     /// Segments that could not be rewritten.
     Failed,
@@ -53,11 +54,12 @@ pub enum Pace {
     OneFile,
 }
 
-/// The stored size of what a segment keeps, if all its values compress alike, and that of all its
-/// blocks.
+/// How much of a segment is still needed, in compressed bytes.
 #[derive(Clone, Copy)]
 struct Usage {
+    /// The size of the kept values: an estimate, which assumes that a run's values compress alike.
     kept: u64,
+    /// The size of all blocks.
     stored: u64,
 }
 
@@ -70,36 +72,26 @@ impl Values {
         pace: Pace,
         kept: impl Fn() -> I,
     ) -> Reclaimed {
-        let Some(files) = self.files.as_ref().filter(|_| self.has_runs()) else {
-            self.files.iter().for_each(|files| files.volume.lock().is_reclaiming = false);
+        let Some(files) = &self.files else { return Reclaimed::default() };
+        if !self.has_runs() {
+            files.volume.lock().is_reclaiming = false;
             return Reclaimed::default();
-        };
+        }
         // A run that cannot be sealed now can still be dropped.
         let _ = self.seal();
         let before = self.runs.to_vec();
-        let mut kept_bytes = vec![0; before.len()];
-        for (rev, length) in kept() {
-            if let Some(bytes) = kept_bytes.get_mut(self.run_of(rev)) {
-                *bytes += (ENTRY_BYTES + length) as u64;
-            }
-        }
-        let mut usages = BTreeMap::new();
-        for (run, bytes) in before.iter().zip(&kept_bytes) {
-            // Damaged segments are left to the repair.
-            let Some(sealed) = run.sealed().filter(|sealed| !sealed.segment.is_damaged()) else {
-                continue;
-            };
-            let stored = sealed.segment.length().saturating_sub(HEADER.len() as u64);
-            usages.entry(sealed.segment.number).or_insert(Usage { kept: 0, stored }).kept +=
-                sealed.bytes() * bytes / run.bytes.max(1);
-        }
-        let (chosen, mut remainder) = files.choose(usages, pace);
+        let kept_bytes = self.kept_bytes_by_run(kept());
+
+        let (chosen, mut remainder) = files.choose(self.usage_by_segment(&kept_bytes), pace);
         let is_spent = |segment: &Segment| chosen.contains(&segment.number);
+        // For each run, whether its kept values move to another segment.
         let moves: Vec<bool> = before
             .iter()
             .map(|run| run.sealed().is_some_and(|sealed| is_spent(&sealed.segment)))
             .collect();
         files.stop_appending(is_spent);
+
+        // `kept` walks all versions, so it is called again only if some value moves.
         let mut moved: Vec<Rev> = Vec::new();
         if moves.iter().zip(&kept_bytes).any(|(moves, bytes)| *moves && *bytes > 0) {
             moved.extend(
@@ -109,23 +101,29 @@ impl Values {
             );
             moved.sort_unstable();
         }
+
+        // Runs without a kept value are left out. Consecutive runs that move are rewritten
+        // together, so that their few values form full runs again.
         let needed: Vec<usize> = (0..before.len()).filter(|run| kept_bytes[*run] > 0).collect();
         let mut after = Vec::new();
         for group in needed.chunk_by(|one, next| moves[*one] && moves[*next]) {
-            let upto = moved.partition_point(|rev| *rev <= before[group[group.len() - 1]].last);
+            let old_runs = group.iter().map(|run| before[*run].clone());
+            if !moves[group[0]] {
+                after.extend(old_runs);
+                continue;
+            }
             let from = moved.partition_point(|rev| self.run_of(*rev) < group[0]);
-            let rewritten =
-                moves[group[0]].then(|| self.rewrite(files, &moved[from..upto])).and_then(|runs| {
-                    runs.inspect_err(|error| {
-                        tracing::warn!(%error, "cannot reclaim the space of compacted values; retrying");
-                        remainder = Remainder::Failed;
-                    })
-                    .ok()
-                });
-            after.extend(
-                rewritten.unwrap_or_else(|| group.iter().map(|run| before[*run].clone()).collect()),
-            );
+            let upto = moved.partition_point(|rev| *rev <= before[group[group.len() - 1]].last);
+            match self.rewrite(files, &moved[from..upto]) {
+                Ok(new_runs) => after.extend(new_runs),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot reclaim the space of compacted values; retrying");
+                    remainder = Remainder::Failed;
+                    after.extend(old_runs);
+                }
+            }
         }
+
         let bytes: u64 = after.iter().map(|run| run.bytes).sum();
         let needed_bytes =
             before.iter().zip(&kept_bytes).map(|(run, kept)| run.bytes.min(*kept)).sum();
@@ -134,8 +132,35 @@ impl Values {
         Reclaimed { before, after, remainder }
     }
 
+    /// The size of the kept values in each run, before compression.
+    fn kept_bytes_by_run(&self, kept: impl Iterator<Item = (Rev, usize)>) -> Vec<u64> {
+        let mut kept_bytes = vec![0; self.runs.len()];
+        for (rev, length) in kept {
+            // The newest values are in the open run, which has no entry.
+            if let Some(bytes) = kept_bytes.get_mut(self.run_of(rev)) {
+                *bytes += (ENTRY_BYTES + length) as u64;
+            }
+        }
+        kept_bytes
+    }
+
+    /// The usage of each segment by its number. Damaged segments are left to the repair.
+    fn usage_by_segment(&self, kept_bytes_by_run: &[u64]) -> BTreeMap<u64, Usage> {
+        let mut usages = BTreeMap::new();
+        for (run, kept_bytes) in self.runs.iter().zip(kept_bytes_by_run) {
+            let Some(sealed) = run.sealed() else { continue };
+            if sealed.segment.is_damaged() {
+                continue;
+            }
+            let stored = sealed.segment.length().saturating_sub(HEADER.len() as u64);
+            let usage = usages.entry(sealed.segment.number).or_insert(Usage { kept: 0, stored });
+            usage.kept += sealed.bytes() * kept_bytes / run.bytes.max(1);
+        }
+        usages
+    }
+
     /// Writes these values as new runs.
-    fn rewrite(&self, files: &Files, revs: &[Rev]) -> io::Result<Vec<Arc<Run>>> {
+    fn rewrite(&self, files: &Files, revs: &[Rev]) -> io::Result<Vec<Arc<BlockRun>>> {
         let mut reader = Reader::passing();
         files.write_survivors(revs.iter().map(|rev| Ok((*rev, reader.read(&self.find(*rev))?))))
     }
@@ -153,35 +178,39 @@ impl Values {
 }
 
 impl Files {
-    /// The segments to rewrite in this round.
+    /// Chooses the segments to rewrite in this round, the emptiest first. Returns their numbers.
     fn choose(&self, usages: BTreeMap<u64, Usage>, pace: Pace) -> (BTreeSet<u64>, Remainder) {
         let volume = self.measure();
-        // While writes are refused, a smaller gain is worth the work.
-        let eighths = if volume.room > Room::Ample { 7 } else { 4 };
-        let mut spent: Vec<_> =
-            usages.into_iter().filter(|(_, it)| it.kept * 8 < it.stored * eighths).collect();
+        // A segment qualifies if less than this many eighths of it are kept. While writes are
+        // refused, a smaller gain is worth the work.
+        let eighths = if volume.is_short() { 7 } else { 4 };
+        let mut spent: Vec<_> = usages
+            .into_iter()
+            .filter(|(_, usage)| usage.kept * 8 < usage.stored * eighths)
+            .collect();
         spent.sort_by_key(|(_, usage)| usage.kept * 1000 / usage.stored);
-        // Only the first segment may use the reserve.
         let spare = match pace {
             Pace::AsRoomAllows => {
                 volume.rewritable_bytes().saturating_sub(volume.reserve(&self.options))
             }
             Pace::OneFile => 0,
         };
-        let (mut chosen, mut bytes, mut left) = (BTreeSet::new(), 0, Vec::new());
+        let mut chosen = BTreeSet::new();
+        let mut bytes = 0;
+        let mut postponed = Vec::new();
         for (number, Usage { kept, .. }) in spent {
-            if kept == 0
-                || bytes + kept <= if bytes == 0 { volume.rewritable_bytes() } else { spare }
-            {
+            // Only the first segment may use the reserve, which is sized for one.
+            let limit = if bytes == 0 { volume.rewritable_bytes() } else { spare };
+            if kept == 0 || bytes + kept <= limit {
                 chosen.insert(number);
                 bytes += kept;
             } else {
-                left.push(kept);
+                postponed.push(kept);
             }
         }
         assert!(bytes <= volume.rewritable_bytes(), "a round fits on the volume");
         self.volume.lock().borrowed_bytes += bytes;
-        (chosen, left.into_iter().min().map_or(Remainder::None, Remainder::Postponed))
+        (chosen, postponed.into_iter().min().map_or(Remainder::None, Remainder::Postponed))
     }
 
     /// Whether there is room to rewrite so many bytes. The reserve is not used while a snapshot is
@@ -197,9 +226,11 @@ impl Files {
     pub(crate) fn write_survivors(
         &self,
         values: impl Iterator<Item = io::Result<(Rev, bytes::Bytes)>>,
-    ) -> io::Result<Vec<Arc<Run>>> {
-        let (mut runs, mut open) = (Vec::new(), OpenRun::default());
-        let mut seal = |run: Option<Run>| {
+    ) -> io::Result<Vec<Arc<BlockRun>>> {
+        let mut runs = Vec::new();
+        let mut open = OpenRun::default();
+        // Each run is written as soon as it is full, so that only one is in memory.
+        let mut seal = |run: Option<BlockRun>| {
             let sealed = runs.len();
             runs.extend(run.map(Arc::new));
             self.write(&mut self.survivors.lock(), &runs[sealed..], false)
@@ -207,7 +238,8 @@ impl Files {
         let mut last = None;
         for value in values {
             let (rev, value) = value?;
-            assert!(last.replace(rev) < Some(rev), "revisions ascend");
+            assert!(last < Some(rev), "revisions ascend");
+            last = Some(rev);
             seal(open.push(rev, &value, &self.options))?;
         }
         seal(open.close())?;
@@ -219,15 +251,15 @@ impl Drop for Reclaimed {
     /// The cache should not hold on to removed values until their files are deleted, which waits
     /// for a snapshot.
     fn drop(&mut self) {
-        let segments = |runs: &[Arc<Run>]| -> BTreeMap<u64, Arc<Segment>> {
+        let segments = |runs: &[Arc<BlockRun>]| -> BTreeMap<u64, Arc<Segment>> {
             let sealed = runs.iter().filter_map(|run| run.sealed());
             sealed.map(|sealed| (sealed.segment.number, sealed.segment.clone())).collect()
         };
         let kept = segments(&self.after);
-        for (number, segment) in
-            segments(&self.before).iter().filter(|(number, _)| !kept.contains_key(number))
-        {
-            segment.shared.cache.forget(*number);
+        for (number, segment) in &segments(&self.before) {
+            if !kept.contains_key(number) {
+                segment.shared.cache.forget(*number);
+            }
         }
     }
 }

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use synod_core::Index;
 use synod_core::repair::LogNeed;
 
-use crate::run::{Run, Sealed};
-use crate::segment::{self, HEADER, Segment, damaged, within};
+use crate::run::{BlockRun, RunLocation};
+use crate::segment::{self, HEADER, Segment, damaged, with_path};
 use crate::values::Values;
 use crate::{Files, Place, Rev, block};
 
@@ -22,7 +22,7 @@ const NOTED_SNAPSHOTS_MAX: usize = 8;
 
 /// A run in a damaged segment.
 #[derive(Debug)]
-pub struct DamagedRun(Arc<Run>);
+pub struct DamagedRun(Arc<BlockRun>);
 
 impl DamagedRun {
     /// The size of its values.
@@ -41,33 +41,33 @@ impl DamagedRun {
 /// The runs that replace a damaged one.
 #[derive(Debug)]
 pub struct Rewritten {
-    old: Arc<Run>,
-    new: Vec<Arc<Run>>,
+    old: Arc<BlockRun>,
+    new: Vec<Arc<BlockRun>>,
 }
 
-fn is_damaged(run: &Run) -> bool {
+fn is_damaged(run: &BlockRun) -> bool {
     run.sealed().is_some_and(|sealed| sealed.segment.is_damaged())
 }
 
 impl Values {
-    /// Checks the first unmarked segment after number `after` on the disk, and returns its number,
-    /// with what keeps it from being read. `pace` gets the size of each part that was read, may
-    /// wait, and returns whether to continue.
+    /// Reads and checks the next segment after number `after` that is not yet marked as damaged.
+    /// Returns its number and the result; `None` at the end of a pass. `pace` gets the size of each
+    /// part that was read, may wait, and returns whether to continue.
     pub fn scrub(
         &self,
         after: u64,
         pace: &mut dyn FnMut(usize) -> bool,
     ) -> Option<(u64, io::Result<()>)> {
         let sealed = || self.runs.iter().filter_map(|run| run.sealed());
-        let later =
-            sealed().map(|run| &run.segment).filter(|it| it.number > after && !it.is_damaged());
+        let later = sealed()
+            .map(|run| &run.segment)
+            .filter(|segment| segment.number > after && !segment.is_damaged());
         let segment = later.min_by_key(|segment| segment.number)?;
         let runs = sealed().filter(|run| run.segment.number == segment.number);
         let checked = check(self.files.as_ref()?, segment, runs, pace);
-        Some((
-            segment.number,
-            checked.map_err(|error| within(&segment.path, &segment.failed(error))),
-        ))
+        let checked =
+            checked.map_err(|error| with_path(&segment.path, &segment.note_read_failure(error)));
+        Some((segment.number, checked))
     }
 
     /// Whether a run is in a damaged segment.
@@ -82,7 +82,10 @@ impl Values {
         &self,
         versions: impl Iterator<Item = (Rev, T)>,
     ) -> Vec<(DamagedRun, Vec<T>)> {
-        self.files.iter().for_each(|files| files.stop_appending(Segment::is_damaged));
+        if let Some(files) = &self.files {
+            // Otherwise the repair could write its copies into a damaged segment.
+            files.stop_appending(Segment::is_damaged);
+        }
         let runs = self.runs.iter().enumerate().filter(|(_, run)| is_damaged(run));
         let mut found: BTreeMap<_, _> =
             runs.map(|(at, run)| (at, (DamagedRun(run.clone()), Vec::new()))).collect();
@@ -104,7 +107,8 @@ impl Values {
         run: DamagedRun,
         values: &[(Rev, Option<Bytes>)],
     ) -> io::Result<Rewritten> {
-        let (files, old) = (self.files.as_ref().expect("a run is in a file"), run.0);
+        let files = self.files.as_ref().expect("a run is in a file");
+        let DamagedRun(old) = run;
         assert!(
             values.is_sorted_by(|one, next| one.0 < next.0),
             "each value is written once, in order"
@@ -117,13 +121,15 @@ impl Values {
             Some(Place::Disk(stored)) => stored,
             _ => unreachable!("a damaged run is sealed"),
         };
+        // A stretch is either values that were found, which become new runs, or missing values of
+        // one block, which become a remnant. So revisions still ascend through the runs.
         let block_if_missing =
             |(rev, value): &(Rev, Option<Bytes>)| value.is_none().then(|| stored(*rev).offset);
         let mut new = Vec::new();
         for stretch in values.chunk_by(|one, next| block_if_missing(one) == block_if_missing(next))
         {
             if let [.., (last, None)] = stretch {
-                new.push(Arc::new(Run::remnant(stored(*last))));
+                new.push(Arc::new(BlockRun::remnant(stored(*last))));
             } else {
                 let found =
                     stretch.iter().filter_map(|(rev, value)| Some(Ok((*rev, value.clone()?))));
@@ -137,19 +143,19 @@ impl Values {
         Ok(Rewritten { old, new })
     }
 
-    /// Whether other files may hold the last copy of a value.
+    /// Whether the log may hold the last copy of a damaged value, which a snapshot would discard.
     #[must_use]
     pub fn log_need(&self) -> LogNeed {
-        match self.has_damage() {
-            false => LogNeed::None,
-            true if self.runs.iter().all(|run| run.is_remnant || !is_damaged(run)) => {
-                LogNeed::Precaution
-            }
-            true => LogNeed::LastCopy,
+        if !self.has_damage() {
+            return LogNeed::None;
         }
+        // A repair has already searched the log for the values of a remnant.
+        let awaits_repair = self.runs.iter().any(|run| !run.is_remnant && is_damaged(run));
+        if awaits_repair { LogNeed::LastCopy } else { LogNeed::Precaution }
     }
 
-    /// Records what [`Values::refers_to_damage`] needs to know of this state's snapshot.
+    /// Records the segments in which the snapshot at `at` expects intact values, for
+    /// [`Values::refers_to_damage`].
     pub(crate) fn note_reliance(&self, files: &Files, at: Index) {
         let runs = self.runs.iter().filter(|run| !run.is_remnant).filter_map(|run| run.sealed());
         let mut segments: Vec<_> = runs.map(|run| Arc::downgrade(&run.segment)).collect();
@@ -163,6 +169,10 @@ impl Values {
 
     /// Whether the snapshot that was just written at `at` names a damaged run from before its
     /// repair.
+    ///
+    /// Such a snapshot must not replace the log. Suppose that the state is frozen, and a run is
+    /// then found damaged and repaired from the log. The snapshot still names the damaged run, so
+    /// after a restart the repair would need the log again.
     #[must_use]
     pub fn refers_to_damage(&self, at: Index) -> bool {
         let segments =
@@ -179,15 +189,16 @@ impl Values {
     }
 }
 
-/// Opens the file by its name, because the member's own handle would still read a deleted one.
+/// Checks a segment's header, and the checksums of these runs in it. It opens the file by its name,
+/// because the member's own handle would still read a file that was deleted.
 fn check<'a>(
     files: &Files,
     segment: &Segment,
-    runs: impl Iterator<Item = &'a Sealed>,
+    runs: impl Iterator<Item = &'a RunLocation>,
     pace: &mut dyn FnMut(usize) -> bool,
 ) -> io::Result<()> {
-    let (file, mut bytes) =
-        (files.disk.open_uncached(&segment::name(segment.number))?, vec![0; HEADER.len()]);
+    let file = files.disk.open_uncached(&segment::name(segment.number))?;
+    let mut bytes = vec![0; HEADER.len()];
     file.read_at(0, &mut bytes)?;
     if bytes != HEADER {
         return Err(damaged("its header is damaged"));
@@ -205,7 +216,8 @@ fn check<'a>(
             }
             start = end;
         }
-        if !pace(bytes.len()) {
+        let may_continue = pace(bytes.len());
+        if !may_continue {
             break;
         }
     }

@@ -9,25 +9,30 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::Rev;
-use crate::block::{self, Plain};
+use crate::block::{self, PlainBlock};
 use crate::reader::{Place, Stored};
 use crate::segment::Segment;
 
+/// Blocks that are sealed together.
+///
+/// Invariants: a run has at least one block; revisions ascend through its blocks; at every moment
+/// its values are in `plain`, or durable at `sealed`.
 #[derive(Debug)]
-pub(crate) struct Run {
+pub(crate) struct BlockRun {
+    /// The revision of the run's last value.
     pub(crate) last: Rev,
     /// The size of its plain blocks.
     pub(crate) bytes: u64,
     /// Whether a repair has left it in a damaged segment, for values of which it found no copy.
     pub(crate) is_remnant: bool,
     /// Emptied once `sealed` is set.
-    plain: Mutex<Vec<Plain>>,
-    sealed: OnceLock<Sealed>,
+    plain: Mutex<Vec<PlainBlock>>,
+    sealed: OnceLock<RunLocation>,
 }
 
 /// Where a run is on disk.
 #[derive(Debug)]
-pub(crate) struct Sealed {
+pub(crate) struct RunLocation {
     pub(crate) segment: Arc<Segment>,
     pub(crate) offset: u64,
     pub(crate) blocks: Box<[Block]>,
@@ -36,51 +41,59 @@ pub(crate) struct Sealed {
 /// A stored block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Block {
+    /// The last revision that is read from this block.
     pub(crate) last: Rev,
-    /// Its end, from the start of its run.
+    /// The end of the block on disk, in bytes from the start of its run.
     pub(crate) end: u32,
+    /// The size of the block after decompression.
     pub(crate) plain_bytes: u32,
 }
 
-impl Run {
+impl BlockRun {
     /// A run of at least one block.
-    pub(crate) fn new(plain: Vec<Plain>) -> Run {
+    pub(crate) fn new(plain: Vec<PlainBlock>) -> BlockRun {
         assert!(
             plain.is_sorted_by(|one, next| one.last < next.last),
             "revisions ascend through a run"
         );
         let last = plain.last().expect("a run has a block").last;
         let bytes = plain.iter().map(|block| block.bytes.len() as u64).sum();
-        Run { last, bytes, is_remnant: false, plain: Mutex::new(plain), sealed: OnceLock::new() }
+        BlockRun {
+            last,
+            bytes,
+            is_remnant: false,
+            plain: Mutex::new(plain),
+            sealed: OnceLock::new(),
+        }
     }
 
-    /// A run that a snapshot names.
-    pub(crate) fn found(sealed: Sealed) -> Run {
+    /// A run that is on the disk already, such as one that a snapshot names.
+    pub(crate) fn on_disk(sealed: RunLocation) -> BlockRun {
         sealed.assert_valid();
         let last = sealed.blocks.last().expect("a run has a block").last;
         let bytes = sealed.blocks.iter().map(|block| u64::from(block.plain_bytes)).sum();
-        Run { last, bytes, is_remnant: false, plain: Mutex::default(), sealed: sealed.into() }
+        BlockRun { last, bytes, is_remnant: false, plain: Mutex::default(), sealed: sealed.into() }
     }
 
     /// A run for the missing values of one damaged block, the last of which is `stored`.
-    pub(crate) fn remnant(stored: Stored) -> Run {
+    pub(crate) fn remnant(stored: Stored) -> BlockRun {
         let Stored { segment, offset, bytes, plain_bytes, rev } = stored;
         assert!(segment.is_damaged(), "only a damaged segment lacks values");
         let blocks = [Block { last: rev, end: bytes, plain_bytes }].into();
-        Run { is_remnant: true, ..Run::found(Sealed { segment, offset, blocks }) }
+        BlockRun { is_remnant: true, ..BlockRun::on_disk(RunLocation { segment, offset, blocks }) }
     }
 
-    pub(crate) fn sealed(&self) -> Option<&Sealed> {
+    pub(crate) fn sealed(&self) -> Option<&RunLocation> {
         self.sealed.get()
     }
 
     /// The blocks that wait for their seal.
-    pub(crate) fn plain(&self) -> Vec<Plain> {
+    pub(crate) fn plain(&self) -> Vec<PlainBlock> {
         self.plain.lock().clone()
     }
 
-    /// The blocks are durable at this place.
-    pub(crate) fn seal(&self, sealed: Sealed) {
+    /// Records where the blocks are durable, and frees their memory.
+    pub(crate) fn seal(&self, sealed: RunLocation) {
         sealed.assert_valid();
         assert_eq!(
             sealed.blocks.last().map(|block| block.last),
@@ -91,19 +104,22 @@ impl Run {
         let _freed_without_the_lock = std::mem::take(&mut *self.plain.lock());
     }
 
+    /// Returns the value of a revision, or the block on disk that covers the revision.
     pub(crate) fn find(&self, rev: Rev) -> Option<Place> {
         if self.sealed().is_none()
             && let Some(value) = find_in(&self.plain.lock(), rev)
         {
             return Some(Place::Memory(value));
         }
+        // Another thread may have sealed the run since the check above. It sets `sealed` before it
+        // empties `plain`, so this second look cannot miss the value.
         let sealed = self.sealed()?;
         let number = sealed.blocks.partition_point(|block| block.last < rev);
         (number < sealed.blocks.len()).then(|| Place::Disk(sealed.stored(number, rev)))
     }
 }
 
-impl Sealed {
+impl RunLocation {
     fn assert_valid(&self) {
         let ascends = |one: &Block, next: &Block| one.last < next.last && one.end <= next.end;
         assert!(self.blocks.is_sorted_by(ascends), "revisions and offsets ascend through a run");
@@ -120,8 +136,8 @@ impl Sealed {
 
     /// The value of `rev` in the block with this number.
     pub(crate) fn stored(&self, number: usize, rev: Rev) -> Stored {
-        let (start, block) =
-            (number.checked_sub(1).map_or(0, |it| self.blocks[it].end), self.blocks[number]);
+        let start = if number == 0 { 0 } else { self.blocks[number - 1].end };
+        let block = self.blocks[number];
         assert!(rev <= block.last, "a value is read from the block that covers its revision");
         Stored {
             segment: self.segment.clone(),
@@ -134,7 +150,7 @@ impl Sealed {
 }
 
 /// The value of a revision among plain blocks.
-pub(crate) fn find_in(blocks: &[Plain], rev: Rev) -> Option<Bytes> {
+pub(crate) fn find_in(blocks: &[PlainBlock], rev: Rev) -> Option<Bytes> {
     let block = blocks.get(blocks.partition_point(|block| block.last < rev))?;
     block::find(&block.bytes, rev).map(|value| block.bytes.slice_ref(value))
 }

@@ -18,13 +18,17 @@ fn segments_on(disk: &dyn Disk) -> io::Result<BTreeSet<u64>> {
 /// Passes the place and the plain form of each intact block of a segment to `visit`.
 fn scan(disk: &dyn Disk, number: u64, mut visit: impl FnMut(Range<u64>, &[u8])) -> io::Result<()> {
     let Some(mut file) = RawFile::open(disk, &segment::name(number))? else { return Ok(()) };
-    let (bytes, mut at) = (file.read(0..u64::MAX)?, HEADER.len());
+    let bytes = file.read(0..u64::MAX)?;
+    let mut at = HEADER.len();
     while at < bytes.len() {
-        let found = block::recognise(&bytes[at..], number, at as u64);
-        at += found.map_or(1, |(length, plain)| {
-            visit(at as u64..(at + length) as u64, &plain);
-            length
-        });
+        match block::recognise(&bytes[at..], number, at as u64) {
+            Some((length, plain)) => {
+                visit(at as u64..(at + length) as u64, &plain);
+                at += length;
+            }
+            // The length of a damaged block cannot be trusted, so the next may begin anywhere.
+            None => at += 1,
+        }
     }
     Ok(())
 }
@@ -43,11 +47,14 @@ impl Values {
         {
             spare.remove(&run.segment.number);
         }
-        spare.into_iter().try_for_each(|number| {
+        for number in spare {
             scan(disk, number, |_, plain| {
-                block::entries(plain).for_each(|(rev, value)| visit(rev, value))
-            })
-        })
+                for (rev, value) in block::entries(plain) {
+                    visit(rev, value);
+                }
+            })?;
+        }
+        Ok(())
     }
 
     /// The disk of its files.
@@ -63,21 +70,39 @@ impl Values {
         runs.flat_map(|run| {
             run.blocks.iter().enumerate().map(|(number, block)| run.stored(number, block.last))
         })
-        .map(|it| {
-            (segment::name(it.segment.number), it.offset..it.offset + u64::from(it.bytes), it.rev)
+        .map(|stored| {
+            let range = stored.offset..stored.offset + u64::from(stored.bytes);
+            (segment::name(stored.segment.number), range, stored.rev)
         })
     }
 }
 
-/// Every intact block on a disk, for passes over values in the order of their revisions. Blocks may
-/// overlap.
+/// Where an intact block is, and which revisions it covers.
+#[derive(Clone)]
+pub(crate) struct BlockLocation {
+    revs: RangeInclusive<Rev>,
+    /// The number of the segment.
+    pub(crate) segment: u64,
+    /// The block's bytes in that segment.
+    pub(crate) range: Range<u64>,
+}
+
+/// A block that was read and decompressed.
+#[derive(Clone)]
+pub(crate) struct LoadedBlock {
+    pub(crate) location: BlockLocation,
+    pub(crate) plain: Bytes,
+}
+
+/// Every intact block on a disk, for passes over values in the order of their revisions. Several
+/// blocks may cover one revision, because a rewritten value stays in its old segment for a while.
 #[derive(Clone)]
 pub struct BlockIndex {
     disk: Arc<dyn Disk>,
     /// The blocks that begin after `position`, the earliest last.
-    ahead: Vec<(RangeInclusive<Rev>, u64, Range<u64>)>,
-    /// The plain blocks that cover `position`, with their last revisions and their places.
-    open: Vec<(Rev, Bytes, u64, Range<u64>)>,
+    ahead: Vec<BlockLocation>,
+    /// The blocks that cover `position`. Only these are in memory.
+    open: Vec<LoadedBlock>,
     position: Rev,
 }
 
@@ -89,47 +114,49 @@ impl BlockIndex {
     pub fn of(disk: Arc<dyn Disk>) -> io::Result<BlockIndex> {
         let mut ahead = Vec::new();
         for number in segments_on(&*disk)? {
-            scan(&*disk, number, |place, plain| {
+            scan(&*disk, number, |range, plain| {
                 let revs = || block::entries(plain).map(|(rev, _)| rev);
-                ahead.extend(
-                    revs()
-                        .min()
-                        .zip(revs().max())
-                        .map(|(first, last)| (first..=last, number, place)),
-                );
+                if let (Some(first), Some(last)) = (revs().min(), revs().max()) {
+                    ahead.push(BlockLocation { revs: first..=last, segment: number, range });
+                }
             })?;
         }
-        ahead.sort_by_key(|(revs, ..)| std::cmp::Reverse(*revs.start()));
+        ahead.sort_by_key(|location| std::cmp::Reverse(*location.revs.start()));
         Ok(BlockIndex { disk, ahead, open: Vec::new(), position: Rev::default() })
     }
 
-    /// The values that are stored under a revision.
+    /// Moves forward to a revision, and returns the values that are stored under it.
     ///
     /// # Errors
     /// For a failure that is not damage.
     pub fn advance_to(&mut self, rev: Rev) -> io::Result<impl Iterator<Item = &[u8]>> {
-        assert!(std::mem::replace(&mut self.position, rev) <= rev, "a pass never goes back");
-        self.open.retain(|(last, ..)| *last >= rev);
-        while let Some((revs, number, place)) = self.ahead.pop_if(|(revs, ..)| *revs.start() <= rev)
-        {
-            if revs.contains(&rev)
-                && let Some(mut file) = RawFile::open(&*self.disk, &segment::name(number))?
-                && let Some((_, plain)) =
-                    block::recognise(&file.read(place.clone())?, number, place.start)
-            {
-                self.open.push((*revs.end(), plain, number, place));
+        assert!(self.position <= rev, "a pass never goes back");
+        self.position = rev;
+        self.open.retain(|loaded| *loaded.location.revs.end() >= rev);
+        while let Some(location) = self.ahead.pop_if(|next| *next.revs.start() <= rev) {
+            if !location.revs.contains(&rev) {
+                continue;
+            }
+            if let Some(plain) = self.load(&location)? {
+                self.open.push(LoadedBlock { location, plain });
             }
         }
-        Ok(self.open.iter().filter_map(move |(_, plain, ..)| block::find(plain, rev)))
+        Ok(self.open.iter().filter_map(move |loaded| block::find(&loaded.plain, rev)))
     }
 
-    /// The segment, the place and the plain length of each block that has this value at the current
-    /// revision.
-    pub(crate) fn places_of(&self, value: &[u8]) -> impl Iterator<Item = (u64, Range<u64>, usize)> {
-        let equal = self
-            .open
+    /// Reads a plain block; `None` if it was deleted or damaged since the index was built.
+    fn load(&self, location: &BlockLocation) -> io::Result<Option<Bytes>> {
+        let name = segment::name(location.segment);
+        let Some(mut file) = RawFile::open(&*self.disk, &name)? else { return Ok(None) };
+        let stored = file.read(location.range.clone())?;
+        let found = block::recognise(&stored, location.segment, location.range.start);
+        Ok(found.map(|(_, plain)| plain))
+    }
+
+    /// The blocks that have exactly this value at the current revision.
+    pub(crate) fn blocks_with(&self, value: &[u8]) -> impl Iterator<Item = &LoadedBlock> {
+        self.open
             .iter()
-            .filter(move |(_, plain, ..)| block::find(plain, self.position) == Some(value));
-        equal.map(|(_, plain, number, place)| (*number, place.clone(), plain.len()))
+            .filter(move |loaded| block::find(&loaded.plain, self.position) == Some(value))
     }
 }

@@ -43,7 +43,9 @@ pub(crate) struct Segment {
     pub(crate) number: u64,
     pub(crate) path: String,
     pub(crate) file: Box<dyn DiskFile>,
+    /// The bytes that this process has synced, or the file's length when it was opened.
     pub(crate) length: AtomicU64,
+    /// Set when a read finds damage, and never cleared: a repair moves the values elsewhere.
     is_damaged: AtomicBool,
     pub(crate) shared: Arc<Shared>,
 }
@@ -52,7 +54,7 @@ impl Segment {
     /// Creates an empty segment, whose name is not durable yet.
     pub(crate) fn create(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
         let path = disk.path(&name(number));
-        let file = disk.create(&name(number)).map_err(|error| within(&path, &error))?;
+        let file = disk.create(&name(number)).map_err(|error| with_path(&path, &error))?;
         Ok(Segment {
             number,
             path,
@@ -63,17 +65,20 @@ impl Segment {
         })
     }
 
+    /// Opens the segment of an earlier process, and checks its header.
     pub(crate) fn open(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
         let path = disk.path(&name(number));
         let open = || {
-            let (file, mut header) = (disk.open(&name(number))?, [0; HEADER.len()]);
+            let file = disk.open(&name(number))?;
+            let mut header = [0; HEADER.len()];
             file.read_at(0, &mut header)?;
-            match header == *HEADER {
-                true => Ok((file.length()?, file)),
-                false => Err(damaged("it is damaged, or was written by a newer release")),
+            if header != *HEADER {
+                return Err(damaged("it is damaged, or was written by a newer release"));
             }
+            Ok((file.length()?, file))
         };
-        let (length, file) = open().map_err(|error| within(&path, &of_read(error)))?;
+        let (length, file) =
+            open().map_err(|error| with_path(&path, &media_error_as_damage(error)))?;
         Ok(Segment { number, path, file, length: length.into(), is_damaged: false.into(), shared })
     }
 
@@ -82,8 +87,8 @@ impl Segment {
     }
 
     /// Marks the segment for a repair, if this failure of a read is the file's fault.
-    pub(crate) fn failed(&self, error: io::Error) -> io::Error {
-        let error = of_read(error);
+    pub(crate) fn note_read_failure(&self, error: io::Error) -> io::Error {
+        let error = media_error_as_damage(error);
         self.is_damaged.fetch_or(synod_core::repair::is_damage(&error), Relaxed);
         error
     }
@@ -99,12 +104,13 @@ impl fmt::Debug for Segment {
     }
 }
 
+/// An error of a kind that [`synod_core::repair::is_damage`] recognizes.
 pub(crate) fn damaged(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
 /// Turns an unreadable sector into damage, before a wrapper hides the system's error number.
-fn of_read(error: io::Error) -> io::Error {
+fn media_error_as_damage(error: io::Error) -> io::Error {
     if synod_wal::is_media_error(&error) {
         damaged(format!("it cannot be read: {error}"))
     } else {
@@ -113,6 +119,6 @@ fn of_read(error: io::Error) -> io::Error {
 }
 
 /// The same error, with the file that it concerns.
-pub(crate) fn within(path: &str, error: &io::Error) -> io::Error {
+pub(crate) fn with_path(path: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{path}: {error}"))
 }

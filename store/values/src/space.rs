@@ -2,36 +2,23 @@
 
 use std::io;
 
-use synod_core::space::{Room, SpaceStatus};
+use synod_core::space::SpaceStatus;
 
 use crate::files::Files;
 use crate::segment;
 use crate::volume::Volume;
 
-/// Less than this is not worth a snapshot.
+/// A gain of fewer bytes is not worth a snapshot.
 const SLACK_BYTES: u64 = 64 << 10;
 
 impl Files {
-    /// Measures the free space.
+    /// Measures the free space, and returns the updated figures. It may wait for the disk.
     pub(crate) fn measure(&self) -> Volume {
-        let (space, unsealed) = (self.disk.space(segment::PREFIX), self.unsealed_bytes());
+        let space = self.disk.space(segment::PREFIX);
+        let unsealed_bytes = self.unsealed_bytes();
         let mut volume = self.volume.lock();
         volume.space = space;
-        let (free, reserve) = (volume.free(), volume.reserve(&self.options));
-        volume.room = match volume.failure {
-            Some(_) if unsealed / 2 > self.options.unsealed_bytes_max => Room::Overflowing,
-            Some(kind) if synod_wal::is_full(&kind.into()) => Room::Full,
-            _ if free < volume.floor(&self.options).max(volume.snapshot_room() / 4 * 3) => {
-                Room::Full
-            }
-            // The margin keeps a small file from switching writes on and off.
-            _ if free.saturating_add(volume.borrowed_bytes) < reserve
-                || volume.room > Room::Ample && free < reserve + reserve / 8 =>
-            {
-                Room::Reserve
-            }
-            _ => Room::Ample,
-        };
+        volume.room = volume.assess(unsealed_bytes, &self.options);
         *volume
     }
 
@@ -42,21 +29,22 @@ impl Files {
     }
 
     /// The size of the log and of the last snapshot, if a new snapshot should replace them early to
-    /// make room.
+    /// make room; otherwise 0.
     pub(crate) fn crowding_bytes(&self) -> io::Result<u64> {
         let volume = self.measure();
-        let (is_short, free, next) =
-            (volume.room > Room::Ample, volume.free(), volume.snapshot_bytes);
-        let Some(space) =
-            volume.space.filter(|it| self.are_linked() && (is_short || it.free < it.total / 2))
-        else {
+        let Some(space) = volume.space else { return Ok(0) };
+        let is_filling = volume.is_short() || space.free < space.total / 2;
+        if !self.are_linked() || !is_filling {
             return Ok(0);
-        };
+        }
         let log = if space.holds_log { synod_wal::log_bytes_on(&*self.disk)? } else { 0 };
         let both = log + synod_wal::snapshot_bytes_on(&*self.disk)?;
+        let next_snapshot = volume.snapshot_bytes;
         // The next log preallocates a share of the free space.
-        let would_shrink = both > next + next / 8 + free / 4 + SLACK_BYTES;
-        Ok(if log > free.max(2 * next) || is_short && would_shrink { both } else { 0 })
+        let replacement = next_snapshot + next_snapshot / 8 + space.free / 4;
+        let would_relieve = volume.is_short() && both > replacement + SLACK_BYTES;
+        let is_log_too_large = log > space.free.max(2 * next_snapshot);
+        Ok(if is_log_too_large || would_relieve { both } else { 0 })
     }
 
     /// Sets about how much a snapshot writes besides sealed values, which the reserve must hold.
@@ -68,15 +56,17 @@ impl Files {
     #[must_use]
     pub fn space(&self) -> SpaceStatus {
         let volume = *self.volume.lock();
-        let is_short = volume.room > Room::Ample;
+        let is_short = volume.is_short();
+        // A log on another volume would keep accepting the other members' writes, whose values
+        // would pile up in memory here. The alarm makes all members refuse them.
+        let is_log_apart = volume.space.is_some_and(|space| !space.holds_log);
+        // While there is room, a snapshot should free at least as much as it writes.
         let is_worthwhile = volume.stale_bytes >= volume.snapshot_bytes.max(volume.free() / 16);
+        let wants_space = is_short || volume.is_reclaiming || is_worthwhile;
         SpaceStatus {
             room: volume.room,
-            needs_alarm: is_short
-                && !volume.is_receiving
-                && volume.space.is_some_and(|it| !it.holds_log),
-            needs_snapshot: volume.stale_bytes > 0
-                && (is_short || volume.is_reclaiming || is_worthwhile),
+            needs_alarm: is_short && is_log_apart && !volume.is_receiving,
+            needs_snapshot: wants_space && volume.stale_bytes > 0,
             files_deleted: volume.files_deleted,
         }
     }
@@ -85,6 +75,6 @@ impl Files {
     #[must_use]
     pub fn is_limited(&self) -> bool {
         let volume = self.measure();
-        volume.space.is_some() || volume.room > Room::Ample || volume.is_reclaiming
+        volume.space.is_some() || volume.is_short() || volume.is_reclaiming
     }
 }

@@ -17,8 +17,8 @@ use synod_core::wire::{Reader, put_u64};
 
 use crate::Rev;
 use crate::files::Files;
-use crate::run::{Block, Run, Sealed};
-use crate::segment::{Segment, damaged, within};
+use crate::run::{Block, BlockRun, RunLocation};
+use crate::segment::{Segment, damaged, with_path};
 use crate::values::Values;
 
 /// The encoded list of a state's sealed runs.
@@ -29,16 +29,24 @@ impl Values {
     /// Lists the sealed runs for the snapshot at `at`, whose file must exist already, and keeps
     /// their segments as long as it does. Also returns the last revision in them; the snapshot
     /// itself must hold the values of later ones.
+    ///
+    /// A sweep forgets every snapshot that has no file. If the file were created after this call, a
+    /// sweep in between would leave the snapshot's segments unprotected.
     #[must_use]
     pub fn table_for(&self, at: Index) -> Option<(Table, Rev)> {
         let files = self.files.as_ref().filter(|files| files.are_linked())?;
-        let runs: Vec<&Sealed> = self.sealed_runs().iter().filter_map(|run| run.sealed()).collect();
+        let runs: Vec<&RunLocation> =
+            self.sealed_runs().iter().filter_map(|run| run.sealed()).collect();
         let segments: BTreeSet<u64> = runs.iter().map(|run| run.segment.number).collect();
         files.keep_for(at, segments.iter().copied());
         self.note_reliance(files, at);
-        let (mut out, mut last) = (BytesMut::new(), Rev::default());
+
+        let mut out = BytesMut::new();
+        let mut last = Rev::default();
         put_u64(&mut out, segments.len() as u64);
-        segments.iter().for_each(|number| put_u64(&mut out, *number));
+        for number in &segments {
+            put_u64(&mut out, *number);
+        }
         put_u64(&mut out, runs.len() as u64);
         for run in &runs {
             for number in [run.segment.number, run.offset, run.blocks.len() as u64] {
@@ -54,7 +62,8 @@ impl Values {
                 for number in [block.last.sub, block.end - start, block.plain_bytes] {
                     put_u64(&mut out, number.into());
                 }
-                (last, start) = (block.last, block.end);
+                last = block.last;
+                start = block.end;
             }
         }
         (!runs.is_empty()).then(|| (Table(out.freeze()), last))
@@ -68,7 +77,7 @@ impl Table {
     /// # Errors
     /// If the table is malformed.
     pub fn announce(&self, at: Index, files: &Files) -> io::Result<()> {
-        files.keep_for(at, segments(&mut Reader::new(self.0.clone()))?);
+        files.keep_for(at, read_segments(&mut Reader::new(self.0.clone()))?);
         Ok(())
     }
 
@@ -78,13 +87,16 @@ impl Table {
     /// If the table is malformed, or a segment is missing or too short.
     pub fn open(&self, files: &Arc<Files>) -> io::Result<(Values, Rev)> {
         let mut from = Reader::new(self.0.clone());
-        let open = |number| files.segment(number).map(|segment| (number, segment));
-        let segments: BTreeMap<_, _> =
-            segments(&mut from)?.into_iter().map(open).collect::<io::Result<_>>()?;
-        let (mut runs, mut last) = (Vec::new(), Rev::default());
-        for _ in 0..number(&mut from)? {
-            let segment = segments.get(&number(&mut from)?).ok_or_else(malformed)?;
-            runs.push(Arc::new(Run::found(run(&mut from, segment, &mut last)?)));
+        let mut segments = BTreeMap::new();
+        for number in read_segments(&mut from)? {
+            segments.insert(number, files.segment(number)?);
+        }
+        let mut runs = Vec::new();
+        let mut last = Rev::default();
+        for _ in 0..read_u64(&mut from)? {
+            let segment = segments.get(&read_u64(&mut from)?).ok_or_else(malformed)?;
+            let location = read_run(&mut from, segment, &mut last)?;
+            runs.push(Arc::new(BlockRun::on_disk(location)));
         }
         let mut values = Values::new(Some(files.clone()));
         values.set_runs(runs);
@@ -96,36 +108,44 @@ fn malformed() -> io::Error {
     damaged("snapshot: its list of value files is malformed")
 }
 
-fn number(from: &mut Reader) -> io::Result<u64> {
+fn read_u64(from: &mut Reader) -> io::Result<u64> {
     from.u64("a number").map_err(|_| malformed())
 }
 
-fn short(from: &mut Reader) -> io::Result<u32> {
-    u32::try_from(number(from)?).map_err(|_| malformed())
+fn read_u32(from: &mut Reader) -> io::Result<u32> {
+    u32::try_from(read_u64(from)?).map_err(|_| malformed())
 }
 
-fn segments(from: &mut Reader) -> io::Result<Vec<u64>> {
-    (0..number(from)?).map(|_| number(from)).collect()
+fn read_segments(from: &mut Reader) -> io::Result<Vec<u64>> {
+    (0..read_u64(from)?).map(|_| read_u64(from)).collect()
 }
 
-/// Reads a run whose revisions follow `last`.
-fn run(from: &mut Reader, segment: &Arc<Segment>, last: &mut Rev) -> io::Result<Sealed> {
-    let (offset, mut blocks, mut end) = (number(from)?, Vec::new(), 0u32);
-    for _ in 0..number(from)? {
-        let main = last.main.checked_add_unsigned(number(from)?).ok_or_else(malformed)?;
-        let rev = Rev { main, sub: short(from)? };
-        end = end.checked_add(short(from)?).filter(|_| rev > *last).ok_or_else(malformed)?;
-        blocks.push(Block { last: rev, end, plain_bytes: short(from)? });
+/// Reads a run whose revisions follow `last`, and advances `last`. It checks everything that a run
+/// asserts, so that a damaged table causes an error and not a panic.
+fn read_run(from: &mut Reader, segment: &Arc<Segment>, last: &mut Rev) -> io::Result<RunLocation> {
+    let offset = read_u64(from)?;
+    let mut blocks = Vec::new();
+    let mut end = 0u32;
+    for _ in 0..read_u64(from)? {
+        let main = last.main.checked_add_unsigned(read_u64(from)?).ok_or_else(malformed)?;
+        let rev = Rev { main, sub: read_u32(from)? };
+        if rev <= *last {
+            return Err(malformed());
+        }
+        end = end.checked_add(read_u32(from)?).ok_or_else(malformed)?;
+        blocks.push(Block { last: rev, end, plain_bytes: read_u32(from)? });
         *last = rev;
     }
-    let needed =
-        offset.checked_add(end.into()).filter(|_| !blocks.is_empty()).ok_or_else(malformed)?;
+    if blocks.is_empty() {
+        return Err(malformed());
+    }
+    let needed = offset.checked_add(end.into()).ok_or_else(malformed)?;
     if segment.length() < needed {
         let what = format!(
             "it was truncated to {} bytes; the snapshot needs at least {needed}",
             segment.length()
         );
-        return Err(within(&segment.path, &damaged(what)));
+        return Err(with_path(&segment.path, &damaged(what)));
     }
-    Ok(Sealed { segment: segment.clone(), offset, blocks: blocks.into() })
+    Ok(RunLocation { segment: segment.clone(), offset, blocks: blocks.into() })
 }

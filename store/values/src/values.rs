@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::Rev;
-use crate::block::{self, Plain};
+use crate::block::{self, PlainBlock};
 use crate::files::Files;
 use crate::options::Options;
 use crate::reader::Place;
-use crate::run::{Run, find_in};
+use crate::run::{BlockRun, find_in};
 
 /// Values by the revisions that wrote them. A copy takes some kilobytes, and does not change with
 /// the original.
@@ -21,7 +21,7 @@ use crate::run::{Run, find_in};
 pub struct Values {
     /// `None` for a store that keeps everything in memory, and nothing here.
     pub(crate) files: Option<Arc<Files>>,
-    pub(crate) runs: Arc<Vec<Arc<Run>>>,
+    pub(crate) runs: Arc<Vec<Arc<BlockRun>>>,
     /// The size of `runs`.
     runs_bytes: u64,
     open: OpenRun,
@@ -30,8 +30,10 @@ pub struct Values {
 /// A run that is being filled.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OpenRun {
-    blocks: Vec<Plain>,
+    blocks: Vec<PlainBlock>,
+    /// The plain block that is being filled.
     tail: Vec<u8>,
+    /// The revision of the last value.
     last: Rev,
     /// The size of `blocks` and `tail`.
     bytes: usize,
@@ -39,9 +41,10 @@ pub(crate) struct OpenRun {
 
 impl OpenRun {
     /// Appends a value, and returns the run if it is full.
-    pub(crate) fn push(&mut self, rev: Rev, value: &[u8], options: &Options) -> Option<Run> {
+    pub(crate) fn push(&mut self, rev: Rev, value: &[u8], options: &Options) -> Option<BlockRun> {
         block::put(&mut self.tail, rev, value);
-        (self.last, self.bytes) = (rev, self.bytes + block::ENTRY_BYTES + value.len());
+        self.last = rev;
+        self.bytes += block::ENTRY_BYTES + value.len();
         if self.tail.len() >= options.block_bytes {
             self.close_block();
         }
@@ -50,27 +53,31 @@ impl OpenRun {
 
     fn close_block(&mut self) {
         // A copy, because the cache counts lengths and not capacities.
-        self.blocks.push(Plain { last: self.last, bytes: Bytes::copy_from_slice(&self.tail) });
+        self.blocks.push(PlainBlock { last: self.last, bytes: Bytes::copy_from_slice(&self.tail) });
         self.tail.clear();
     }
 
-    /// The run so far, unless it is empty.
-    pub(crate) fn close(&mut self) -> Option<Run> {
+    /// Takes the run so far, and begins a new one. `None` if it is empty.
+    pub(crate) fn close(&mut self) -> Option<BlockRun> {
         if !self.tail.is_empty() {
             self.close_block();
         }
-        (std::mem::take(&mut self.bytes) > 0).then(|| Run::new(std::mem::take(&mut self.blocks)))
+        if self.bytes == 0 {
+            return None;
+        }
+        self.bytes = 0;
+        Some(BlockRun::new(std::mem::take(&mut self.blocks)))
     }
 }
 
 impl Values {
-    /// No values yet; long ones will go to these files.
+    /// Creates an empty state, whose long values will go to these files.
     #[must_use]
     pub fn new(files: Option<Arc<Files>>) -> Values {
         Values { files, ..Values::default() }
     }
 
-    /// Its files.
+    /// The files that hold the values; `None` for a store that keeps everything in memory.
     #[must_use]
     pub fn files(&self) -> Option<&Arc<Files>> {
         self.files.as_ref()
@@ -119,15 +126,20 @@ impl Values {
     }
 
     /// Appends a run that is on the disk already, after all values so far.
-    pub(crate) fn adopt(&mut self, run: Run) {
-        self.open.close().into_iter().chain([run]).for_each(|run| self.push_run(run));
+    pub(crate) fn adopt(&mut self, run: BlockRun) {
+        if let Some(earlier) = self.open.close() {
+            self.push_run(earlier);
+        }
+        self.push_run(run);
     }
 
-    fn push_run(&mut self, run: Run) {
+    fn push_run(&mut self, run: BlockRun) {
         assert!(self.runs.last().is_none_or(|before| before.last < run.last), "runs ascend");
         let run = Arc::new(run);
         self.runs_bytes += run.bytes;
-        if let Some(files) = self.files.as_ref().filter(|_| run.sealed().is_none()) {
+        if let Some(files) = &self.files
+            && run.sealed().is_none()
+        {
             files.enqueue(&run);
         }
         Arc::make_mut(&mut self.runs).push(run);
@@ -140,7 +152,13 @@ impl Values {
     pub fn seal(&self) -> io::Result<()> {
         let Some(files) = &self.files else { return Ok(()) };
         for run in self.runs.iter() {
-            while run.sealed().is_none() && files.seal()? {}
+            // The queue is shared, so the runs of other states may come first.
+            while run.sealed().is_none() {
+                let was_any_waiting = files.seal()?;
+                if !was_any_waiting {
+                    break;
+                }
+            }
             assert!(run.sealed().is_some(), "a run is queued until it is sealed");
         }
         Ok(())
@@ -149,25 +167,29 @@ impl Values {
     /// Where the value of a revision is.
     #[must_use]
     pub fn find(&self, rev: Rev) -> Place {
-        let open = || {
-            let in_tail = || block::find(&self.open.tail, rev).map(Bytes::copy_from_slice);
-            find_in(&self.open.blocks, rev).or_else(in_tail).map(Place::Memory)
-        };
-        let run = self.runs.get(self.run_of(rev));
-        run.map_or_else(open, |run| run.find(rev)).unwrap_or(Place::Missing(rev))
+        if let Some(run) = self.runs.get(self.run_of(rev)) {
+            return run.find(rev).unwrap_or(Place::Missing(rev));
+        }
+        if let Some(value) = find_in(&self.open.blocks, rev) {
+            return Place::Memory(value);
+        }
+        match block::find(&self.open.tail, rev) {
+            Some(value) => Place::Memory(Bytes::copy_from_slice(value)),
+            None => Place::Missing(rev),
+        }
     }
 
-    /// The position of the run that may hold a revision.
+    /// The position in `runs` of the run that may hold a revision; `runs.len()` for the open run.
     pub(crate) fn run_of(&self, rev: Rev) -> usize {
         self.runs.partition_point(|run| run.last < rev)
     }
 
-    /// The runs that are sealed now.
-    pub(crate) fn sealed_runs(&self) -> &[Arc<Run>] {
+    /// The runs before the first one that still waits for its seal.
+    pub(crate) fn sealed_runs(&self) -> &[Arc<BlockRun>] {
         &self.runs[..self.runs.iter().take_while(|run| run.sealed().is_some()).count()]
     }
 
-    pub(crate) fn set_runs(&mut self, runs: Vec<Arc<Run>>) {
+    pub(crate) fn set_runs(&mut self, runs: Vec<Arc<BlockRun>>) {
         assert!(
             runs.is_sorted_by(|one, next| one.last < next.last),
             "revisions ascend through the runs"
