@@ -1,4 +1,8 @@
 //! Streams a whole state into the bucket and out of it, a few parts at a time.
+//!
+//! A base is the store's snapshot, cut into parts, and one object that names it. That object is
+//! uploaded last. So a leader that crashes during the upload leaves only parts, which no restore
+//! mistakes for a base, and which the retention deletes.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -24,6 +28,7 @@ use crate::{Backup, Bucket, Error, Position, Progress};
 
 /// Parts of a backup's base that are in flight.
 const PARTS_MAX: usize = 3;
+/// The pause before a failed upload is repeated.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// A base whose parts are all in the bucket.
@@ -33,29 +38,37 @@ pub(crate) struct Base {
     /// The ID of its key.
     pub(crate) key: Option<u64>,
     pub(crate) metadata: Metadata,
-    /// Its own name and size, and then those of its parts.
-    pub(crate) files: Vec<(String, u64)>,
+    /// The base's own object, and then its parts in order.
+    pub(crate) files: Vec<BaseFile>,
+}
+
+/// One of the objects that a base consists of.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BaseFile {
+    pub(crate) name: String,
+    /// The size in the bucket.
+    pub(crate) bytes: u64,
 }
 
 impl Base {
-    /// Reads its metadata, and checks it against a listing of the parts.
+    /// Reads a base's metadata, and checks that the listing `parts` has each part in its full size.
     pub(crate) async fn read(
         bucket: &Bucket,
         object: Object,
         parts: &[Entry],
     ) -> Result<Base, Error> {
         let envelope = bucket.get(&object.name()).await?;
-        let mut files = vec![(object.name(), envelope.bytes)];
+        let mut files = vec![BaseFile { name: object.name(), bytes: envelope.bytes }];
         for (number, name) in object.parts().enumerate() {
             let uploaded = envelope.metadata.part_bytes.get(number).copied();
             let bytes = bucket.check_size(&name, size_in(parts, &name), uploaded)?;
-            files.push((name, bytes));
+            files.push(BaseFile { name, bytes });
         }
         Ok(Base { object, key: envelope.key, metadata: envelope.metadata, files })
     }
 
     pub(crate) fn stored_bytes(&self) -> u64 {
-        self.files.iter().map(|(_, bytes)| bytes).sum()
+        self.files.iter().map(|file| file.bytes).sum()
     }
 }
 
@@ -70,55 +83,57 @@ pub(crate) async fn upload(
     let (size, mut files) = match upload_parts(backup, bucket, object, state).await {
         Ok(uploaded) => uploaded,
         Err(error) => {
-            // Retention deletes what this cannot.
+            // If this cleanup fails as well, the retention deletes the parts later.
             let parts = bucket.list(&object.directory()).await.unwrap_or_default();
-            let _ = bucket.delete(parts.into_iter().map(|it| it.name)).await;
+            let _ = bucket.delete(parts.into_iter().map(|part| part.name)).await;
             return Err(error);
         }
     };
     if let Kind::Base { bytes, .. } = &mut object.kind {
         *bytes = size;
     }
+    // The uploads have finished in any order, and the names sort by the parts' numbers.
     files.sort();
-    metadata.part_bytes = files.iter().map(|(_, bytes)| *bytes).collect();
+    metadata.part_bytes = files.iter().map(|file| file.bytes).collect();
     let sealed = bucket.seal(&object.name(), &metadata, &[], Compression::Usual);
     files.insert(0, put(backup, bucket, object.name(), sealed).await?);
     Ok(Base { object, key: bucket.key.as_ref().map(|key| key.id), metadata, files })
 }
 
-/// Returns the size of the state, and the names and sizes of its parts.
+/// Encodes a state on another thread, and uploads its parts as they come. Returns the size of the
+/// state before compression, and the parts.
 async fn upload_parts(
     backup: &Backup,
     bucket: &Bucket,
     base: Object,
     state: FrozenStore,
-) -> Result<(u64, Vec<(String, u64)>), Error> {
-    let ((sender, mut parts), (done, written)) =
-        (mpsc::channel(backup.host.queue_capacity()), oneshot::channel());
+) -> Result<(u64, Vec<BaseFile>), Error> {
+    let (sender, mut parts) = mpsc::channel(backup.host.queue_capacity());
+    let (done, written) = oneshot::channel();
     let mut writer =
         PartWriter { bucket: bucket.clone(), base, buffer: Vec::new(), bytes: 0, sender };
     backup.health.lock().base_bytes = Some(0);
     backup.host.spawn(Box::new(move || {
-        let _ = done
-            .send(state.write_to(&mut writer).and_then(|()| writer.send()).map(|()| writer.bytes));
+        let outcome = state.write_to(&mut writer).and_then(|()| writer.send());
+        let _ = done.send(outcome.map(|()| writer.bytes));
     }))?;
     let uploads = stream::poll_fn(|context| parts.poll_recv(context))
         .map(|(name, part)| put(backup, bucket, name, part));
     let files = uploads.buffer_unordered(PARTS_MAX).try_collect().await?;
     let size = written.await.map_err(|_| Error::Panicked)?;
-    Ok((
-        size.map_err(|error| Error::Other(format!("cannot read the store for a base: {error}")))?,
-        files,
-    ))
+    let size =
+        size.map_err(|error| Error::Other(format!("cannot read the store for a base: {error}")))?;
+    Ok((size, files))
 }
 
-/// Reports errors, but keeps trying: giving up would waste the parts that were uploaded.
+/// Uploads one file of a base. It reports errors, but keeps trying for [`RETRY_MAX`]: giving up
+/// would waste the parts that were uploaded.
 async fn put(
     backup: &Backup,
     bucket: &Bucket,
     name: String,
     sealed: Bytes,
-) -> Result<(String, u64), Error> {
+) -> Result<BaseFile, Error> {
     let started = backup.host.uptime();
     loop {
         let outcome = bucket.put(&name, &sealed).await;
@@ -128,12 +143,14 @@ async fn put(
             *health.base_bytes.get_or_insert(0) += bytes;
         }
         if outcome.is_ok() || backup.host.uptime() - started >= RETRY_MAX {
-            return Ok((name, outcome?));
+            return Ok(BaseFile { name, bytes: outcome? });
         }
         backup.host.sleep(RETRY).await;
     }
 }
 
+/// Cuts a snapshot into parts, and queues each under its name. It blocks while the queue is full,
+/// so a slow bucket does not make the state pile up in memory.
 struct PartWriter {
     bucket: Bucket,
     base: Object,
@@ -144,6 +161,7 @@ struct PartWriter {
 }
 
 impl PartWriter {
+    /// Compresses, encrypts and queues the buffer as the next part.
     fn send(&mut self) -> io::Result<()> {
         let name = self.base.part(self.bytes / PART_BYTES as u64);
         let sealed =
@@ -156,6 +174,7 @@ impl PartWriter {
 
 impl Write for PartWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // A full part is sent only when more follows, so that the last part is never empty.
         if self.buffer.len() == PART_BYTES {
             self.send()?;
         }
@@ -174,50 +193,64 @@ pub(crate) async fn download(
     scratch: &Path,
     progress: Progress<'_>,
 ) -> Result<Store, Error> {
+    // The body is empty, but opening it finds a wrong key before any part is downloaded.
     bucket.body(base.name()).await?;
     let host = &bucket.client.host;
-    let ((sender, parts), (decoded, store)) =
-        (mpsc::channel(host.queue_capacity()), oneshot::channel());
-    let source = Arc::new(PartReader(Mutex::new((parts, Bytes::new()))));
+    let (sender, parts) = mpsc::channel(host.queue_capacity());
+    let (decoded, store) = oneshot::channel();
+    let source = Arc::new(PartReader(Mutex::new(UnreadParts { parts, rest: Bytes::new() })));
     let snapshot = SnapshotRef { at: base.to.index, bytes: base.base_bytes(), source };
-    let (files, name) = (Files::scratch(scratch), bucket.full_name(&base.name()));
+    let files = Files::scratch(scratch);
+    let name = bucket.full_name(&base.name());
     let decode = move || {
         let mut store = Store::new();
         store.keep_values_in(files);
         store.restore(&snapshot).map_err(|why| Error::damaged(&name, why))?;
-        match Position::of(&store, base.to.time).matches(&base.to) {
-            true => Ok(store),
-            false => Err(Error::damaged(&name, "it holds another state than its name says")),
+        if !Position::of(&store, base.to.time).matches(&base.to) {
+            return Err(Error::damaged(&name, "it holds another state than its name says"));
         }
+        Ok(store)
     };
-    // It starts when the queue is full or has all parts, so that a host without threads can run it
-    // inline.
-    let mut decode = Some(move || drop(decoded.send(decode())));
-    let mut start = || decode.take().map_or(Ok(()), |work| host.spawn(Box::new(work)));
+    // The decoder starts only when the queue is full or has all parts. A host without threads runs
+    // it inline, where it must never wait for a part.
+    let mut decoder = Some(move || drop(decoded.send(decode())));
+    let mut start_decoder_once = || match decoder.take() {
+        Some(work) => host.spawn(Box::new(work)),
+        None => Ok(()),
+    };
+
     progress("reading the base", 0, base.base_bytes());
     let mut parts = stream::iter(base.parts()).map(|name| bucket.body(name)).buffered(PARTS_MAX);
     let mut done = 0;
     while let Some(part) = parts.try_next().await? {
         done += part.len() as u64;
-        if sender.send(part).await.is_err() {
+        let Ok(()) = sender.send(part).await else {
+            // The decoder has stopped, and its result says why.
             break;
-        }
+        };
         if sender.capacity() == 0 {
-            start()?;
+            start_decoder_once()?;
         }
         progress("reading the base", done, base.base_bytes());
     }
     drop(sender);
-    start()?;
+    start_decoder_once()?;
     store.await.map_err(|_| Error::Panicked)?
 }
 
-/// The parts, and the unread rest of the last one. The store's decoder reads from front to back.
-struct PartReader(Mutex<(mpsc::Receiver<Bytes>, Bytes)>);
+/// Presents downloaded parts as a snapshot. It ignores offsets, because the store's decoder reads
+/// from front to back.
+struct PartReader(Mutex<UnreadParts>);
+
+struct UnreadParts {
+    parts: mpsc::Receiver<Bytes>,
+    /// The unread end of the part that was received last.
+    rest: Bytes,
+}
 
 impl SnapshotSource for PartReader {
     fn read_at(&self, _: u64, mut buffer: &mut [u8]) -> io::Result<()> {
-        let (parts, rest) = &mut *self.0.lock();
+        let UnreadParts { parts, rest } = &mut *self.0.lock();
         while !buffer.is_empty() {
             if rest.is_empty() {
                 *rest = parts.blocking_recv().ok_or(io::ErrorKind::UnexpectedEof)?;

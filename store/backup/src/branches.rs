@@ -47,21 +47,34 @@ impl fmt::Display for Branch {
     }
 }
 
-/// One of the `sorted` objects for each state that no changes continue.
+/// The loose ends of a backup, newest first: one of the `sorted` objects for each state that no
+/// changes continue.
 pub(crate) fn tips(sorted: &[Object]) -> Vec<Object> {
-    let changes = sorted.iter().filter(|it| it.start() != it.to);
-    let mut seen: BTreeSet<_> = changes.map(|it| (it.start(), it.run)).collect();
-    sorted.iter().rev().copied().filter(|it| seen.insert((it.to, it.run))).collect()
+    let changes = sorted.iter().filter(|object| object.start() != object.to);
+    let mut seen: BTreeSet<_> = changes.map(|object| (object.start(), object.run)).collect();
+    let mut tips = Vec::new();
+    for object in sorted.iter().rev() {
+        let is_tip = seen.insert((object.to, object.run));
+        if is_tip {
+            tips.push(*object);
+        }
+    }
+    tips
 }
 
 impl Catalog {
     /// All objects that lead to `tip`, oldest first.
     fn ancestors(&self, tip: Object) -> BTreeSet<Object> {
+        let mut found = BTreeSet::new();
         // A marker begins where it ends, so its predecessors are all objects that end there.
-        let (mut found, mut pending) =
-            (BTreeSet::new(), vec![Object { kind: Kind::Marker, ..tip }]);
+        let mut pending = vec![Object { kind: Kind::Marker, ..tip }];
         while let Some(object) = pending.pop() {
-            pending.extend(predecessors(&self.objects, &object).filter(|it| found.insert(*it)));
+            for predecessor in predecessors(&self.objects, &object) {
+                let is_new = found.insert(predecessor);
+                if is_new {
+                    pending.push(predecessor);
+                }
+            }
         }
         found.insert(tip);
         found
@@ -75,72 +88,84 @@ impl Catalog {
         let Some(newest) = self.reachable().pop() else { return Ok(Vec::new()) };
         let branches = self.branches_beside(newest).await?;
         // The longest history may have its base outside of what was listed.
-        match self
-            .objects
-            .last()
-            .filter(|last| branches.is_empty() && last.to.index > newest.to.index)
+        if branches.is_empty()
+            && let Some(last) = self.objects.last()
+            && last.to.index > newest.to.index
         {
-            Some(last) => self.branches_beside(*last).await,
-            None => Ok(branches),
+            return self.branches_beside(*last).await;
         }
+        Ok(branches)
     }
 
+    /// Returns the history that ends at `newest`, and then those that contradict it. Returns
+    /// nothing if none does.
     async fn branches_beside(&self, newest: Object) -> Result<Vec<Branch>, Error> {
-        let (main, mut branches) = (self.ancestors(newest), Vec::new());
-        for tip in tips(&self.objects).into_iter().filter(|it| it.to.index <= newest.to.index) {
+        let main = self.ancestors(newest);
+        let mut branches = Vec::new();
+        for tip in tips(&self.objects).into_iter().filter(|tip| tip.to.index <= newest.to.index) {
             if self.is_foreign(tip, newest, &main).await? {
-                let common = self.ancestors(tip).difference(&main).map(|it| it.start().index).min();
+                let common =
+                    self.ancestors(tip).difference(&main).map(|object| object.start().index).min();
                 branches.push(Branch { to: tip.to, common: common.unwrap_or_default() });
             }
         }
-        if let Some(common) = branches.iter().map(|it| it.common).min() {
+        if let Some(common) = branches.iter().map(|branch| branch.common).min() {
             branches.insert(0, Branch { to: newest.to, common });
         }
         Ok(branches)
     }
 
+    /// Whether `tip` is on another history than `main`, the objects that lead to `newest`. It uses
+    /// the most exact evidence that is available.
     async fn is_foreign(
         &self,
         tip: Object,
         newest: Object,
         main: &BTreeSet<Object>,
     ) -> Result<bool, Error> {
-        let mut later = main.iter().skip_while(|it| it.to.index < tip.to.index);
+        let mut later = main.iter().skip_while(|object| object.to.index < tip.to.index);
         let next = later.clone().next().unwrap_or(&newest);
+        // 1. An object of the main history ends at the same index: the names decide.
         if next.to.index == tip.to.index {
             return Ok(!next.to.matches(&tip.to));
         }
+        // 2. An object of the main history spans that index: its body has the state after each
+        //    batch. If the body is lost or needs another key, the next step decides.
         if next.start().index < tip.to.index {
             match self.bucket.body(next.name()).await {
                 Ok(body) => {
-                    return Ok(!Batch::all(body).flatten().any(|it| it.end.matches(&tip.to)));
+                    let has_passed =
+                        Batch::all(body).flatten().any(|batch| batch.end.matches(&tip.to));
+                    return Ok(!has_passed);
                 }
                 Err(Error::Key(_)) => {}
-                failure => _ = unless_lost(failure)?,
+                Err(error) if error.is_loss() => {}
+                Err(error) => return Err(error),
             }
         }
-        let lineage = later.find_map(|it| self.bases.get(it)?.metadata.lineage.clone());
-        Ok(match unless_lost(self.bucket.get(&tip.name()).await)?.map(|it| it.metadata.head) {
-            Some(Some(head)) => Lineage::from(lineage).contradicts(&head),
-            Some(None) => {
-                lineage.is_none()
-                    && tip.run > newest.run
-                    && tip.to.time.minus(LATE) > newest.to.time
-            }
-            None => false,
-        })
+        // 3. A later base of the main history has a lineage, which summarizes its past.
+        let lineage = later.find_map(|object| self.bases.get(object)?.metadata.lineage.clone());
+        let Some(envelope) = unless_lost(self.bucket.get(&tip.name()).await)? else {
+            return Ok(false);
+        };
+        if let Some(head) = envelope.metadata.head {
+            return Ok(Lineage::from(lineage).contradicts(&head));
+        }
+        // 4. Only clocks are left. An older copy of the cluster reaches a lower index much later.
+        let is_much_later = tip.run > newest.run && tip.to.time.minus(LATE) > newest.to.time;
+        Ok(lineage.is_none() && is_much_later)
     }
 
     /// Forgets all objects that do not lead to the end of this branch.
     pub(crate) fn keep_branch(&mut self, wanted: &str) -> Result<(), Error> {
-        let tips = self.objects.iter().filter(|it| id(&it.to) == wanted.trim());
+        let tips = self.objects.iter().filter(|object| id(&object.to) == wanted.trim());
         let kept: BTreeSet<_> = tips.flat_map(|tip| self.ancestors(*tip)).collect();
         if kept.is_empty() {
             return Err(Error::Unrestorable(format!(
                 "the backup has no branch {wanted}; see `synod backup list`"
             )));
         }
-        self.losses.retain(|it, _| kept.contains(it));
+        self.losses.retain(|object, _| kept.contains(object));
         self.objects = kept.into_iter().collect();
         Ok(())
     }

@@ -5,7 +5,7 @@ use synod_core::{Index, Wire};
 
 use crate::envelope::{self, Compression, Envelope, Links, Metadata};
 use crate::host::{Entry, PAGE_ENTRIES};
-use crate::names::{self, BASES, CHANGES, HEAD, Head, Object};
+use crate::names::{self, BASES, CHANGES, Format1Head, HEAD, Object};
 use crate::{Client, Error, Key, Progress, QUIET, Timestamp};
 
 /// Objects of one cluster's backup that a command reads: three months of uninterrupted writes.
@@ -18,6 +18,14 @@ pub struct Bucket {
     /// The directory's name: the cluster ID and the backup ID.
     pub cluster: String,
     pub(crate) key: Option<Key>,
+}
+
+/// The contents of the directory of bases.
+pub(crate) struct BaseListing {
+    /// The bases, oldest first. Their parts were not checked.
+    pub(crate) bases: Vec<Object>,
+    /// The retention's horizons, oldest first. Only the last one counts.
+    pub(crate) horizons: Vec<Index>,
 }
 
 impl Bucket {
@@ -34,15 +42,15 @@ impl Bucket {
         let is_id = |id: &str| id.len() == 16 && u64::from_str_radix(id, 16).is_ok();
         names.retain(|name| name.split_once('-').is_some_and(|(a, b)| is_id(a) && is_id(b)));
         names.sort();
+        if names.is_empty() {
+            return Err(Error::Other(
+                "no backup at this URL: expected the same URL as the members' --backup-url, without a cluster's directory".to_owned(),
+            ));
+        }
         let found = names.join(", ");
         names.retain(|name| name.contains(&wanted.trim().to_lowercase()));
         if names.is_empty() {
-            return Err(Error::Other(match found.is_empty() {
-                true => {
-                    "no backup at this URL: expected the same URL as the members' --backup-url, without a cluster's directory".to_owned()
-                }
-                false => format!("no cluster {wanted}: the URL has only {found}"),
-            }));
+            return Err(Error::Other(format!("no cluster {wanted}: the URL has only {found}")));
         }
         Ok(names
             .into_iter()
@@ -56,7 +64,8 @@ impl Bucket {
     /// If there are several, of which the user must choose one with `flag`.
     pub fn only(buckets: Vec<Bucket>, flag: &str) -> Result<Bucket, Error> {
         <[Bucket; 1]>::try_from(buckets).map(|[only]| only).map_err(|all| {
-            let names = all.iter().map(|it| it.cluster.as_str()).collect::<Vec<_>>().join(", ");
+            let names: Vec<_> = all.iter().map(|bucket| bucket.cluster.as_str()).collect();
+            let names = names.join(", ");
             Error::Other(format!(
                 "the URL holds several clusters: {names}; see `synod backup list`, and choose with {flag}"
             ))
@@ -68,6 +77,7 @@ impl Bucket {
         format!("{}/{name}", self.cluster)
     }
 
+    /// Returns the bytes to upload under `name`, encrypted if the backup has a key.
     pub(crate) fn seal(
         &self,
         name: &str,
@@ -78,29 +88,30 @@ impl Bucket {
         envelope::seal(&self.full_name(name), metadata, body, self.key.as_ref(), level)
     }
 
-    /// Returns the object's size.
+    /// Uploads a sealed object, and returns its size.
     pub(crate) async fn put(&self, name: &str, sealed: &Bytes) -> Result<u64, Error> {
         self.client.put(&self.full_name(name), sealed).await?;
         Ok(sealed.len() as u64)
     }
 
+    /// Downloads an object and verifies its checksum, which needs no key.
     pub(crate) async fn get(&self, name: &str) -> Result<Envelope, Error> {
         let name = self.full_name(name);
         let bytes = self.client.get(&name).await?;
         Envelope::parse(name, bytes)
     }
 
+    /// Downloads an object, and returns its decrypted and decompressed body.
     pub(crate) async fn body(&self, name: String) -> Result<Bytes, Error> {
         self.get(&name).await?.open(self.key.as_ref())
     }
 
-    pub(crate) async fn head(&self) -> Result<(Head, Links), Error> {
+    /// Reads the object `head`, which only a backup that began in format 1 has.
+    pub(crate) async fn head(&self) -> Result<(Format1Head, Links), Error> {
         let envelope = self.get(HEAD).await?;
-        let head = Head::decode_all(envelope.open(None)?);
-        Ok((
-            head.map_err(|why| Error::damaged(&self.full_name(HEAD), why))?,
-            envelope.metadata.links,
-        ))
+        let head = Format1Head::decode_all(envelope.open(None)?);
+        let head = head.map_err(|why| Error::damaged(&self.full_name(HEAD), why))?;
+        Ok((head, envelope.metadata.links))
     }
 
     /// Compares the size of an object in a listing with the one that was uploaded, if that is
@@ -111,25 +122,29 @@ impl Bucket {
         found: Option<u64>,
         uploaded: Option<u64>,
     ) -> Result<u64, Error> {
-        match found {
-            None => Err(Error::Missing(self.full_name(name))),
-            Some(bytes) if uploaded.map_or(bytes >= envelope::EMPTY_BYTES, |it| it == bytes) => {
-                Ok(bytes)
-            }
-            Some(bytes) => {
-                Err(Error::damaged(&self.full_name(name), format!("it has {bytes} bytes")))
-            }
+        let Some(bytes) = found else { return Err(Error::Missing(self.full_name(name))) };
+        let is_plausible = match uploaded {
+            Some(uploaded) => bytes == uploaded,
+            None => bytes >= envelope::EMPTY_BYTES,
+        };
+        if !is_plausible {
+            return Err(Error::damaged(&self.full_name(name), format!("it has {bytes} bytes")));
         }
+        Ok(bytes)
     }
 
     /// One page of the objects below a directory. An empty `after` is its start.
     pub(crate) async fn page(&self, directory: &str, after: &str) -> Result<Vec<Entry>, Error> {
         let after = if after.is_empty() { String::new() } else { self.full_name(after) };
         let mut page = self.client.list(&self.full_name(directory), &after).await?;
-        page.iter_mut().for_each(|entry| drop(entry.name.drain(..=self.cluster.len())));
+        for entry in &mut page {
+            // Strips the cluster's directory and the slash after it.
+            entry.name.drain(..=self.cluster.len());
+        }
         Ok(page)
     }
 
+    /// Lists the objects below a directory whose names are strictly between `after` and `before`.
     async fn between(
         &self,
         directory: &str,
@@ -168,7 +183,7 @@ impl Bucket {
         to: Option<Index>,
         progress: Progress<'_>,
     ) -> Result<Vec<Entry>, Error> {
-        let before = to.map(|it| names::by_index(Index(it.0.saturating_add(1))));
+        let before = to.map(|Index(to)| names::by_index(Index(to.saturating_add(1))));
         self.between(CHANGES, &names::by_index(from), before.as_deref(), progress).await
     }
 
@@ -187,13 +202,11 @@ impl Bucket {
         .await
     }
 
-    /// The bases and the retention's horizons, both oldest first.
-    pub(crate) async fn bases(&self) -> Result<(Vec<Object>, Vec<Index>), Error> {
+    /// Lists the bases and the retention's horizons.
+    pub(crate) async fn bases(&self) -> Result<BaseListing, Error> {
         let entries = self.list(BASES).await?;
-        Ok((
-            objects(&entries),
-            entries.iter().filter_map(|it| names::parse_horizon(&it.name)).collect(),
-        ))
+        let horizons = entries.iter().filter_map(|entry| names::parse_horizon(&entry.name));
+        Ok(BaseListing { bases: objects(&entries), horizons: horizons.collect() })
     }
 
     pub(crate) async fn delete(&self, names: impl Iterator<Item = String>) -> Result<(), Error> {
@@ -208,12 +221,14 @@ impl Bucket {
 
 /// The objects of a backup among these entries, oldest first.
 pub(crate) fn objects(entries: &[Entry]) -> Vec<Object> {
-    let mut objects: Vec<_> = entries.iter().filter_map(|it| Object::parse(&it.name)).collect();
+    let mut objects: Vec<_> =
+        entries.iter().filter_map(|entry| Object::parse(&entry.name)).collect();
     objects.sort_unstable();
     objects
 }
 
-/// The size of an object in a listing.
+/// The size of an object in a listing, which must be sorted by name.
 pub(crate) fn size_in(entries: &[Entry], name: &str) -> Option<u64> {
-    entries.binary_search_by(|it| it.name.as_str().cmp(name)).ok().map(|place| entries[place].bytes)
+    let place = entries.binary_search_by(|entry| entry.name.as_str().cmp(name)).ok()?;
+    Some(entries[place].bytes)
 }

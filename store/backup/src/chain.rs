@@ -17,7 +17,8 @@ const BASE_AGE_MIN: Duration = Duration::from_secs(600);
 const REPLAY_BYTES_MIN: u64 = 256 << 20;
 /// What one more request costs a restore, in bytes.
 const REQUEST_BYTES: u64 = 32 << 10;
-/// Such bases add one request to so many uploads of changes.
+/// A base that only shortens the replay waits this many upload intervals for each file of the last
+/// base. So such bases add about one request to this many uploads of changes.
 const INTERVALS_PER_PART: u32 = 60;
 
 /// A base, and the changes after it.
@@ -25,12 +26,15 @@ const INTERVALS_PER_PART: u32 = 60;
 /// Invariant: the changes lead from the base to the tip without a break.
 #[derive(Default)]
 pub(crate) struct Chain {
+    /// The number of the run; 0 if the bucket has none.
     pub(crate) run: u64,
+    /// The position up to which changes are uploaded.
     pub(crate) tip: Position,
     /// `None` while the tip cannot be restored.
     pub(crate) base: Option<Base>,
-    /// Each with its size in the bucket.
+    /// The objects of changes, oldest first, each with its size in the bucket.
     pub(crate) changes: VecDeque<(Object, u64)>,
+    /// The links for the next object.
     pub(crate) links: Links,
     /// The work of replaying the changes, in bytes.
     replay_bytes: u64,
@@ -42,41 +46,53 @@ impl Chain {
         Chain { run, tip, ..Chain::default() }
     }
 
+    /// Appends uploaded changes, with their sizes after and before compression.
     pub(crate) fn push(&mut self, changes: Object, stored_bytes: u64, body_bytes: u64) {
         assert_eq!(
             (changes.run, changes.start()),
             (self.run, self.tip),
             "changes continue the chain"
         );
-        (self.tip, self.links.changes) = (changes.to, Some(changes));
+        self.tip = changes.to;
+        self.links.changes = Some(changes);
         self.changes.push_back((changes, stored_bytes));
         self.replay_bytes += body_bytes + REQUEST_BYTES;
     }
 
+    /// Makes a complete base the start of the chain, and forgets the changes before it.
     pub(crate) fn set_base(&mut self, base: Base) {
         let Object { run, to, .. } = base.object;
-        self.changes.retain(|(it, _)| it.to.index > to.index);
-        let next = self.changes.front().map_or(self.tip, |(it, _)| it.start());
+        self.changes.retain(|(object, _)| object.to.index > to.index);
+        let next = self.changes.front().map_or(self.tip, |(object, _)| object.start());
         assert_eq!((run, to), (self.run, next), "a base is on the chain");
         self.replay_bytes = self.changes.iter().map(|(_, bytes)| bytes + REQUEST_BYTES).sum();
-        (self.links.base, self.base) = (Some(base.object), Some(base));
+        self.links.base = Some(base.object);
+        self.base = Some(base);
     }
 
-    /// `age` is the cluster's.
-    pub(crate) fn is_base_due(&self, age: Duration, options: &Options) -> bool {
+    /// Whether a new base should be uploaded. `cluster_age` is the clock that bases are dated by.
+    pub(crate) fn is_base_due(&self, cluster_age: Duration, options: &Options) -> bool {
         let Some(base) = &self.base else { return true };
-        let (at, bytes) = (base.object.to, base.object.base_bytes());
-        // Release 0.2 does not list later changes. A base that it cannot read keeps it from
-        // restoring an old state.
-        let Some(born) = base.metadata.age() else { return at != self.tip };
-        let age = age.saturating_sub(born);
-        let is_old = match at.revision == self.tip.revision {
-            true => age >= BASE_AGE_MAX && self.replay_bytes > bytes,
-            false => age >= BASE_AGE_MAX.min(options.retention / 2),
+        let at = base.object.to;
+        let base_bytes = base.object.base_bytes();
+        let Some(created) = base.metadata.age() else {
+            // The base is from release 0.2, which does not list the changes that are uploaded now,
+            // and would silently restore an old state. A base that it cannot read prevents that.
+            return at != self.tip;
         };
-        let affordable = options.interval * INTERVALS_PER_PART * base.files.len() as u32;
-        is_old
-            || (self.replay_bytes > bytes.max(REPLAY_BYTES_MIN)
-                && age >= BASE_AGE_MIN.max(affordable))
+        let age = cluster_age.saturating_sub(created);
+
+        let has_writes = at.revision != self.tip.revision;
+        let is_old = if has_writes {
+            // The retention can only delete what precedes a base.
+            age >= BASE_AGE_MAX.min(options.retention / 2)
+        } else {
+            // Even an idle cluster's checkpoints add up.
+            age >= BASE_AGE_MAX && self.replay_bytes > base_bytes
+        };
+        let is_replay_slow = self.replay_bytes > base_bytes.max(REPLAY_BYTES_MIN);
+        let affordable_age = options.interval * INTERVALS_PER_PART * base.files.len() as u32;
+        let is_worthwhile = is_replay_slow && age >= BASE_AGE_MIN.max(affordable_age);
+        is_old || is_worthwhile
     }
 }

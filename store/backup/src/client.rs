@@ -36,7 +36,7 @@ const HEDGE_AFTER: Duration = Duration::from_secs(2);
 const SLOW_BYTES_PER_SECOND: u64 = 24_000;
 /// From this size on, bandwidth matters more than latency.
 const LARGE_BYTES: u64 = 256 << 10;
-/// The weight of a listing or a bulk deletion.
+/// A listing or a bulk deletion gets as much time as an upload of this many bytes.
 const BULK_BYTES: u64 = 128 << 10;
 
 /// An object store with a policy for errors.
@@ -53,17 +53,45 @@ pub struct Client {
 #[derive(Default)]
 struct Link {
     has_answered: bool,
-    /// The size and duration of the last small upload, and of the last large one.
-    uploads: [Option<(u64, Duration)>; 2],
+    /// The last upload of less than [`LARGE_BYTES`].
+    small_upload: Option<TimedUpload>,
+    /// The last upload of at least that size.
+    large_upload: Option<TimedUpload>,
+}
+
+#[derive(Clone, Copy)]
+struct TimedUpload {
+    bytes: u64,
+    took: Duration,
 }
 
 impl Link {
+    /// How long a request of this size may take before a second attempt starts. A hedge that starts
+    /// too early only takes bandwidth from the first attempt.
     fn hedge_after(&self, bytes: u64) -> Duration {
         let slow = Duration::from_secs(bytes / SLOW_BYTES_PER_SECOND);
-        let similar = self.uploads[usize::from(bytes >= LARGE_BYTES)].or(self.uploads[0]);
-        let expected =
-            similar.map(|(size, took)| took.mul_f64((bytes as f64 / size as f64).max(1.0)));
-        HEDGE_AFTER + expected.map_or(slow, |it| slow.min(it * 4))
+        let similar = if bytes >= LARGE_BYTES {
+            self.large_upload.or(self.small_upload)
+        } else {
+            self.small_upload
+        };
+        let Some(similar) = similar else { return HEDGE_AFTER + slow };
+        let expected = similar.took.mul_f64((bytes as f64 / similar.bytes as f64).max(1.0));
+        HEDGE_AFTER + slow.min(expected * 4)
+    }
+
+    fn record_upload(&mut self, upload: TimedUpload) {
+        if upload.bytes >= LARGE_BYTES {
+            self.large_upload = Some(upload);
+        } else {
+            self.small_upload = Some(upload);
+        }
+    }
+
+    /// Forgets the timings after a timeout, because the link may have become much slower.
+    fn forget_uploads(&mut self) {
+        self.small_upload = None;
+        self.large_upload = None;
     }
 }
 
@@ -83,7 +111,8 @@ impl Client {
     /// Reports errors that are retried, one in a few seconds.
     #[must_use]
     pub fn on_retry(self, report: impl Fn(&Error) + Send + Sync + 'static) -> Client {
-        let (host, next) = (self.host.clone(), Mutex::new(Duration::ZERO));
+        let host = self.host.clone();
+        let next = Mutex::new(Duration::ZERO);
         let limited = move |error: &Error| {
             let mut next = next.lock();
             if host.uptime() >= *next {
@@ -128,7 +157,7 @@ impl Client {
             }
             let waited = self.host.uptime() - started;
             if waited >= limit {
-                self.link.lock().uploads = [None; 2];
+                self.link.lock().forget_uploads();
                 return Err(Error::Unavailable(format!(
                     "the bucket did not reply within {limit:?}"
                 )));
@@ -143,11 +172,13 @@ impl Client {
         }
     }
 
+    /// Repeats `attempt` after transient errors, with exponential backoff, until the time is up.
     async fn retried<T>(
         &self,
         mut attempt: impl AsyncFnMut() -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let (started, mut pause) = (self.host.uptime(), Duration::from_millis(100));
+        let started = self.host.uptime();
+        let mut pause = Duration::from_millis(100);
         loop {
             let outcome = attempt().await;
             self.link.lock().has_answered |= !matches!(outcome, Err(Error::Unreachable(_)));
@@ -169,21 +200,26 @@ impl Client {
             let started = self.host.uptime();
             let is_first = Cell::new(true);
             let send = || {
-                if is_first.replace(false) {
+                if is_first.get() {
+                    is_first.set(false);
                     return self.storage.put(name, sealed.clone());
                 }
                 self.put_again(name, sealed)
             };
             self.hedged(bytes, send).await?;
             let took = self.host.uptime() - started;
-            self.link.lock().uploads[usize::from(bytes >= LARGE_BYTES)] = Some((bytes, took));
+            self.link.lock().record_upload(TimedUpload { bytes, took });
             Ok(())
         };
-        match self.retried(attempt).await {
-            // A write-once bucket refuses the repetition of an upload whose reply was lost.
-            Err(Error::Bucket(_)) if self.size(name).await == Ok(bytes) => Ok(()),
-            outcome => outcome,
+        let outcome = self.retried(attempt).await;
+        // A write-once bucket refuses the repetition of an upload whose reply was lost.
+        if let Err(Error::Bucket(_)) = outcome {
+            let stored_bytes = self.size(name).await;
+            if stored_bytes == Ok(bytes) {
+                return Ok(());
+            }
         }
+        outcome
     }
 
     /// The hedge of an upload. A write-once bucket refuses it if the first attempt has arrived and
@@ -200,6 +236,7 @@ impl Client {
         })
     }
 
+    /// Downloads an object. A retry continues after the bytes that have arrived.
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, Error> {
         let mut received = Vec::new();
         let attempt = async || {

@@ -4,7 +4,8 @@ use std::fmt;
 
 use synod_kv::Store;
 
-use crate::{Client, Error, ledger};
+use crate::ledger::BackupLedger;
+use crate::{Client, Error};
 
 /// The name of one cluster's directory. Names are never encrypted, so reading them needs no key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ impl DirectoryName {
     /// leader has chosen one.
     #[must_use]
     pub fn of(cluster: u64, store: &Store) -> Option<DirectoryName> {
-        Some(DirectoryName { cluster, backup: ledger::id(store)? })
+        Some(DirectoryName { cluster, backup: BackupLedger::of(store).id()? })
     }
 
     fn parse(text: &str) -> Option<DirectoryName> {

@@ -20,7 +20,7 @@ use crate::{Error, Key};
 
 const MAGIC: &[u8] = b"SYBK";
 const FORMAT: u8 = 2;
-/// No object is shorter.
+/// A lower bound for the size of an object, even with an empty body.
 pub(crate) const EMPTY_BYTES: u64 = 20;
 /// The size of a backup object that is read, before and after decompression.
 pub(crate) const OBJECT_BYTES_MAX: u64 = 256 << 20;
@@ -40,13 +40,13 @@ wire_struct!(Links { changes, base });
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metadata {
     pub(crate) links: Links,
-    /// The history that it ends on, if the cluster has an identity.
+    /// Where the object's last state is in the store's lineage, if the cluster has an identity.
     pub(crate) head: Option<Head>,
-    /// Of a base: the marks of that history.
+    /// Only for a base: the store's lineage, against which other objects' heads are compared.
     pub(crate) lineage: Option<SavedLineage>,
-    /// Of a base: the cluster's age.
+    /// Only for a base: the time for which the cluster had had an uploader, in milliseconds.
     pub(crate) age_ms: Option<u64>,
-    /// Of a base: the sizes of its parts in the bucket.
+    /// Only for a base: the sizes of its parts in the bucket.
     pub(crate) part_bytes: Vec<u64>,
 }
 
@@ -54,12 +54,12 @@ wire_struct!(Metadata { links, head, lineage, age_ms, part_bytes });
 
 impl Metadata {
     pub(crate) fn of(store: &Store) -> Metadata {
-        let (head, lineage) =
-            (store.lineage().and_then(Lineage::head), store.lineage().and_then(Lineage::saved));
+        let head = store.lineage().and_then(Lineage::head);
+        let lineage = store.lineage().and_then(Lineage::saved);
         Metadata { head, lineage: lineage.cloned(), ..Metadata::default() }
     }
 
-    /// `None` in format 1.
+    /// The cluster's age when the base was begun; `None` in format 1.
     pub(crate) fn age(&self) -> Option<Duration> {
         self.age_ms.map(Duration::from_millis)
     }
@@ -83,6 +83,7 @@ pub(crate) enum Compression {
     Usual = 1,
 }
 
+/// Builds the bytes of the object `name`: compresses the body, and encrypts it if there is a key.
 pub(crate) fn seal(
     name: &str,
     metadata: &Metadata,
@@ -90,7 +91,8 @@ pub(crate) fn seal(
     key: Option<&Key>,
     level: Compression,
 ) -> Bytes {
-    let (id, length) = (key.map(|key| key.id), body.len() as u64);
+    let id = key.map(|key| key.id);
+    let length = body.len() as u64;
     let mut out =
         [MAGIC, &[FORMAT], &id.to_bytes(), &metadata.to_bytes(), &length.to_bytes()].concat();
     let start = out.len();
@@ -123,12 +125,14 @@ pub(crate) struct Envelope {
     /// Its size in the bucket.
     pub(crate) bytes: u64,
     body_bytes: u64,
-    /// The bytes before the body.
+    /// The bytes before the body, which the tag authenticates.
     front: Bytes,
     body: Bytes,
 }
 
 impl Envelope {
+    /// Verifies the checksum and reads the header. The checksum comes first, so that damage is not
+    /// mistaken for a newer format or another key.
     pub(crate) fn parse(name: String, mut bytes: Bytes) -> Result<Envelope, Error> {
         let size = bytes.len() as u64;
         let sum = bytes.split_off(bytes.len().saturating_sub(4));
@@ -159,7 +163,8 @@ impl Envelope {
                 "wrong key: the backup is encrypted with the key {id:016x}, and --key-file holds {:016x}",
                 key.id
             ),
-            // Anyone with access to the bucket could have written it.
+            // A caller with a key expects authentic data, but anyone with access to the bucket
+            // could have written a plain object.
             (None, Some(_)) => {
                 "the backup is not encrypted; if that is expected, omit --key-file".to_owned()
             }
@@ -170,13 +175,10 @@ impl Envelope {
     fn decrypt(&self, key: &Key) -> Result<Bytes, Error> {
         let forged = || Error::damaged(&self.name, "authentication failed");
         let (sealed, nonce) = self.body.split_last_chunk::<NONCE_LEN>().ok_or_else(forged)?;
-        let (covered, mut sealed) =
-            (Aad::from([self.name.as_bytes(), &self.front].concat()), sealed.to_vec());
-        self.decompress(
-            key.cipher
-                .open_in_place(Nonce::from(nonce), covered, &mut sealed)
-                .map_err(|_| forged())?,
-        )
+        let covered = Aad::from([self.name.as_bytes(), &self.front].concat());
+        let mut sealed = sealed.to_vec();
+        let compressed = key.cipher.open_in_place(Nonce::from(nonce), covered, &mut sealed);
+        self.decompress(compressed.map_err(|_| forged())?)
     }
 
     fn decompress(&self, body: &[u8]) -> Result<Bytes, Error> {

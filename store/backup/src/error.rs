@@ -57,7 +57,7 @@ impl Error {
     }
 }
 
-/// `None` for a lost object.
+/// Turns the error for a missing or damaged object into `None`, and keeps all other errors.
 pub(crate) fn unless_lost<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
     match outcome {
         Err(error) if error.is_loss() => Ok(None),

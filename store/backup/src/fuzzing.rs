@@ -6,31 +6,32 @@ use synod_kv::Store;
 
 use crate::envelope::{Envelope, checksum};
 use crate::journal::Batch;
-use crate::ledger::Checkpoint;
-use crate::names::{self, Head, Object};
+use crate::ledger::BackupLedger;
+use crate::names::{self, Format1Head, Object};
 use crate::replay::Replay;
 use crate::{Key, Location, Position, RestorePoint, Timestamp};
 
 /// Reads any bytes as a name, a time, a URL, a key, and an object with a valid checksum.
 pub fn object(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    let _ = (
-        Object::parse(&text),
-        text.parse::<Timestamp>(),
-        text.parse::<Location>(),
-        Key::parse(bytes),
-    );
-    let _ = (names::parse_horizon(&text), names::parse_part(&text), Checkpoint::parse(&text));
-    let _ = (RestorePoint::parse(&text), crate::system::connection_string(&text));
+    let _ = Object::parse(&text);
+    let _ = text.parse::<Timestamp>();
+    let _ = text.parse::<Location>();
+    let _ = Key::parse(bytes);
+    let _ = names::parse_horizon(&text);
+    let _ = names::parse_part(&text);
+    let _ = BackupLedger::parse_checkpoint(&text);
+    let _ = RestorePoint::parse(&text);
+    let _ = crate::system::connection_string(&text);
     let envelope = Envelope::parse(String::new(), [bytes, &checksum("", bytes)].concat().into());
-    let body =
-        envelope.and_then(|it| it.open(None).or_else(|_| it.open(Key::parse(&[0; 32]).as_ref())));
+    let body = envelope.and_then(|envelope| {
+        envelope.open(None).or_else(|_| envelope.open(Key::parse(&[0; 32]).as_ref()))
+    });
     let body = body.unwrap_or_else(|_| Bytes::copy_from_slice(bytes));
-    let _ = Head::decode_all(body.clone());
-    Batch::all(body.clone())
-        .flatten()
-        .flat_map(|it| it.commands)
-        .for_each(|(it, _)| _ = Checkpoint::of(&it));
+    let _ = Format1Head::decode_all(body.clone());
+    for recorded in Batch::all(body.clone()).flatten().flat_map(|batch| batch.commands) {
+        let _ = BackupLedger::checkpoint_in(&recorded.command);
+    }
     let mut replay = Replay {
         store: Store::new(),
         time: Timestamp(0),

@@ -21,11 +21,18 @@ pub(crate) enum Activity {
     Retention,
 }
 
+/// The lag at one moment. It grows with the clock until the next measurement.
+#[derive(Clone, Copy, Debug)]
+struct LagSample {
+    uptime: Duration,
+    lag: Duration,
+}
+
 /// The state of a member's backup.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
-    /// While this member uploads: a time of the monotonic clock, and the lag at that time.
-    lag: Option<(Duration, Duration)>,
+    /// `None` unless this member is the uploader.
+    lag: Option<LagSample>,
     /// The least time between two uploads.
     pub interval: Duration,
     /// The newest revision that this member knows to be restorable; 0: none.
@@ -44,7 +51,9 @@ pub struct Health {
     pub cluster: String,
     /// The uploaded bytes of a base in progress.
     pub(crate) base_bytes: Option<u64>,
+    /// Why the bucket's client could not be created. Only a restart clears it.
     misconfiguration: Option<Error>,
+    /// The current failure of each [`Activity`], in the order of its variants.
     errors: [Option<Error>; 5],
 }
 
@@ -62,7 +71,7 @@ impl Health {
     /// The time since the backup was known to be complete; zero on other members than the uploader.
     #[must_use]
     pub fn lag(&self) -> Duration {
-        self.lag.map(|(_, lag)| lag).unwrap_or_default()
+        self.lag.map(|sample| sample.lag).unwrap_or_default()
     }
 
     /// The current failure.
@@ -73,39 +82,58 @@ impl Health {
 
     /// Whether a failure keeps new changes from becoming restorable.
     pub(crate) fn is_stuck(&self) -> bool {
-        [Activity::Changes, Activity::Repair].iter().any(|it| self.errors[*it as usize].is_some())
+        self.errors[Activity::Changes as usize].is_some()
+            || self.errors[Activity::Repair as usize].is_some()
     }
 
+    /// Adds the time since the last sample to the lag.
     pub(crate) fn advance(&mut self, uptime: Duration) {
-        self.lag = self.lag.map(|(at, lag)| (uptime, lag + uptime.saturating_sub(at)));
+        if let Some(sample) = &mut self.lag {
+            sample.lag += uptime.saturating_sub(sample.uptime);
+            sample.uptime = uptime;
+        }
     }
 
+    /// Records that this member is the uploader, and that the lag is at least `lag`.
     pub(crate) fn raise_lag(&mut self, uptime: Duration, lag: Duration) {
         self.advance(uptime);
-        self.lag = Some((uptime, self.lag().max(lag)));
+        self.lag = Some(LagSample { uptime, lag: self.lag().max(lag) });
     }
 
-    /// `complete_at` is the time at which that was the newest state, if it is known.
+    /// Records that `revision` can be restored. `complete_at` is the uptime at which that was the
+    /// newest state, if it is known; the lag counts from there.
     pub(crate) fn set_restorable(&mut self, revision: u64, complete_at: Option<Duration>) {
         self.record(Activity::Repair, Ok(()));
-        (self.revision, self.lag) =
-            (revision, complete_at.map(|at| (at, Duration::ZERO)).or(self.lag));
+        self.revision = revision;
+        if let Some(uptime) = complete_at {
+            self.lag = Some(LagSample { uptime, lag: Duration::ZERO });
+        }
     }
 
+    /// Records the loss of an object. No revision counts as restorable until the next base.
     pub(crate) fn set_lost(&mut self, error: &Error) {
-        (self.revision, self.losses, self.gaps) = (0, self.losses + 1, self.gaps + 1);
+        self.revision = 0;
+        self.losses += 1;
+        self.gaps += 1;
         self.errors[Activity::Repair as usize] =
             Some(Error::Other(format!("{error}; uploading a new base")));
     }
 
+    /// Records the error that has ended a session. The session's other activities have ended with
+    /// it, so their errors are cleared.
     pub(crate) fn end_session(&mut self, error: Error) {
-        (self.revision, self.base_bytes) = (0, None);
+        self.revision = 0;
+        self.base_bytes = None;
         self.errors[Activity::Base as usize..].fill(None);
         self.record::<()>(Activity::Changes, Err(error));
     }
 
+    /// Records that this member is no longer the uploader. The counters stay.
     pub(crate) fn stand_by(&mut self) {
-        (self.lag, self.revision, self.base_bytes, self.errors) = Default::default();
+        self.lag = None;
+        self.revision = 0;
+        self.base_bytes = None;
+        self.errors.fill(None);
     }
 
     /// Records an outcome. Only the start and the end of an outage are logged.
@@ -126,7 +154,8 @@ impl Health {
 
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Health { revision, cluster, .. }, lag) = (self, self.lag().as_secs_f64());
+        let Health { revision, cluster, .. } = self;
+        let lag = self.lag().as_secs_f64();
         match self.error() {
             Some(error) if !self.is_uploader() => write!(f, "FAILING: {error}"),
             None if !self.is_uploader() => f.write_str(STANDBY),
@@ -137,7 +166,9 @@ impl fmt::Display for Health {
             }
             None => write!(f, "ok, at revision {revision}, cluster {cluster}"),
         }?;
-        self.base_bytes
-            .map_or(Ok(()), |bytes| write!(f, "; {} MiB of a new base uploaded", bytes >> 20))
+        if let Some(bytes) = self.base_bytes {
+            write!(f, "; {} MiB of a new base uploaded", bytes >> 20)?;
+        }
+        Ok(())
     }
 }

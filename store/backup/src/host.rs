@@ -87,9 +87,10 @@ pub trait Source {
     fn cluster(&self) -> u64;
     /// Resolves once this member is the leader.
     fn elected(&self) -> impl Future<Output = ()>;
-    /// Resolves once it is not.
+    /// Resolves once this member is no longer the leader.
     fn deposed(&self) -> impl Future<Output = ()>;
-    /// Waits until all that is committed is applied, which a stale leader cannot.
+    /// A read barrier: waits until every committed command is applied here. It fails on a deposed
+    /// leader that is cut off.
     fn barrier(&self) -> impl Future<Output = Result<(), Error>>;
     /// Commits and applies an operation.
     fn commit(&self, op: Op) -> impl Future<Output = Result<(), Error>>;

@@ -3,6 +3,11 @@
 //! Followers keep a journal too, so that a new leader can upload what its predecessor did not.
 //! Recording never waits for the bucket: a full journal drops its oldest commands. Its bytes are
 //! also the body of an object of changes: the commands of each batch, then the position after it.
+//!
+//! ```text
+//! command:       tag COMMAND or WRITE · origin u64 · payload with its length
+//! end of batch:  tag END or LATE_END · position
+//! ```
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,6 +19,7 @@ use parking_lot::Mutex;
 use synod_core::wire::{Reader, put_bytes};
 use synod_core::{
     Audience, Command, CommandId, Head, Index, Lineage, Machine, Managed, NodeId, Wire, WireError,
+    mutant,
 };
 use synod_kv::Store;
 use synod_kv::op::Reply;
@@ -27,19 +33,23 @@ use crate::{Position, Timestamp};
 pub const JOURNAL_BYTES_MAX: usize = 128 << 20;
 /// A follower keeps more than a quarter of the limit only for so long: enough for an election.
 const FAILOVER: Duration = Duration::from_secs(5);
+/// Whole batches become a chunk when they reach this size, or when the journal is cut.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// The tags of entries: the end of a batch, a command that made no revision, and one that made one.
+/// The tag of the end of a batch whose time is its commit time.
 const END: u8 = 0;
+/// The tag of a command that made no revision.
 const COMMAND: u8 = 1;
+/// The tag of a command that made a revision.
 const WRITE: u8 = 2;
-/// The end of a batch that may have been committed long before its time.
+/// The tag of the end of a batch that may have been committed long before its time.
 const LATE_END: u8 = 3;
 
 /// A position at which an object can end.
 #[derive(Clone, Copy)]
 pub(crate) struct Cut {
     pub(crate) at: Position,
+    /// Where that state is in the store's lineage, which tells copies of a cluster apart.
     pub(crate) head: Option<Head>,
 }
 
@@ -50,26 +60,29 @@ impl Cut {
 }
 
 /// The recent commands of one store.
-pub struct Journal(Mutex<Recent>);
+pub struct Journal(Mutex<RecentBatches>);
 
-struct Recent {
+struct RecentBatches {
     host: Arc<dyn Host>,
     /// The times at which this member applies batches as they are committed.
     trusted: Range<Timestamp>,
     /// Whole batches; each chunk begins where the one before it ends.
     chunks: VecDeque<Chunk>,
+    /// The memory that `chunks` takes.
     chunk_bytes: usize,
     bytes_max: usize,
     /// The entries after the last chunk, which begin at `open_from`.
     open: BytesMut,
     open_from: Position,
-    /// The end of the last whole batch, as a position and in `open`.
+    /// The position after the last whole batch.
     end: Cut,
+    /// The length of the whole batches in `open`. The rest belongs to the batch in progress.
     whole_bytes: usize,
     /// How far this member has uploaded, while it is the leader.
     uploaded: Option<Index>,
 }
 
+/// The batches between two positions: the unit in which the journal frees memory.
 #[derive(Clone)]
 struct Chunk {
     from: Position,
@@ -81,7 +94,7 @@ struct Chunk {
 impl Journal {
     /// A journal that begins at the state of `store`.
     pub(crate) fn new(store: &Store, bytes_max: usize, host: Arc<dyn Host>) -> Journal {
-        Journal(Mutex::new(Recent::new(store, bytes_max, host)))
+        Journal(Mutex::new(RecentBatches::new(store, bytes_max, host)))
     }
 
     /// Applies a command to the store, and records it.
@@ -93,6 +106,7 @@ impl Journal {
         audience: Audience,
     ) -> Reply {
         let mut recent = self.0.lock();
+        // The commands of a batch share an index, so a new index ends the previous batch.
         if at != store.applied() {
             recent.end_batch(store);
         }
@@ -112,10 +126,10 @@ impl Journal {
     /// Begins again, after the store's state was replaced by a snapshot.
     pub fn restart(&self, store: &Store) {
         let mut recent = self.0.lock();
-        *recent = Recent::new(store, recent.bytes_max, recent.host.clone());
+        *recent = RecentBatches::new(store, recent.bytes_max, recent.host.clone());
     }
 
-    /// For so long, the time at which a batch is applied counts as its commit time.
+    /// From now on for `duration`, the time at which a batch is applied counts as its commit time.
     pub(crate) fn trust_clock(&self, duration: Duration) {
         let mut recent = self.0.lock();
         let now = recent.host.now();
@@ -135,29 +149,32 @@ impl Journal {
         let chunk = {
             let mut recent = self.0.lock();
             recent.cut();
-            recent
-                .chunks
-                .get(recent.chunks.partition_point(|chunk| chunk.to.index < position.index))?
-                .clone()
+            let place = recent.chunks.partition_point(|chunk| chunk.to.index < position.index);
+            recent.chunks.get(place)?.clone()
         };
+        if position.index < chunk.from.index {
+            return None;
+        }
         let mut states =
             Batch::all(chunk.bytes).flatten().map(|batch| batch.end).chain([chunk.from]);
-        (chunk.from.index <= position.index).then(|| states.any(|it| it.matches(position)))
+        Some(states.any(|state| state.matches(position)))
     }
 
-    /// The oldest position that it has.
+    /// The oldest position from which the journal has all commands.
     pub(crate) fn start(&self) -> Position {
         let recent = self.0.lock();
         recent.chunks.front().map_or(recent.open_from, |chunk| chunk.from)
     }
 
-    /// The newest position, which [`Journal::read`] can then end at.
+    /// Ends a chunk after the last whole batch, so that [`Journal::read`] can end there. Returns
+    /// that position.
     pub(crate) fn cut(&self) -> Cut {
         let mut recent = self.0.lock();
         recent.cut();
         recent.end
     }
 
+    /// Sets the index up to which the bucket has the changes; `None` if this member is no leader.
     pub(crate) fn set_uploaded(&self, uploaded: Option<Index>) {
         self.0.lock().uploaded = uploaded;
     }
@@ -170,40 +187,34 @@ impl Journal {
         until: &Position,
         body: &mut Vec<u8>,
     ) -> Option<Cut> {
-        // An object ends with the chunk that passes a quarter of the journal.
-        let (mut bytes, bytes_max) = (0, self.0.lock().bytes_max / 4);
-        let fits = |chunk: &&Chunk| {
-            let has_room = bytes < bytes_max;
-            bytes += chunk.bytes.len();
-            has_room && chunk.to.index <= until.index
-        };
-        let chunks: Vec<Chunk> = {
-            let recent = self.0.lock();
-            let first = recent.chunks.partition_point(|chunk| chunk.to.index <= from.index);
-            recent.chunks.range(first..).take_while(fits).cloned().collect()
-        };
+        // The bytes are copied without the lock, which every applied command needs.
+        let chunks = self.0.lock().chunks_for_object(from.index, until.index);
         let (first, others) = chunks.split_first()?;
-        let (mut reader, mut at) = (Reader::new(first.bytes.clone()), first.from);
+        // The previous leader has cut its journal elsewhere, so `from` may lie within the chunk.
+        let mut reader = Reader::new(first.bytes.clone());
+        let mut at = first.from;
         while !at.matches(from) {
             at = Batch::read(&mut reader).ok()?.end;
         }
         body.clear();
         body.extend_from_slice(&first.bytes[first.bytes.len() - reader.remaining()..]);
-        others.iter().for_each(|chunk| body.extend_from_slice(&chunk.bytes));
+        for chunk in others {
+            body.extend_from_slice(&chunk.bytes);
+        }
         chunks.last().map(|chunk| Cut { at: chunk.to, head: chunk.head })
     }
 }
 
-impl Recent {
-    fn new(store: &Store, bytes_max: usize, host: Arc<dyn Host>) -> Recent {
-        let (end, chunks, open) = (Cut::of(store, host.now()), VecDeque::new(), BytesMut::new());
-        Recent {
+impl RecentBatches {
+    fn new(store: &Store, bytes_max: usize, host: Arc<dyn Host>) -> RecentBatches {
+        let end = Cut::of(store, host.now());
+        RecentBatches {
             host,
             trusted: Range::default(),
-            chunks,
+            chunks: VecDeque::new(),
             chunk_bytes: 0,
             bytes_max,
-            open,
+            open: BytesMut::new(),
             open_from: end.at,
             end,
             whole_bytes: 0,
@@ -211,12 +222,32 @@ impl Recent {
         }
     }
 
+    /// The chunks that end after `from`, up to `until`. An object ends early with the chunk that
+    /// takes it past a quarter of the journal's limit.
+    fn chunks_for_object(&self, from: Index, until: Index) -> Vec<Chunk> {
+        let first = self.chunks.partition_point(|chunk| chunk.to.index <= from);
+        let mut chunks = Vec::new();
+        let mut bytes = 0;
+        for chunk in self.chunks.range(first..) {
+            if bytes >= self.bytes_max / 4 || chunk.to.index > until {
+                break;
+            }
+            bytes += chunk.bytes.len();
+            chunks.push(chunk.clone());
+        }
+        chunks
+    }
+
+    /// Records the end of the batch in progress, if there is one.
     fn end_batch(&mut self, store: &Store) {
         if self.open.len() == self.whole_bytes {
             return;
         }
         self.end = Cut::of(store, self.host.now());
-        let is_exact = self.trusted.contains(&self.end.at.time) || Mutant::ReplayTimes.is_on();
+        // A member that replays its log at noon may apply a batch that was committed at nine. If
+        // noon counted as its commit time, a restore to ten o'clock would leave the batch out.
+        let is_exact = self.trusted.contains(&self.end.at.time);
+        mutant!(ReplayTimes => let is_exact = true);
         self.open.put_u8(if is_exact { END } else { LATE_END });
         self.end.at.encode(&mut self.open);
         self.whole_bytes = self.open.len();
@@ -231,17 +262,7 @@ impl Recent {
         if length == 0 {
             return;
         }
-        while let Some(oldest) = self.chunks.front() {
-            let is_spare = match self.uploaded {
-                Some(uploaded) => oldest.to.index <= uploaded,
-                None => oldest.to.time < self.end.at.time.minus(FAILOVER),
-            };
-            if self.chunk_bytes + length <= self.bytes_max / if is_spare { 4 } else { 1 } {
-                break;
-            }
-            self.chunk_bytes -= oldest.bytes.len() + size_of::<Chunk>();
-            self.chunks.pop_front();
-        }
+        self.make_room(length);
         let from = std::mem::replace(&mut self.open_from, self.end.at);
         self.chunks.push_back(Chunk {
             from,
@@ -253,14 +274,38 @@ impl Recent {
         self.open.copy_within(length.., 0);
         self.open.truncate(self.open.len() - length);
     }
+
+    /// Drops the oldest chunks until `length` more bytes fit. Only chunks that may still need an
+    /// upload can use the whole limit; the others are kept within a quarter of it.
+    fn make_room(&mut self, length: usize) {
+        while let Some(oldest) = self.chunks.front() {
+            let is_spare = match self.uploaded {
+                Some(uploaded) => oldest.to.index <= uploaded,
+                // A follower does not know what is uploaded, and uses the chunk's age instead.
+                None => oldest.to.time < self.end.at.time.minus(FAILOVER),
+            };
+            let limit = if is_spare { self.bytes_max / 4 } else { self.bytes_max };
+            if self.chunk_bytes + length <= limit {
+                break;
+            }
+            self.chunk_bytes -= oldest.bytes.len() + size_of::<Chunk>();
+            self.chunks.pop_front();
+        }
+    }
+}
+
+/// A command of a recorded batch.
+pub(crate) struct RecordedCommand {
+    pub(crate) command: Command,
+    /// Whether the command made a revision. A restore must know that before it applies it.
+    pub(crate) is_write: bool,
 }
 
 /// A recorded batch.
 pub(crate) struct Batch {
-    /// Each with whether it made a revision.
-    pub(crate) commands: Vec<(Command, bool)>,
+    pub(crate) commands: Vec<RecordedCommand>,
     pub(crate) end: Position,
-    /// Otherwise it was committed at or before the time of `end`.
+    /// Whether the time of `end` is the commit time. Otherwise it is only an upper bound.
     pub(crate) is_time_exact: bool,
 }
 
@@ -283,12 +328,11 @@ impl Batch {
                     });
                 }
                 tag @ (COMMAND | WRITE) => {
-                    // The number only routes the reply.
-                    let id = CommandId {
-                        origin: NodeId(u64::from_le_bytes(from.array("origin")?)),
-                        number: 0,
-                    };
-                    commands.push((Command { id, payload: from.bytes("command")? }, tag == WRITE));
+                    let origin = NodeId(u64::from_le_bytes(from.array("origin")?));
+                    // The number is not recorded, because it only routes the reply.
+                    let id = CommandId { origin, number: 0 };
+                    let command = Command { id, payload: from.bytes("command")? };
+                    commands.push(RecordedCommand { command, is_write: tag == WRITE });
                 }
                 tag => {
                     return Err(WireError::Invalid {

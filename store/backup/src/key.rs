@@ -43,7 +43,7 @@ impl Key {
     pub fn read(path: &Path) -> Result<Key, String> {
         let mut bytes = Vec::new();
         let read = std::fs::File::open(path)
-            .and_then(|it| it.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
+            .and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| format!("cannot read the key: {error}"))?;
         Key::parse(&bytes).ok_or_else(|| {
             "expected a key of 32 bytes: in hexadecimal, in base64, or raw; create one with `openssl rand -hex 32`"
@@ -55,14 +55,13 @@ impl Key {
     #[must_use]
     pub fn parse(file: &[u8]) -> Option<Key> {
         let text = text_of(file);
-        let nibbles: Option<Vec<u8>> =
-            text.chars().map(|digit| Some(digit.to_digit(16)? as u8)).collect();
-        let hex = nibbles.filter(|it| it.len() == 2 * KEY_BYTES);
-        let hex = hex.map(|it| it.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect());
+        let hex = decode_hex(&text);
+        // Both alphabets of base64 are accepted, with or without padding.
         let base64 =
             STANDARD_NO_PAD.decode(text.trim_end_matches('=').replace('-', "+").replace('_', "/"));
         let forms = [Some(file.to_vec()), hex, base64.ok(), Some(file.trim_ascii_end().to_vec())];
-        let secret = forms.into_iter().flatten().find(|it| it.len() == KEY_BYTES)?;
+        let secret = forms.into_iter().flatten().find(|form| form.len() == KEY_BYTES)?;
+        // The ID is public, so it is derived separately, and reveals nothing of the cipher's key.
         let derive = |purpose: &str| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &secret), purpose.as_bytes())
         };
@@ -73,6 +72,15 @@ impl Key {
             secret.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
         Some(Key { cipher: Arc::new(cipher), id, is_text })
     }
+}
+
+/// Decodes a key in hexadecimal; `None` for any other text.
+fn decode_hex(text: &str) -> Option<Vec<u8>> {
+    let digits: Vec<u32> = text.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
+    if digits.len() != 2 * KEY_BYTES {
+        return None;
+    }
+    Some(digits.chunks(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect())
 }
 
 /// The text without white space and byte order mark. PowerShell's `>` writes UTF-16.

@@ -4,6 +4,18 @@
 //! The store is deterministic, so a replay also restores what makes no revision: leases, users,
 //! alarms and compactions.
 //!
+//! | term | meaning |
+//! |---|---|
+//! | position | a state of the store: its log index, revision and digest, and a time |
+//! | marker | an empty object that shows that the cluster has reached a position |
+//! | run | bases and changes without a gap, under one key; it continues across leaders |
+//! | chain | the newest base and the changes after it; the chain's last position is its *tip* |
+//! | horizon | the log index before which objects have expired |
+//! | branch | one of several histories that copies of a cluster have written to one directory |
+//!
+//! Read `names`, `journal` and `session` for the way into the bucket, then `catalog` and `restore`
+//! for the way back.
+//!
 //! | part | modules |
 //! |---|---|
 //! | writing | `journal` on every member; on the leader `uploader`, `session`, `chain`, `base`, `audit`, `retention` |

@@ -29,6 +29,7 @@ const GROUP_MS: u64 = 300_000;
 /// The state of a store between two batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
+    /// The log index of the last applied batch.
     pub(crate) index: Index,
     /// When the last batch was applied, by the clock of the member that uploaded it.
     pub time: Timestamp,
@@ -48,8 +49,8 @@ impl Position {
 
     /// Whether both describe the same state, whatever their clocks said.
     pub(crate) fn matches(&self, other: &Position) -> bool {
-        (self.index, self.revision) == (other.index, other.revision)
-            && (self.digest == other.digest || self.digest == 0 || other.digest == 0)
+        let digests_agree = self.digest == other.digest || self.digest == 0 || other.digest == 0;
+        self.index == other.index && self.revision == other.revision && digests_agree
     }
 
     fn name(&self) -> String {
@@ -82,21 +83,26 @@ pub(crate) struct Object {
 
 wire_struct!(Object { run, to, kind });
 
+/// A state of the store, and an object from which it can be restored.
+#[derive(Clone, Copy)]
+pub(crate) struct StoredState {
+    pub(crate) object: Object,
+    pub(crate) position: Position,
+}
+
+/// The kind of an object. The order of the variants matters: of the objects that end in one state,
+/// the base sorts last, so that a restore prefers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
+    /// An empty object, which shows that the cluster has reached its position.
     Marker,
     /// Changes of format 1.
-    GroupedChanges {
-        from: Position,
-    },
-    Changes {
-        from: Position,
-    },
-    /// The nonce keeps two attempts at the same position apart.
-    Base {
-        nonce: u64,
-        bytes: u64,
-    },
+    GroupedChanges { from: Position },
+    /// The batches after the position `from`.
+    Changes { from: Position },
+    /// A whole state, of `bytes` before compression. The nonce keeps the parts of two attempts at
+    /// the same position apart.
+    Base { nonce: u64, bytes: u64 },
 }
 
 wire_enum!(Kind { 0 GroupedChanges { from }, 1 Base { nonce, bytes }, 2 Changes { from }, 3 Marker });
@@ -114,8 +120,19 @@ impl Object {
         }
     }
 
+    /// The newest state that the object covers.
+    pub(crate) fn end(&self) -> StoredState {
+        StoredState { object: *self, position: self.to }
+    }
+
+    /// Whether this object begins exactly where `earlier` ends, in the same run.
+    pub(crate) fn continues(&self, earlier: &Object) -> bool {
+        self.run == earlier.run && self.start() == earlier.to
+    }
+
     pub(crate) fn name(&self) -> String {
-        let (run, to) = (self.run, self.to.name());
+        let run = self.run;
+        let to = self.to.name();
         match self.kind {
             Kind::Marker => format!("{}_{run}_{to}", by_index(self.to.index)),
             Kind::Changes { from } => {
@@ -128,6 +145,7 @@ impl Object {
         }
     }
 
+    /// Parses a name from a listing. `None` unless [`Object::name`] gives exactly that name back.
     pub(crate) fn parse(name: &str) -> Option<Object> {
         let (run, to, kind) = match name.split(['/', '_']).collect::<Vec<_>>()[..] {
             [CHANGES, _, _, _, run, to] => (run, to, Kind::Marker),
@@ -143,6 +161,7 @@ impl Object {
             _ => return None,
         };
         let object = Object { run: run.parse().ok()?, to: Position::parse(to)?, kind };
+        // Changes must move forward, or a search for their predecessors might never end.
         let ascends =
             object.is_base() || kind == Kind::Marker || object.start().index < object.to.index;
         (ascends && object.name() == name).then_some(object)
@@ -190,7 +209,9 @@ pub(crate) fn parse_horizon(name: &str) -> Option<Index> {
 
 /// The directory of a part, and the position of its base.
 pub(crate) fn parse_part(name: &str) -> Option<(&str, Position)> {
-    Some((name.rsplit_once('/')?.0, Position::parse(name.split('_').nth(1)?)?))
+    let (directory, _number) = name.rsplit_once('/')?;
+    let position = Position::parse(name.split('_').nth(1)?)?;
+    Some((directory, position))
 }
 
 /// In format 1, the directory of the changes that end at this time. These names sort by time.
@@ -207,7 +228,7 @@ pub(crate) fn before_group(time: Timestamp) -> String {
 /// The body of format 1's `head`, which is never encrypted. It may lag behind the changes in its
 /// tip's group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct Format1Head {
     pub(crate) run: u64,
     /// Where the uploaded changes end.
     pub(crate) tip: Position,
@@ -219,4 +240,4 @@ pub(crate) struct Head {
     pub(crate) replay_bytes: u64,
 }
 
-wire_struct!(Head { run, tip, key, horizon, replay_bytes });
+wire_struct!(Format1Head { run, tip, key, horizon, replay_bytes });

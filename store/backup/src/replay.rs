@@ -8,17 +8,19 @@ use synod_core::wire::Reader;
 use synod_core::{Audience, Index, Machine};
 use synod_kv::Store;
 
-use crate::journal::Batch;
+use crate::journal::{Batch, RecordedCommand};
 use crate::{Error, Position, Timestamp};
 
 /// A store on its way to the target.
 pub(crate) struct Replay {
     pub(crate) store: Store,
+    /// The time of the last applied batch, or else of the base.
     pub(crate) time: Timestamp,
     /// Whether the commit time of the last write is known.
     pub(crate) is_time_exact: bool,
-    /// It stops after this batch, or before the write that would pass this revision.
+    /// The replay stops after the batch with this index.
     pub(crate) index: Index,
+    /// The replay also stops before the write that would pass this revision, even within a batch.
     pub(crate) revision: u64,
 }
 
@@ -30,18 +32,20 @@ impl Replay {
         body: Bytes,
         to: Position,
     ) -> Result<ControlFlow<()>, Error> {
-        let (store, mut reader) = (&mut self.store, Reader::new(body));
+        let store = &mut self.store;
+        let mut reader = Reader::new(body);
         while store.applied() < to.index.min(self.index) {
             let Batch { commands, end, is_time_exact } =
                 Batch::read(&mut reader).map_err(|why| Error::damaged(name, why))?;
             if end.index <= store.applied() {
                 return Err(Error::damaged(name, "its batches are out of order"));
             }
-            for (command, is_write) in &commands {
+            for RecordedCommand { command, is_write } in &commands {
                 if *is_write && store.revision().unsigned_abs() == self.revision {
                     return Ok(ControlFlow::Break(()));
                 }
                 let reply = store.apply(end.index, command, Audience::None);
+                // These two failures are not the object's fault, so they must not count as damage.
                 if Store::is_unknown(&reply) {
                     return Err(Error::Other(format!("{name} needs a newer release of Synod")));
                 }
@@ -55,13 +59,7 @@ impl Replay {
                     self.is_time_exact = is_time_exact;
                 }
             }
-            // Compactions free memory and disk space, as they did in the cluster.
-            while store.scrub(1 << 16) {}
-            if let Some(reclaim) = store.take_reclaim() {
-                store.reclaimed(&reclaim.run());
-                // Space that is not freed now is freed at the end.
-                let _ = store.files().map(|files| files.sweep());
-            }
+            free_compacted(store);
             if !Position::of(store, end.time).matches(&end) {
                 return Err(Error::damaged(
                     name,
@@ -70,5 +68,17 @@ impl Replay {
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+}
+
+/// Frees the memory and disk space of compacted versions, as the cluster did. Otherwise a restore
+/// would need room for every version since the base.
+fn free_compacted(store: &mut Store) {
+    while store.scrub(1 << 16) {}
+    let Some(reclaim) = store.take_reclaim() else { return };
+    store.reclaimed(&reclaim.run());
+    if let Some(files) = store.files() {
+        // Space that is not freed now is freed at the end.
+        let _ = files.sweep();
     }
 }

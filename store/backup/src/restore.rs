@@ -7,14 +7,14 @@ use std::fmt;
 use std::path::Path;
 
 use futures_util::{StreamExt, stream};
-use synod_core::Index;
+use synod_core::{Index, mutant};
 use synod_kv::Store;
 
 use crate::catalog::Scope;
 use crate::mutants::Mutant;
-use crate::names::Object;
+use crate::names::{Object, StoredState};
 use crate::replay::Replay;
-use crate::{Bucket, Catalog, Error, Position, Progress, Timestamp, base};
+use crate::{Bucket, Catalog, Error, Position, Progress, Range, Timestamp, base};
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +43,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
+    /// Whether a restore of this target can start from `base`, which follows the base `previous`.
     fn is_at_or_after(self, base: &Position, previous: &Position) -> bool {
         match self {
             Target::Newest => true,
@@ -57,8 +58,9 @@ impl Target {
 /// One exact state, which later uploads do not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestorePoint {
-    /// An object that holds it.
+    /// The last object that a restore of this state reads.
     last: Object,
+    /// The last batch to apply. The replay stops earlier if a write would pass `revision`.
     index: Index,
     /// Its revision.
     pub revision: u64,
@@ -125,8 +127,8 @@ impl Restore<'_> {
             .await
     }
 
-    /// Lists from the nearest base on; if that is not enough, from the one before it, and then
-    /// everything.
+    /// Runs `attempt` on ever larger parts of the backup, because a listing of all objects is slow:
+    /// from the nearest base on, then from the base before it, and then on everything.
     async fn widening<T>(
         self,
         attempt: impl AsyncFn(&mut Catalog) -> Result<T, Error>,
@@ -140,7 +142,9 @@ impl Restore<'_> {
         loop {
             let mut catalog = Catalog::read_scope(self.bucket, scope, self.progress).await?;
             let outcome = async {
-                self.branch.map_or(Ok(()), |branch| catalog.keep_branch(branch))?;
+                if let Some(branch) = self.branch {
+                    catalog.keep_branch(branch)?;
+                }
                 attempt(&mut catalog).await
             };
             scope.spare = match (outcome.await, scope.spare) {
@@ -153,6 +157,8 @@ impl Restore<'_> {
 }
 
 impl Catalog {
+    /// Rebuilds the target. If an object turns out to be lost, it records that and tries another
+    /// path, until none is left.
     async fn restore(
         &mut self,
         target: Target,
@@ -164,7 +170,7 @@ impl Catalog {
             let path = self.path_to(&point.last).ok_or_else(|| self.refusal(target))?;
             match self.replay(&path, point, scratch, progress).await {
                 Ok(replay) => break replay,
-                Err((object, error)) => self.lose(object, error)?,
+                Err((object, error)) => self.record_loss(object, error)?,
             }
         };
         let mut warnings = self.problems();
@@ -183,27 +189,22 @@ impl Catalog {
         Ok(Restored { store, time, warnings })
     }
 
+    /// Turns a target into one exact state, or explains why the backup does not have it.
     async fn choose(&self, target: Target) -> Result<RestorePoint, Error> {
-        let reachable = self.reachable();
-        let end_of = |it: &Object| (*it, it.to);
         let found = match target {
             Target::Point(point) => return Ok(point),
-            Target::Newest if Mutant::NewestByRun.is_on() => {
-                reachable.iter().max_by_key(|it| it.run).map(end_of)
-            }
-            Target::Newest if self.stranded().is_some() && !Mutant::IgnoresStranded.is_on() => None,
-            Target::Newest => reachable.last().map(end_of),
-            Target::Revision(revision) => {
-                let last = reachable
-                    .iter()
-                    .rfind(|it| (it.start().revision..=it.to.revision).contains(&revision));
-                last.map(|it| (*it, Position { revision, ..it.to }))
-            }
+            Target::Newest => self.newest(),
+            Target::Revision(revision) => self.at_revision(revision),
             Target::Time(at) => self.at_time(at).await?,
         };
-        let (last, Position { index, revision, .. }) = found.ok_or_else(|| self.refusal(target))?;
-        let branches =
-            if Mutant::IgnoresBranches.is_on() { Vec::new() } else { self.branches().await? };
+        let found = found.ok_or_else(|| self.refusal(target))?;
+        let Position { index, revision, .. } = found.position;
+        let point = RestorePoint { last: found.object, index, revision };
+        mutant!(IgnoresBranches => return Ok(point));
+
+        // Nothing in the bucket says which copy of the cluster is production. The longer log may be
+        // that of a test, so the operator must choose.
+        let branches = self.branches().await?;
         if branches.iter().any(|branch| index >= branch.common) {
             let lines: String = branches.iter().map(|branch| format!("\n  {branch}")).collect();
             return Err(Error::Unrestorable(format!(
@@ -211,15 +212,40 @@ impl Catalog {
                  --branch{lines}"
             )));
         }
-        Ok(RestorePoint { last, index, revision })
+        Ok(point)
     }
 
+    /// The newest state that was uploaded; `None` if it cannot be restored.
+    fn newest(&self) -> Option<StoredState> {
+        let reachable = self.reachable();
+        mutant!(NewestByRun => return reachable.iter().max_by_key(|o| o.run).map(Object::end));
+        // If the bucket shows later changes than can be reached, the last reachable state would
+        // silently lack writes. The operator must ask for it by its revision.
+        let has_later_changes = self.stranded().is_some();
+        mutant!(IgnoresStranded => let has_later_changes = false);
+        if has_later_changes {
+            return None;
+        }
+        // The log index decides, not the run: a deposed leader may have begun the last run.
+        reachable.last().map(Object::end)
+    }
+
+    /// The last state with this revision. Its index is only an upper bound: the end of its object.
+    fn at_revision(&self, revision: u64) -> Option<StoredState> {
+        let covers =
+            |object: &Object| (object.start().revision..=object.to.revision).contains(&revision);
+        let object = self.reachable().into_iter().rfind(covers)?;
+        Some(StoredState { object, position: Position { revision, ..object.to } })
+    }
+
+    /// The error for a target that cannot be restored: what is lost, and what is left.
     fn refusal(&self, target: Target) -> Error {
         let mut lines = vec![format!("{target} cannot be restored")];
         lines.extend(self.problems().into_iter().chain(self.stranded()));
         let ranges = self.ranges();
-        for (from, to) in ranges.iter().map(|range| (range.from, range.to)) {
-            let (first, last) = (from.revision, to.revision);
+        for Range { from, to, .. } in &ranges {
+            let first = from.revision;
+            let last = to.revision;
             lines.push(format!(
                 "the backup has revisions {first} to {last}, from {} to {}",
                 from.time, to.time
@@ -234,6 +260,8 @@ impl Catalog {
         Error::Unrestorable(lines.join("\n  "))
     }
 
+    /// Downloads the base that `path` begins with, and applies the changes after it up to the
+    /// restore point. An error comes with the object that has caused it.
     async fn replay(
         &self,
         path: &[Object],
@@ -241,15 +269,17 @@ impl Catalog {
         scratch: &Path,
         progress: Progress<'_>,
     ) -> Result<Replay, (Object, Error)> {
-        let (bucket, base, changes) = (&self.bucket, path[0], &path[1..]);
+        let bucket = &self.bucket;
+        let base = path[0];
+        let changes = &path[1..];
         let store =
             base::download(bucket, base, scratch, progress).await.map_err(|error| (base, error))?;
         let mut replay = Replay { store, time: base.to.time, is_time_exact: true, index, revision };
-        let reads =
-            stream::iter(changes).map(|it| async move { (*it, bucket.get(&it.name()).await) });
+        let reads = stream::iter(changes)
+            .map(|object| async move { (*object, bucket.get(&object.name()).await) });
         let mut reads = reads.buffered(self.downloads(changes)).enumerate();
         while let Some((done, (object, envelope))) = reads.next().await {
-            let body = envelope.and_then(|it| it.open(bucket.key.as_ref()));
+            let body = envelope.and_then(|envelope| envelope.open(bucket.key.as_ref()));
             let flow = body
                 .and_then(|body| replay.apply(&bucket.full_name(&object.name()), body, object.to));
             if flow.map_err(|error| (object, error))?.is_break() {
@@ -259,13 +289,9 @@ impl Catalog {
         }
         if replay.store.revision().unsigned_abs() != revision {
             let last = path[path.len() - 1];
-            return Err((
-                last,
-                Error::damaged(
-                    &bucket.full_name(&last.name()),
-                    "it holds other revisions than its name says",
-                ),
-            ));
+            let name = bucket.full_name(&last.name());
+            let error = Error::damaged(&name, "it holds other revisions than its name says");
+            return Err((last, error));
         }
         Ok(replay)
     }

@@ -9,7 +9,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod_core::{Index, Machine};
+use synod_core::{Index, Machine, mutant};
 use synod_kv::Store;
 use synod_kv::snapshot::FrozenStore;
 use tokio::sync::{Notify, watch};
@@ -21,40 +21,62 @@ use crate::envelope::{Compression, Metadata};
 use crate::health::Activity;
 use crate::host::{Source, timeout};
 use crate::journal::Cut;
+use crate::ledger::BackupLedger;
 use crate::mutants::Mutant;
 use crate::names::{Kind, Object};
 use crate::tracker::Tracker;
-use crate::{Backup, Bucket, Catalog, Error, QUIET, base, ledger, retention};
+use crate::{Backup, Bucket, Catalog, Error, QUIET, base, retention};
 
 /// The longest time until the backup's uploader looks for new changes.
 const POLL_MAX: Duration = Duration::from_secs(1);
-/// After such a pause in the writes, a marker follows the last changes, so that their loss shows.
+/// After writes have paused for this long beyond the interval, a marker follows the last changes.
 const MARKER_AFTER: Duration = Duration::from_secs(5);
 /// The longest time between two deletions of a backup's expired objects.
 const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(1800);
 
+/// The uploads of one leader under one backup ID.
+///
+/// The four activities in [`Session::run`] take turns on one thread, and share these cells. No
+/// borrow of `chain` may be held across an `await`.
 pub(crate) struct Session<'a, S> {
     tracker: &'a Tracker<'a, S>,
     backup: &'a Backup,
+    /// The backup ID that the directory is named after.
     id: u64,
     bucket: Bucket,
     chain: RefCell<Chain>,
-    /// Why the run cannot be continued.
+    /// Why the chain cannot be continued. While this is set, no changes are uploaded, and a new run
+    /// must begin.
     broken: Cell<Option<&'static str>>,
-    /// The state for the next base, on its way to `upload_bases`.
-    frozen: Cell<Option<(FrozenStore, Object, Metadata)>>,
+    /// The next base, on its way to `upload_bases`.
+    pending_base: Cell<Option<PendingBase>>,
     base_wanted: Notify,
     is_base_in_progress: Cell<bool>,
-    /// When the last upload of changes or of a marker began.
+    /// The host's uptime when the last periodic upload of changes began.
     uploaded_at: Cell<Option<Duration>>,
     /// Whether the last object has writes, and so needs a successor.
     needs_marker: Cell<bool>,
-    /// Kept for its allocation.
+    /// The buffer for the body of changes, which is kept for its allocation.
     body: Cell<Vec<u8>>,
 }
 
+/// The store, frozen between two batches.
+struct FrozenState {
+    store: FrozenStore,
+    /// The position in the journal that belongs to this state.
+    cut: Cut,
+    metadata: Metadata,
+}
+
+/// A base that waits for its upload.
+struct PendingBase {
+    store: FrozenStore,
+    object: Object,
+    metadata: Metadata,
+}
+
 impl<'a, S: Source> Session<'a, S> {
-    /// Finds where the last leader stopped.
+    /// Starts a session where the previous leader has stopped, as far as the bucket allows that.
     pub(crate) async fn resume(tracker: &'a Tracker<'a, S>) -> Result<Self, Error> {
         let Tracker { backup, source, .. } = *tracker;
         let client = backup.client.clone()?;
@@ -68,7 +90,7 @@ impl<'a, S: Source> Session<'a, S> {
             bucket: Bucket { client, cluster, key: backup.options.key.clone() },
             chain: RefCell::default(),
             broken: Cell::new(None),
-            frozen: Cell::new(None),
+            pending_base: Cell::new(None),
             base_wanted: Notify::new(),
             is_base_in_progress: Cell::new(false),
             uploaded_at: Cell::new(None),
@@ -78,13 +100,13 @@ impl<'a, S: Source> Session<'a, S> {
         session.check_ledger()?;
         let mut catalog = Catalog::read_scope(&session.bucket, Scope::newest(0), QUIET).await?;
         if catalog.stranded().is_some() {
+            // The newest base does not lead to the newest changes, but the base before it may.
             catalog = Catalog::read_scope(&session.bucket, Scope::newest(1), QUIET).await?;
         }
-        if catalog.is_encrypted && !source.read(|it| ledger::is_encrypted(it, &backup.options.url))
-        {
-            source.commit(ledger::set_encrypted(&backup.options.url)).await?;
+        if catalog.is_encrypted {
+            record_encryption(backup, source).await?;
         }
-        // Also applies what the last leader has uploaded.
+        // Its read barrier also makes this member apply all that the previous leader has uploaded.
         audit::check_history(tracker, &session.bucket, &catalog.objects).await?;
         session.broken.set(session.adopt(&catalog).err());
         Ok(session)
@@ -96,11 +118,16 @@ impl<'a, S: Source> Session<'a, S> {
         let path =
             catalog.reachable().last().and_then(|last| catalog.path_to(last)).unwrap_or_default();
         let Some((base, changes)) = path.split_first() else {
-            chain.run = catalog.objects.iter().map(|it| it.run).max().unwrap_or(0);
+            // The next run must get a higher number than any in the bucket.
+            chain.run = catalog.objects.iter().map(|object| object.run).max().unwrap_or(0);
             return Err("the bucket has no complete base");
         };
         *chain = Chain::new(base.run, base.to);
-        changes.iter().for_each(|it| chain.push(*it, catalog.size(it), catalog.size(it)));
+        for object in changes {
+            // A listing has only the compressed size, which stands in for the size of the body.
+            let bytes = catalog.size(object);
+            chain.push(*object, bytes, bytes);
+        }
         if catalog.losses.keys().any(|lost| lost.to.index > chain.tip.index) {
             tracing::error!(
                 problems = catalog.problems().join("; "),
@@ -109,32 +136,43 @@ impl<'a, S: Source> Session<'a, S> {
             self.backup.health.lock().losses += 1;
         }
         let base = &catalog.bases[base];
+        // A restore takes one key, which must open the base and all changes after it.
         if base.key != self.bucket.key.as_ref().map(|key| key.id) {
             return Err("the key has changed");
         }
+        // An earlier audit may have found damage that the listing does not show. The chain then
+        // continues without a base, which makes a new one due.
         if base.object.to.index >= self.tracker.hole.get() {
             chain.set_base(base.clone());
         }
         Ok(())
     }
 
-    /// Whether this member may upload the state that it has applied so far.
+    /// Checks that this member may upload the state that it has applied so far.
     fn check_ledger(&self) -> Result<(), Error> {
-        let lacks_key = self.bucket.key.is_none() && !Mutant::PlainWithoutKey.is_on();
+        // Otherwise one member that was started without the key would upload the cluster's data in
+        // plain text, as soon as it is elected.
+        let lacks_key = self.bucket.key.is_none();
+        mutant!(PlainWithoutKey => let lacks_key = false);
         self.tracker.source.read(|store| {
-            if lacks_key && ledger::is_encrypted(store, &self.backup.options.url) {
+            let ledger = BackupLedger::of(store);
+            if lacks_key && ledger.is_encrypted(&self.backup.options.url) {
                 return Err(Error::Key(
                     "the backup is encrypted, but this member has no --backup-key-file: restart it with the key, or \
                      use another --backup-url"
                         .to_owned(),
                 ));
             }
-            let has_same_id = ledger::id(store) == Some(self.id);
-            has_same_id.then_some(()).ok_or_else(|| Error::Other("the backup ID has changed".to_owned()))
+            // The cluster has moved to another directory, and this one may now belong to a copy.
+            if ledger.id() != Some(self.id) {
+                return Err(Error::Other("the backup ID has changed".to_owned()));
+            }
+            Ok(())
         })
     }
 
-    /// Uploads until `ending`, and once more.
+    /// Runs all activities until `ending` is set and the last changes are uploaded. After an error
+    /// the caller starts a new session.
     pub(crate) async fn run(self, ending: watch::Receiver<bool>) -> Result<(), Error> {
         let audit = Audit::new(self.tracker, &self.bucket, &self.chain);
         tokio::select! {
@@ -146,6 +184,7 @@ impl<'a, S: Source> Session<'a, S> {
         }
     }
 
+    /// Uploads changes at the configured interval, and a last time when `ending` is set.
     async fn upload_until(&self, mut ending: watch::Receiver<bool>) -> Result<(), Error> {
         let Backup { host, options, journal, .. } = self.backup;
         while !*ending.borrow() {
@@ -157,54 +196,76 @@ impl<'a, S: Source> Session<'a, S> {
             let next = due.unwrap_or(started + options.interval).min(started + POLL_MAX);
             timeout(&**host, next.saturating_sub(host.uptime()), ending.changed()).await;
         }
+
         let cut = journal.cut();
         self.upload_changes(cut).await?;
         self.upload_marker(cut).await?;
+        // Changes cannot be restored without a base, so a missing one is worth waiting for. The
+        // caller limits the time.
         while self.is_base_in_progress.get() && self.chain.borrow().base.is_none() {
             host.sleep(POLL_MAX / 20).await;
         }
         Ok(())
     }
 
+    /// Does what is due at the uptime `started`: changes, a new run, a marker, or a base.
     async fn step(&self, started: Duration) -> Result<(), Error> {
-        let Backup { options, journal, health, .. } = self.backup;
-        let (cut, pause) =
-            (journal.cut(), self.uploaded_at.get().map_or(Duration::MAX, |at| started - at));
+        let Backup { options, journal, .. } = self.backup;
+        let cut = journal.cut();
+        let pause = self.uploaded_at.get().map_or(Duration::MAX, |at| started - at);
         let is_idle = cut.at.index <= self.chain.borrow().tip.index;
-        if !is_idle && (pause >= options.interval || journal.is_filling()) {
+        // A burst of writes is uploaded early. Otherwise followers would drop changes that are not
+        // in the bucket yet, and a change of the leader would leave a gap.
+        let is_upload_due = || pause >= options.interval || journal.is_filling();
+        if !is_idle && is_upload_due() {
             self.upload_changes(cut).await?;
             self.uploaded_at.set(Some(started));
         }
         if let Some(reason) = self.broken.get() {
-            // A bucket that is slower than the writes would otherwise never get a whole base.
-            return if self.is_base_in_progress.get() {
-                Ok(())
-            } else {
-                self.begin_run(reason).await
-            };
+            // The base in progress is finished first. A bucket that is slower than the writes would
+            // otherwise never get a whole base.
+            if self.is_base_in_progress.get() {
+                return Ok(());
+            }
+            return self.begin_run(reason).await;
         }
-        let tip = self.chain.borrow().tip;
-        if self.chain.borrow().base.is_some() || Mutant::ReportsWithoutBase.is_on() {
-            health
-                .lock()
-                .set_restorable(tip.revision, (tip.index >= cut.at.index).then_some(started));
-        }
+        self.report_restorable(cut, started);
         if is_idle && self.needs_marker.get() && pause >= options.interval + MARKER_AFTER {
             self.upload_marker(cut).await?;
         }
-        let is_due = self.chain.borrow().is_base_due(self.tracker.age(), options);
-        if is_due && !self.is_base_in_progress.get() && cut.at.index >= self.tracker.hole.get() {
-            let (state, cut, metadata) = self.freeze().await?;
-            self.upload_changes(cut).await?;
+
+        let is_base_due = self.chain.borrow().is_base_due(self.tracker.age(), options);
+        let is_past_hole = cut.at.index >= self.tracker.hole.get();
+        if is_base_due && is_past_hole && !self.is_base_in_progress.get() {
+            let state = self.freeze().await?;
+            // An object of changes must end exactly at the base, so that the next one continues
+            // both the old chain and the new base.
+            self.upload_changes(state.cut).await?;
             if self.broken.get().is_none() {
-                self.begin_base(state, cut, metadata);
+                self.begin_base(state);
             }
         }
         Ok(())
     }
 
+    /// Reports the chain's tip as restorable. `newest` was the newest state at the uptime
+    /// `started`.
+    fn report_restorable(&self, newest: Cut, started: Duration) {
+        let chain = self.chain.borrow();
+        // If the cluster were lost before the base is complete, the changes would restore nothing.
+        let has_base = chain.base.is_some();
+        mutant!(ReportsWithoutBase => let has_base = true);
+        if has_base {
+            let complete_at = (chain.tip.index >= newest.at.index).then_some(started);
+            self.backup.health.lock().set_restorable(chain.tip.revision, complete_at);
+        }
+    }
+
+    /// Uploads the changes from the chain's tip up to `until`, in one or more objects. Sets
+    /// `broken` if the journal does not have them.
     async fn upload_changes(&self, until: Cut) -> Result<(), Error> {
-        let (journal, mut body) = (&self.backup.journal, self.body.take());
+        let journal = &self.backup.journal;
+        let mut body = self.body.take();
         while self.broken.get().is_none() {
             let Chain { run, tip: from, links, .. } = *self.chain.borrow();
             journal.set_uploaded(Some(from.index));
@@ -226,6 +287,10 @@ impl<'a, S: Source> Session<'a, S> {
         Ok(())
     }
 
+    /// Uploads a marker after the last writes, if the chain ends at this cut.
+    ///
+    /// The loss of an object shows only through the link in a later one. Without a marker, the
+    /// bucket could lose the last changes, and a restore would silently return an older state.
     async fn upload_marker(&self, Cut { at, head }: Cut) -> Result<(), Error> {
         let Chain { run, tip, links, .. } = *self.chain.borrow();
         if tip.matches(&at) && self.needs_marker.get() {
@@ -236,44 +301,52 @@ impl<'a, S: Source> Session<'a, S> {
         Ok(())
     }
 
+    /// Uploads changes or a marker. Returns the object's size in the bucket.
     async fn put(&self, object: Object, metadata: &Metadata, body: &[u8]) -> Result<u64, Error> {
         self.check_ledger()?;
         let name = object.name();
-        let bytes = self
-            .bucket
-            .put(&name, &self.bucket.seal(&name, metadata, body, Compression::Fast))
-            .await?;
+        let sealed = self.bucket.seal(&name, metadata, body, Compression::Fast);
+        let bytes = self.bucket.put(&name, &sealed).await?;
         self.backup.health.lock().uploaded_bytes += bytes;
         Ok(bytes)
     }
 
-    async fn freeze(&self) -> Result<(FrozenStore, Cut, Metadata), Error> {
+    /// Freezes the store, and cuts the journal at the same position.
+    async fn freeze(&self) -> Result<FrozenState, Error> {
         let journal = self.backup.journal.clone();
         let freeze = move |store: &Store| {
             journal.end_batch(store);
-            (store.freeze(), journal.cut(), Metadata::of(store))
+            FrozenState { store: store.freeze(), cut: journal.cut(), metadata: Metadata::of(store) }
         };
         self.tracker.source.between_batches(freeze).await
     }
 
-    /// Starts again from the current state.
+    /// Begins a new run with a new base, because the old chain cannot be continued.
     async fn begin_run(&self, reason: &str) -> Result<(), Error> {
+        // A deposed leader must not begin a run from its stale state.
         self.tracker.source.barrier().await?;
         let Chain { run: last_run, tip: last, .. } = *self.chain.borrow();
         let start = self.backup.journal.start();
-        let (state, cut, metadata) =
-            match last_run == 0 && start.index.max(self.tracker.hole.get()) == Index::ZERO {
-                // The very first writes of a new cluster can be restored one by one, too.
-                true => (Store::new().freeze(), Cut { at: start, head: None }, Metadata::default()),
-                false => self.freeze().await?,
-            };
+        let has_whole_history = start.index == Index::ZERO;
+        let is_new_backup = last_run == 0 && self.tracker.hole.get() == Index::ZERO;
+        let state = if is_new_backup && has_whole_history {
+            // With the empty store as the base, the very first writes of a new cluster can be
+            // restored one by one, too.
+            let cut = Cut { at: start, head: None };
+            FrozenState { store: Store::new().freeze(), cut, metadata: Metadata::default() }
+        } else {
+            self.freeze().await?
+        };
+        let cut = state.cut;
+        // A run is numbered by its start time, but the numbers rise even if the clock was set back.
         let run = self.backup.host.now().0.max(last_run + 1);
-        // Until the base is complete, this shows a restore that the older ones are not the newest
-        // state.
+        // The cluster may be lost before the base is complete. This marker then shows a restore
+        // that the old run does not end with the newest state.
         let marker = Object { run, to: cut.at, kind: Kind::Marker };
         self.put(marker, &Metadata { head: cut.head, ..Metadata::default() }, &[]).await?;
         if last_run != 0 {
-            let (after, before) = (last.revision, cut.at.revision);
+            let after = last.revision;
+            let before = cut.at.revision;
             tracing::warn!(
                 reason,
                 after,
@@ -282,38 +355,39 @@ impl<'a, S: Source> Session<'a, S> {
             );
             self.backup.health.lock().gaps += 1;
         }
-        // The old chain is no longer audited.
+        // The old chain is no longer audited, so no revision is known to be restorable.
         self.backup.health.lock().revision = 0;
         self.chain.replace(Chain::new(run, cut.at));
         self.broken.set(None);
         self.needs_marker.set(false);
-        self.begin_base(state, cut, metadata);
+        self.begin_base(state);
         Ok(())
     }
 
-    fn begin_base(&self, state: FrozenStore, cut: Cut, metadata: Metadata) {
+    /// Hands a state to `upload_bases`, so that changes are still uploaded meanwhile.
+    fn begin_base(&self, FrozenState { store, cut, metadata }: FrozenState) {
         let Chain { run, tip, links, .. } = *self.chain.borrow();
         assert!(tip.matches(&cut.at), "a base is the state at the tip");
-        let base = Object {
-            run,
-            to: tip,
-            kind: Kind::Base { nonce: self.backup.host.random(), bytes: 0 },
-        };
+        let kind = Kind::Base { nonce: self.backup.host.random(), bytes: 0 };
+        let object = Object { run, to: tip, kind };
         let age_ms = Some(self.tracker.age().as_millis() as u64);
-        self.frozen.set(Some((state, base, Metadata { links, age_ms, ..metadata })));
+        let metadata = Metadata { links, age_ms, ..metadata };
+        self.pending_base.set(Some(PendingBase { store, object, metadata }));
         self.is_base_in_progress.set(true);
         self.base_wanted.notify_one();
     }
 
+    /// Uploads each pending base, and makes it the base of the chain. Never returns.
     async fn upload_bases(&self) -> Result<(), Error> {
         loop {
             self.base_wanted.notified().await;
-            let (state, base, metadata) =
-                self.frozen.take().expect("a state comes with the notification");
-            let outcome = base::upload(self.backup, &self.bucket, base, metadata, state).await;
+            let PendingBase { store, object, metadata } =
+                self.pending_base.take().expect("a state comes with the notification");
+            let outcome = base::upload(self.backup, &self.bucket, object, metadata, store).await;
             match self.backup.record(Activity::Base, outcome) {
                 Some(base) if base.object.to.index >= self.tracker.hole.get() => {
-                    let (revision, bytes) = (base.object.to.revision, base.stored_bytes());
+                    let revision = base.object.to.revision;
+                    let bytes = base.stored_bytes();
                     tracing::info!(
                         cluster = self.bucket.cluster,
                         revision,
@@ -324,7 +398,7 @@ impl<'a, S: Source> Session<'a, S> {
                     chain.set_base(base);
                     self.backup.health.lock().set_restorable(chain.tip.revision, None);
                 }
-                // Changes after it were lost meanwhile.
+                // Changes after this base were lost meanwhile, so it does not lead to the tip.
                 Some(_) => {}
                 None => self.backup.host.sleep(POLL_MAX).await,
             }
@@ -333,7 +407,8 @@ impl<'a, S: Source> Session<'a, S> {
         }
     }
 
-    /// Deletes only after an audit has found the newest state restorable, and no other writer.
+    /// Runs the retention, but only right after an audit has passed. Otherwise it could delete the
+    /// last restorable states while the newest chain is broken, or the objects of another writer.
     async fn delete_expired(&self, audit: &Audit<'_, S>) -> Result<(), Error> {
         let Backup { host, options, .. } = self.backup;
         if options.retention == Duration::MAX {
@@ -344,7 +419,8 @@ impl<'a, S: Source> Session<'a, S> {
             let clocks =
                 retention::Clocks { wall: host.now().min(bucket_time), age: self.tracker.age() };
             let outcome = retention::run(&self.bucket, current, clocks, options.retention).await;
-            if self.backup.record(Activity::Retention, outcome).is_some() {
+            let has_succeeded = self.backup.record(Activity::Retention, outcome).is_some();
+            if has_succeeded {
                 host.sleep(RETENTION_INTERVAL_MAX.min(options.retention / 8)).await;
             }
         }
@@ -353,15 +429,25 @@ impl<'a, S: Source> Session<'a, S> {
 
 /// Records in the cluster what must be known before the first upload. Returns the backup ID.
 async fn register(backup: &Backup, source: &impl Source) -> Result<u64, Error> {
-    let url = &backup.options.url;
-    if backup.options.key.is_some() && !source.read(|store| ledger::is_encrypted(store, url)) {
-        source.commit(ledger::set_encrypted(url)).await?;
+    if backup.options.key.is_some() {
+        record_encryption(backup, source).await?;
     }
-    if backup.needs_new_id.load(Relaxed) || source.read(ledger::id).is_none() {
-        source.commit(source.read(|store| ledger::set_id(store, backup.host.random()))).await?;
+    let stored_id = || source.read(|store| BackupLedger::of(store).id());
+    if backup.needs_new_id.load(Relaxed) || stored_id().is_none() {
+        let op = source.read(|store| BackupLedger::of(store).set_id_op(backup.host.random()));
+        source.commit(op).await?;
         backup.needs_new_id.store(false, Relaxed);
     }
-    source
-        .read(ledger::id)
-        .ok_or_else(|| Error::Other("the cluster has refused a backup ID".to_owned()))
+    stored_id().ok_or_else(|| Error::Other("the cluster has refused a backup ID".to_owned()))
+}
+
+/// Records in the cluster that the backup is encrypted. A leader without the key then refuses to
+/// upload, even if the bucket was emptied.
+async fn record_encryption(backup: &Backup, source: &impl Source) -> Result<(), Error> {
+    let url = &backup.options.url;
+    let is_recorded = source.read(|store| BackupLedger::of(store).is_encrypted(url));
+    if !is_recorded {
+        source.commit(BackupLedger::set_encrypted_op(url)).await?;
+    }
+    Ok(())
 }

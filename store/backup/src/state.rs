@@ -18,7 +18,7 @@ const SILENT_RETRY_MAX: Duration = Duration::from_secs(2);
 /// The settings of a continuous backup.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where it goes.
+    /// The URL of the bucket or directory.
     pub url: String,
     /// The least time between two uploads of changes.
     pub interval: Duration,
@@ -47,6 +47,7 @@ pub struct Backup {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) client: Result<Client, Error>,
     pub(crate) health: Mutex<Health>,
+    /// Whether the next session must choose a new backup ID, and so a new directory.
     pub(crate) needs_new_id: AtomicBool,
 }
 
@@ -61,7 +62,8 @@ impl Backup {
         store: &Store,
         journal_bytes: usize,
     ) -> Backup {
-        let client = storage.map(|it| Client::new(it, host.clone()).retry_for(SILENT_RETRY_MAX));
+        let client =
+            storage.map(|storage| Client::new(storage, host.clone()).retry_for(SILENT_RETRY_MAX));
         let health = Mutex::new(Health::new(options.interval, client.as_ref().err().cloned()));
         let journal = Arc::new(Journal::new(store, journal_bytes, host.clone()));
         Backup { journal, options, host, client, health, needs_new_id: AtomicBool::new(false) }
@@ -80,6 +82,7 @@ impl Backup {
         health
     }
 
+    /// Records the outcome of an activity in the health. Returns its value; `None` after an error.
     pub(crate) fn record<T>(&self, activity: Activity, outcome: Result<T, Error>) -> Option<T> {
         self.health.lock().record(activity, outcome)
     }

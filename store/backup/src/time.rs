@@ -19,7 +19,7 @@ impl Timestamp {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
 
-    /// The time so much earlier.
+    /// The time that is `duration` earlier, but not before 1970.
     #[must_use]
     pub fn minus(self, duration: Duration) -> Timestamp {
         Timestamp(self.0.saturating_sub(duration.as_millis().try_into().unwrap_or(u64::MAX)))
@@ -45,6 +45,7 @@ const FORMATS: [&str; 6] = [
     "%a %b %e %T %#z %Y",
 ];
 
+/// Parses a date and a time that name their zone.
 fn with_zone(text: &str) -> Option<Timestamp> {
     let plain = text.to_uppercase().replace(',', ".").replace("+0000 UTC", "Z");
     let plain = plain.replace("UTC", "Z").replace("GMT", "Z");
@@ -59,11 +60,12 @@ impl FromStr for Timestamp {
     fn from_str(text: &str) -> Result<Timestamp, String> {
         let text = text.trim();
         // Ten digits, so that a date such as 20260301 is not read as seconds.
-        let seconds =
-            text.trim_start_matches('@').parse::<f64>().ok().filter(|it| (1e9..1e10).contains(it));
-        let time =
-            seconds.map(|seconds| Timestamp((seconds * 1e3) as u64)).or_else(|| with_zone(text));
-        time.ok_or_else(|| match with_zone(&format!("{text}Z")) {
+        if let Ok(seconds) = text.trim_start_matches('@').parse::<f64>()
+            && (1e9..1e10).contains(&seconds)
+        {
+            return Ok(Timestamp((seconds * 1e3) as u64));
+        }
+        with_zone(text).ok_or_else(|| match with_zone(&format!("{text}Z")) {
             Some(_) => "the time zone is missing: add Z for UTC, or an offset such as +02:00".to_owned(),
             None => "expected a date, a time and a zone (2026-03-01T14:30:00Z), seconds since 1970, or an age (10m ago)"
                 .to_owned(),

@@ -2,142 +2,183 @@
 //!
 //! The time of a batch is exact if the leader has recorded it. From a follower or a replay it is
 //! only an upper bound, and the checkpoints among the commands narrow it down.
+//!
+//! For example, checkpoints say that batch 10 was the last one at 12:00:01, and batch 14 at
+//! 12:00:02. The state at 12:00:01.5 is then one of those after batches 10 to 14. If they all have
+//! the same revision, the first is restored. Otherwise the restore fails and asks for a revision.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use synod_core::Index;
 
 use crate::journal::Batch;
-use crate::ledger::Checkpoint;
-use crate::names::Object;
+use crate::ledger::{BackupLedger, Checkpoint};
+use crate::names::{Object, StoredState};
 use crate::{Catalog, Error, Position, Timestamp};
 
 /// The difference between members' clocks that a restore by time does not take for a jump.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5);
 
-/// The bounds for the last batch at a time.
+/// A search for the state at the time `at`, which is given the batches in their order.
 struct Search {
     at: Timestamp,
-    /// The batches from the lower bound on, each with the object that holds it.
-    candidates: Vec<(Object, Position)>,
+    /// The states that may have been current at that time, oldest first. It is never empty: the
+    /// first is the newest state that was certainly committed by then.
+    candidates: Vec<StoredState>,
 }
 
 impl Search {
-    /// Records that the batches up to `index` were committed by `time`.
+    fn count_up_to(&self, index: Index) -> usize {
+        self.candidates.partition_point(|state| state.position.index <= index)
+    }
+
+    /// Records that the batches up to `index` were committed by `time`, which may rule out the
+    /// states before them.
     fn committed(&mut self, index: Index, time: Timestamp) {
-        let count = self.candidates.partition_point(|(_, it)| it.index <= index);
+        let count = self.count_up_to(index);
         if time <= self.at && count > 0 {
             self.candidates.drain(..count - 1);
-            self.candidates[0].1.time = time;
+            self.candidates[0].position.time = time;
         }
     }
 
-    /// Returns whether the upper bound is found.
-    fn add(&mut self, object: Object, batch: &Batch) -> bool {
-        let others = batch.commands.iter().filter(|(_, is_write)| !is_write);
-        for Checkpoint { index, time, .. } in
-            others.filter_map(|(command, _)| Checkpoint::of(command))
-        {
+    /// Considers the next batch. Breaks if this batch and all later ones were committed too late.
+    fn add(&mut self, object: Object, batch: &Batch) -> ControlFlow<()> {
+        // A checkpoint makes no revision, so writes need not be decoded.
+        let others = batch.commands.iter().filter(|recorded| !recorded.is_write);
+        let checkpoints =
+            others.filter_map(|recorded| BackupLedger::checkpoint_in(&recorded.command));
+        for Checkpoint { index, time, .. } in checkpoints {
             self.committed(index, time);
             if time >= self.at {
-                self.candidates
-                    .truncate(self.candidates.partition_point(|(_, it)| it.index <= index).max(1));
-                return true;
+                // The batches after `index` were not committed even at this later time.
+                self.candidates.truncate(self.count_up_to(index).max(1));
+                return ControlFlow::Break(());
             }
         }
         if batch.is_time_exact && batch.end.time > self.at {
-            return true;
+            return ControlFlow::Break(());
         }
-        self.candidates.push((object, batch.end));
+        self.candidates.push(StoredState { object, position: batch.end });
         self.committed(batch.end.index, batch.end.time);
-        false
+        ControlFlow::Continue(())
     }
-}
 
-impl Catalog {
-    /// The state at a time, and an object that holds it. `None` if the backup does not cover that
-    /// time.
-    pub(crate) async fn at_time(&self, at: Timestamp) -> Result<Option<(Object, Position)>, Error> {
-        let line = self.line();
-        let unknown =
-            |why| Error::Unrestorable(format!("the state at {at} cannot be restored: {why}"));
-        let spans = |place: &usize| (line[*place].start().time..line[*place].to.time).contains(&at);
-        let spanning: Vec<usize> = (0..line.len()).filter(spans).collect();
-        let plausible: Vec<usize> =
-            spanning.iter().copied().filter(|place| !is_jump(&line, *place)).collect();
-        let is_past_end =
-            self.objects.iter().all(|it| it.to.time <= at) && self.stranded().is_none();
-        let first = match plausible[..] {
-            [] if spanning.is_empty() => {
-                return Ok(line
-                    .iter()
-                    .rfind(|it| is_past_end || it.to.time == at)
-                    .map(|it| (*it, it.to)));
-            }
-            [first, ..] if is_one_moment(&line[first..=plausible[plausible.len() - 1]], at) => {
-                first
-            }
-            _ => {
-                return Err(unknown(
-                    "a leader's clock was wrong around that time; choose a revision".to_owned(),
-                ));
-            }
-        };
-        let mut search = Search { at, candidates: vec![(line[first], line[first].start())] };
-        let mut end = line[first].start().index;
-        'objects: for object in line[first..].iter() {
-            if object.start().index > end {
-                return Ok(None);
-            }
-            for batch in Batch::all(self.bucket.body(object.name()).await?) {
-                let batch = batch
-                    .map_err(|why| Error::damaged(&self.bucket.full_name(&object.name()), why))?;
-                if batch.end.index > end && search.add(*object, &batch) {
-                    break 'objects;
-                }
-            }
-            end = object.to.index;
-        }
-        let ((object, low), (_, high)) =
-            (search.candidates[0], search.candidates[search.candidates.len() - 1]);
+    /// Returns the first candidate, unless the candidates differ in their revisions.
+    fn finish(self) -> Result<StoredState, Error> {
+        let low = self.candidates[0].position;
+        let high = self.candidates[self.candidates.len() - 1].position;
         if low.revision == high.revision {
-            return Ok(Some((object, low)));
+            return Ok(self.candidates[0]);
         }
-        Err(unknown(format!(
+        let why = format!(
             "the commit times of revisions {} to {} are unknown, because a later leader has uploaded them\n  \
              revision {} was committed by {}: choose a revision from {2} to {1}",
             low.revision + 1,
             high.revision,
             low.revision,
             low.time
-        )))
+        );
+        Err(unknown_state(self.at, &why))
+    }
+}
+
+impl Catalog {
+    /// The state at a time, and an object that holds it. `None` if the backup does not cover that
+    /// time.
+    pub(crate) async fn at_time(&self, at: Timestamp) -> Result<Option<StoredState>, Error> {
+        let line = self.line();
+        let spans = |place: &usize| (line[*place].start().time..line[*place].to.time).contains(&at);
+        let mut spanning: Vec<usize> = (0..line.len()).filter(spans).collect();
+        if spanning.is_empty() {
+            // The time is still covered if it follows the newest state, or a range ends exactly
+            // then.
+            let is_past_end =
+                self.objects.iter().all(|object| object.to.time <= at) && self.stranded().is_none();
+            let found = line.iter().rfind(|object| is_past_end || object.to.time == at);
+            return Ok(found.map(Object::end));
+        }
+        // With correct clocks, exactly one object spans the time.
+        spanning.retain(|place| !is_jump(&line, *place));
+        if let (Some(&first), Some(&last)) = (spanning.first(), spanning.last())
+            && is_one_moment(&line[first..=last], at)
+        {
+            return self.search_batches(&line[first..], at).await;
+        }
+        Err(unknown_state(at, "a leader's clock was wrong around that time; choose a revision"))
+    }
+
+    /// Reads the batches of `objects`, the first of which spans `at`, until one is certainly later.
+    /// `None` if a gap comes first.
+    async fn search_batches(
+        &self,
+        objects: &[Object],
+        at: Timestamp,
+    ) -> Result<Option<StoredState>, Error> {
+        let start = StoredState { object: objects[0], position: objects[0].start() };
+        let mut search = Search { at, candidates: vec![start] };
+        let mut end = start.position.index;
+        'objects: for object in objects {
+            if object.start().index > end {
+                return Ok(None);
+            }
+            for batch in Batch::all(self.bucket.body(object.name()).await?) {
+                let batch = batch
+                    .map_err(|why| Error::damaged(&self.bucket.full_name(&object.name()), why))?;
+                // Objects of different leaders may overlap.
+                if batch.end.index <= end {
+                    continue;
+                }
+                let flow = search.add(*object, &batch);
+                if flow.is_break() {
+                    break 'objects;
+                }
+            }
+            end = object.to.index;
+        }
+        search.finish().map(Some)
     }
 
     /// Reachable objects that cover every restorable state, without the second copies of deposed
     /// leaders.
     fn line(&self) -> Vec<Object> {
-        let (reachable, mut line) = (self.reachable(), Vec::<Object>::new());
-        for object in reachable.iter().rev() {
+        let mut line: Vec<Object> = Vec::new();
+        for object in self.reachable().into_iter().rev() {
             let is_needed = line.last().is_none_or(|next| {
-                let is_before = object.start().index < next.start().index;
-                is_before && (next.is_base() || (object.to, object.run) == (next.start(), next.run))
-                    || object.is_base() && (object.to, object.run) == (next.start(), next.run)
+                let starts_earlier = object.start().index < next.start().index;
+                if next.continues(&object) {
+                    starts_earlier || object.is_base()
+                } else {
+                    // Only a base needs no predecessor, so only there can the line change chains.
+                    starts_earlier && next.is_base()
+                }
             });
-            line.extend(is_needed.then_some(*object));
+            if is_needed {
+                line.push(object);
+            }
         }
         line.reverse();
         line
     }
 }
 
+fn unknown_state(at: Timestamp, why: &str) -> Error {
+    Error::Unrestorable(format!("the state at {at} cannot be restored: {why}"))
+}
+
 /// Whether a clock has jumped within this object: then other states have times in the period that
 /// it claims.
 fn is_jump(line: &[Object], place: usize) -> bool {
-    let (from, to) = (line[place].start(), line[place].to);
+    let from = line[place].start();
+    let to = line[place].to;
     let is_before = |a: &Position, b: &Position| a.time < b.time.minus(CLOCK_SKEW_MAX);
-    line.iter().map(|it| &it.to).any(|it| {
-        it.index < from.index && is_before(&from, it) && !is_before(&to, it)
-            || it.index > to.index && is_before(it, &to) && !is_before(it, &from)
+    line.iter().map(|object| &object.to).any(|other| {
+        let is_earlier_state_inside =
+            other.index < from.index && is_before(&from, other) && !is_before(&to, other);
+        let is_later_state_inside =
+            other.index > to.index && is_before(other, &to) && !is_before(other, &from);
+        is_earlier_state_inside || is_later_state_inside
     })
 }
 
@@ -145,5 +186,5 @@ fn is_jump(line: &[Object], place: usize) -> bool {
 /// little.
 fn is_one_moment(objects: &[Object], at: Timestamp) -> bool {
     let is_near = |time: Timestamp| time.since(at).max(at.since(time)) <= CLOCK_SKEW_MAX;
-    objects.iter().rev().skip(1).all(|it| is_near(it.to.time))
+    objects.iter().rev().skip(1).all(|object| is_near(object.to.time))
 }

@@ -8,38 +8,46 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use synod_core::Index;
-use synod_kv::Store;
+use synod_core::{Index, mutant};
 
 use crate::host::Source;
-use crate::ledger::Checkpoint;
+use crate::ledger::{BackupLedger, Checkpoint};
 use crate::mutants::Mutant;
 use crate::{Backup, Error};
 
 /// The longest time between two uploads of an idle cluster's backup.
 const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(300);
+/// How often the leader confirms its leadership, and considers a checkpoint.
 const TICK: Duration = Duration::from_secs(1);
-/// A leader without a read barrier for so long was paused or cut off, and may apply commands that
-/// were committed long ago.
+/// How long after a read barrier the time of applying a batch counts as its commit time. A leader
+/// without a barrier for longer was paused or cut off, and may apply old commands.
 const LEASE: Duration = Duration::from_millis(1500);
 
-/// One period of leadership.
+/// Commits the checkpoints of one period of leadership.
 pub(crate) struct Tracker<'a, S> {
     pub(crate) backup: &'a Backup,
     pub(crate) source: &'a S,
     /// See [`Checkpoint::hole`].
     pub(crate) hole: Cell<Index>,
+    /// The cluster's age at the previous leader's last checkpoint.
     inherited_age: Duration,
+    /// The host's uptime when this leader took over.
     started: Duration,
 }
 
 impl<'a, S: Source> Tracker<'a, S> {
     /// Continues from the last checkpoint.
     pub(crate) async fn take_over(backup: &'a Backup, source: &'a S) -> Result<Self, Error> {
-        source.barrier().await.inspect_err(|_| inherit_lag(backup, source))?;
+        // The barrier applies the previous leader's last checkpoint.
+        if let Err(error) = source.barrier().await {
+            // A leader that cannot take over still reports the lag, as far as it knows it.
+            inherit_lag(backup, source);
+            return Err(error);
+        }
         backup.journal.trust_clock(LEASE);
         inherit_lag(backup, source);
-        let Checkpoint { hole, age, .. } = source.read(Checkpoint::last).unwrap_or_default();
+        let last = source.read(|store| BackupLedger::of(store).checkpoint());
+        let Checkpoint { hole, age, .. } = last.unwrap_or_default();
         Ok(Tracker {
             backup,
             source,
@@ -54,7 +62,7 @@ impl<'a, S: Source> Tracker<'a, S> {
         self.inherited_age + (self.backup.host.uptime() - self.started)
     }
 
-    /// Never returns.
+    /// Commits checkpoints as they are needed, until the future is dropped.
     pub(crate) async fn run(&self) {
         loop {
             let next = self.backup.host.sleep(TICK);
@@ -65,34 +73,48 @@ impl<'a, S: Source> Tracker<'a, S> {
         }
     }
 
+    /// Confirms the leadership, and commits a checkpoint if a later leader or a restore needs one.
     async fn tick(&self) -> Result<(), Error> {
         let Backup { journal, host, options, .. } = self.backup;
         self.source.barrier().await?;
         journal.trust_clock(LEASE);
-        let (health, age, hole) = (self.backup.health(), self.age(), self.hole.get());
-        let observe = |store: &Store| {
-            (host.now(), store.applied(), store.revision(), Checkpoint::last(store))
-        };
-        let (time, index, revision, last) = self.source.read(observe);
+        let health = self.backup.health();
+        let age = self.age();
+        // Read together, so that the time belongs to exactly this index.
+        let (time, index, revision, last) = self.source.read(|store| {
+            (host.now(), store.applied(), store.revision(), BackupLedger::of(store).checkpoint())
+        });
+
         // Checkpoints make no revision, so they do not keep a slow backup busy by themselves.
         let lacks_writes = revision.unsigned_abs() > health.revision;
-        let is_behind =
-            health.is_stuck() || (lacks_writes && health.lag() > options.interval + TICK);
+        let is_slow = lacks_writes && health.lag() > options.interval + TICK;
+        let is_behind = health.is_stuck() || is_slow;
+        // If this leader fails now, the commit times of the writes that it has not uploaded are
+        // known only from checkpoints.
+        let needs_commit_times = is_behind && lacks_writes;
+        // The next leader takes the lag from the last checkpoint, so each change between behind and
+        // current needs one.
+        let was_behind = last.is_some_and(|last| !last.lag.is_zero());
         let period = CHECKPOINT_INTERVAL_MAX.min(options.retention / 2);
-        let is_news =
-            |last: Checkpoint| last.lag.is_zero() == is_behind || age >= last.age + period;
-        let is_first = age - self.inherited_age < TICK;
-        if is_first || (is_behind && lacks_writes) || last.is_none_or(is_news) {
+        let is_overdue = last.is_none_or(|last| age >= last.age + period);
+        let is_first_tick = age - self.inherited_age < TICK;
+
+        if is_first_tick || is_overdue || was_behind != is_behind || needs_commit_times {
+            // A stored lag of zero means that the backup keeps up.
             let lag =
                 if is_behind { health.lag().max(Duration::from_millis(1)) } else { Duration::ZERO };
-            self.source.commit(Checkpoint { time, index, lag, age, hole }.op()).await?;
+            let checkpoint = Checkpoint { time, index, lag, age, hole: self.hole.get() };
+            self.source.commit(BackupLedger::set_checkpoint_op(checkpoint)).await?;
         }
         Ok(())
     }
 }
 
+/// Continues the lag from the last checkpoint. If each leader counted from its own election, every
+/// election would make a backup that has been failing for hours look current.
 fn inherit_lag(backup: &Backup, source: &impl Source) {
-    let last = source.read(Checkpoint::last).filter(|_| !Mutant::ForgetsLag.is_on());
+    let last = source.read(|store| BackupLedger::of(store).checkpoint());
+    mutant!(ForgetsLag => let last = None);
     let lag = last.map_or(Duration::ZERO, |last| {
         let since = backup.host.now().since(last.time);
         // A backup that kept up may have done so until the next checkpoint was due.

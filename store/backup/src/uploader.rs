@@ -16,6 +16,7 @@ use crate::{Backup, Error};
 
 /// How long a member that stops, or is no longer the leader, tries to upload its last changes.
 pub(crate) const FLUSH_MAX: Duration = Duration::from_secs(3);
+/// The pause before a failed takeover or session is tried again.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Uploads whenever the member is the leader, until `stopping` is true.
@@ -26,11 +27,13 @@ pub async fn upload(backup: &Backup, source: &impl Source, stopping: watch::Rece
             () = is_set(&stopping) => return,
             () = source.elected() => {}
         }
+        // Until the session has listed the bucket, any change in the journal may need an upload.
         backup.journal.set_uploaded(Some(Index::ZERO));
         let (end, ending) = watch::channel(false);
         let deadline = async {
             tokio::select! { biased; () = is_set(&stopping) => {}, () = source.deposed() => {} }
             end.send_replace(true);
+            // From now on this member may apply batches long after their commit.
             backup.journal.trust_clock(Duration::ZERO);
             backup.host.sleep(FLUSH_MAX).await;
             tracing::warn!("could not upload the last changes in time; the next leader will");
@@ -41,10 +44,13 @@ pub async fn upload(backup: &Backup, source: &impl Source, stopping: watch::Rece
     }
 }
 
+/// Waits until the flag is set, or its sender is dropped.
 async fn is_set(flag: &watch::Receiver<bool>) {
     drop(flag.clone().wait_for(|is_set| *is_set).await);
 }
 
+/// Does the work of one period of leadership: commits checkpoints, and beside that runs one session
+/// after another, until `ending` is set.
 async fn lead(backup: &Backup, source: &impl Source, ending: &watch::Receiver<bool>) {
     let tracker = loop {
         let outcome = tokio::select! {
@@ -63,7 +69,8 @@ async fn lead(backup: &Backup, source: &impl Source, ending: &watch::Receiver<bo
     let uploading = async {
         while !*ending.borrow() {
             let session = async { Session::resume(&tracker).await?.run(ending.clone()).await };
-            // A backup that has died must not look like one on standby.
+            // A panic is reported as a failure. If it ended the thread, the dead backup would look
+            // like one on standby.
             let outcome = AssertUnwindSafe(session).catch_unwind().await;
             if let Err(error) = outcome.unwrap_or(Err(Error::Panicked)) {
                 backup.health.lock().end_session(error);

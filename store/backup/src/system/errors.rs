@@ -41,8 +41,8 @@ impl From<object_store::Error> for Error {
     }
 }
 
-/// One line without queries, which may be signed, and with only the code of a response, which may
-/// repeat the request.
+/// Shortens an error to one line without secrets. It drops the queries of URLs, which may be
+/// signed. Of an XML response, which may repeat the request, it keeps only the error code.
 fn redact(text: &str) -> String {
     let (request, response) = text.split_once('<').unwrap_or((text, ""));
     let code = response.split_once("<Code>").and_then(|(_, rest)| rest.split('<').next());

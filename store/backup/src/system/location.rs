@@ -25,16 +25,19 @@ impl fmt::Display for Location {
 }
 
 impl FromStr for Location {
-    /// It does not repeat the text, which may hold a password.
+    /// The message does not repeat the URL, which may hold a password.
     type Err = String;
 
     fn from_str(text: &str) -> Result<Location, String> {
         let text = text.trim();
-        let url = match text.starts_with('/') {
-            true => Url::from_file_path(text).map_err(|()| EXPECTED.to_owned())?,
-            false => Url::parse(text).map_err(|why| format!("{why}; {EXPECTED}"))?,
+        let url = if text.starts_with('/') {
+            Url::from_file_path(text).map_err(|()| EXPECTED.to_owned())?
+        } else {
+            Url::parse(text).map_err(|why| format!("{why}; {EXPECTED}"))?
         };
-        if url.scheme() == "file" && (url.host().is_some() || url.path() == "/") {
+        // In `file://backups/synod`, the first directory would be read as a host.
+        let is_local_path = url.host().is_none() && url.path() != "/";
+        if url.scheme() == "file" && !is_local_path {
             return Err(
                 "a file URL has three slashes and an absolute path: file:///var/backups/synod"
                     .to_owned(),
@@ -59,6 +62,9 @@ impl FromStr for Location {
 impl Location {
     /// The directory of a file URL.
     pub(super) fn directory(&self) -> Option<PathBuf> {
-        self.url.to_file_path().ok().filter(|_| self.scheme == Scheme::Local)
+        if self.scheme != Scheme::Local {
+            return None;
+        }
+        self.url.to_file_path().ok()
     }
 }

@@ -26,7 +26,8 @@ use crate::host::{Host, Source};
 use crate::uploader::FLUSH_MAX;
 use crate::{Backup, Error, Timestamp};
 
-/// Clients come first, but a base must finish under any load.
+/// The niceness of the threads that encode and decode bases. Clients come first, but a base must
+/// finish under any load.
 const NICENESS: i32 = 10;
 
 /// The real machine. Its timers need a Tokio runtime.
@@ -92,6 +93,7 @@ fn no_thread(error: std::io::Error) -> Error {
 /// The uploader's thread. Dropping this uploads the last changes, within a limit, and stops it.
 pub struct Uploader {
     stop: watch::Sender<bool>,
+    /// Nothing is sent: the thread drops the sender when it is done.
     stopped: mpsc::Receiver<()>,
 }
 
@@ -104,7 +106,8 @@ impl Uploader {
         backup: Arc<Backup>,
         source: impl Source + Send + 'static,
     ) -> Result<Uploader, Error> {
-        let ((stop, stopping), (running, stopped)) = (watch::channel(false), mpsc::channel());
+        let (stop, stopping) = watch::channel(false);
+        let (running, stopped) = mpsc::channel();
         System::start("backup", async move || {
             crate::upload(&backup, &source, stopping).await;
             drop(running);

@@ -17,12 +17,14 @@ use crate::Error;
 pub(super) fn client(location: &Location) -> Result<Box<dyn ObjectStore>, Error> {
     // `Client` has the time limits and the retries.
     let mut options = ClientOptions::new().with_timeout_disabled();
-    if let Some(path) = variable("AWS_CA_BUNDLE").filter(|_| location.scheme == Scheme::AmazonS3) {
+    if location.scheme == Scheme::AmazonS3
+        && let Some(path) = variable("AWS_CA_BUNDLE")
+    {
         let invalid = |why: String| Error::Other(format!("AWS_CA_BUNDLE={path}: {why}"));
         let bundle = std::fs::read(&path).map_err(|why| invalid(why.to_string()))?;
         let certificates =
             Certificate::from_pem_bundle(bundle.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bundle));
-        let certificates = certificates.ok().filter(|it| !it.is_empty());
+        let certificates = certificates.ok().filter(|found| !found.is_empty());
         let certificates =
             certificates.ok_or_else(|| invalid("expected certificates in PEM".to_owned()))?;
         options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
@@ -32,8 +34,11 @@ pub(super) fn client(location: &Location) -> Result<Box<dyn ObjectStore>, Error>
         .or_else(|_| build(location, options.with_no_system_certificates(true)))
 }
 
+/// Builds the client of the URL's provider.
 fn build(location: &Location, client: ClientOptions) -> Result<Box<dyn ObjectStore>, Error> {
-    let (url, retry) = (&location.url, RetryConfig { max_retries: 0, ..RetryConfig::default() });
+    let url = &location.url;
+    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    // A macro, because the three builders have the same methods but no common trait.
     macro_rules! cloud {
         ($builder:ident, $prefix:literal, $defaults:expr) => {{
             let mut builder = $builder::from_env()
@@ -56,7 +61,7 @@ fn build(location: &Location, client: ClientOptions) -> Result<Box<dyn ObjectSto
             // Object Lock needs a checksum. The variable is that of Amazon's SDKs, for servers that
             // refuse one.
             let is_off = variable("AWS_REQUEST_CHECKSUM_CALCULATION")
-                .is_some_and(|it| it.eq_ignore_ascii_case("when_required"));
+                .is_some_and(|value| value.eq_ignore_ascii_case("when_required"));
             let checksum =
                 (!is_off).then(|| ("AWS_CHECKSUM_ALGORITHM".to_owned(), "sha256".to_owned()));
             cloud!(AmazonS3Builder, "AWS_", Vec::from_iter(checksum))
@@ -64,7 +69,7 @@ fn build(location: &Location, client: ClientOptions) -> Result<Box<dyn ObjectSto
         Scheme::GoogleCloudStorage => cloud!(GoogleCloudStorageBuilder, "GOOGLE_", Vec::new()),
         Scheme::MicrosoftAzure => {
             let defaults =
-                variable("AZURE_STORAGE_CONNECTION_STRING").map(|it| connection_string(&it));
+                variable("AZURE_STORAGE_CONNECTION_STRING").map(|value| connection_string(&value));
             cloud!(MicrosoftAzureBuilder, "AZURE_", defaults.transpose()?.unwrap_or_default())
         }
         _ => {
@@ -97,16 +102,12 @@ fn options(prefix: &str, defaults: Vec<(String, String)>) -> Result<Vec<(String,
     for (name, value) in
         defaults.into_iter().chain(variables()).filter(|(name, _)| name.starts_with(prefix))
     {
-        if ["ENDPOINT", "ENDPOINT_URL", "ENDPOINT_URL_S3", "STORAGE_ENDPOINT"]
-            .contains(&&name[prefix.len()..])
-        {
-            match Url::parse(&value)
-                .ok()
-                .filter(|url| url.password().is_none())
-                .as_ref()
-                .map(Url::scheme)
-            {
+        let endpoints = ["ENDPOINT", "ENDPOINT_URL", "ENDPOINT_URL_S3", "STORAGE_ENDPOINT"];
+        if endpoints.contains(&&name[prefix.len()..]) {
+            let url = Url::parse(&value).ok().filter(|url| url.password().is_none());
+            match url.as_ref().map(Url::scheme) {
                 Some("https") => {}
+                // It comes first, so that a variable can override it.
                 Some("http") => options.insert(0, ("allow_http".to_owned(), "true".to_owned())),
                 _ => {
                     return Err(Error::Other(format!(
@@ -126,7 +127,7 @@ pub(crate) fn connection_string(text: &str) -> Result<Vec<(String, String)>, Err
         let mut fields = text
             .trim_matches(['\u{feff}', '"', '\''])
             .split(';')
-            .filter_map(|it| it.split_once('='));
+            .filter_map(|field| field.split_once('='));
         fields
             .find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))
             .map(|(_, value)| value.trim().to_owned())
@@ -134,10 +135,11 @@ pub(crate) fn connection_string(text: &str) -> Result<Vec<(String, String)>, Err
     let of_endpoint = || {
         Some(Url::parse(&field("BlobEndpoint")?).ok()?.host_str()?.split('.').next()?.to_owned())
     };
-    let (key, signature) = (field("AccountKey"), field("SharedAccessSignature"));
-    let Some(account) =
-        field("AccountName").or_else(of_endpoint).filter(|_| key.is_some() || signature.is_some())
-    else {
+    let key = field("AccountKey");
+    let signature = field("SharedAccessSignature");
+    let account = field("AccountName").or_else(of_endpoint);
+    let credential = key.as_ref().or(signature.as_ref());
+    let (Some(account), Some(_)) = (account, credential) else {
         return Err(Error::Other(
             "AZURE_STORAGE_CONNECTION_STRING: expected AccountName or BlobEndpoint, and AccountKey or \
              SharedAccessSignature"
@@ -145,7 +147,7 @@ pub(crate) fn connection_string(text: &str) -> Result<Vec<(String, String)>, Err
         ));
     };
     let endpoint = field("BlobEndpoint")
-        .or(field("EndpointSuffix").map(|it| format!("https://{account}.blob.{it}")));
+        .or(field("EndpointSuffix").map(|suffix| format!("https://{account}.blob.{suffix}")));
     let all = [
         ("ACCOUNT_NAME", Some(account)),
         ("ACCOUNT_KEY", key),
@@ -166,7 +168,7 @@ mod tests {
     #[test]
     fn connection_strings() {
         let values = |text| {
-            connection_string(text).unwrap().into_iter().map(|(_, it)| it).collect::<Vec<_>>()
+            connection_string(text).unwrap().into_iter().map(|(_, value)| value).collect::<Vec<_>>()
         };
         let with_key = "\"AccountName=a; accountkey=k==;EndpointSuffix=example.net;\"";
         assert_eq!(values(with_key), ["a", "k==", "https://a.blob.example.net"]);

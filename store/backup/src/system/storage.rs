@@ -36,11 +36,13 @@ impl Location {
 }
 
 impl Provider {
+    /// The provider's path for a name that is relative to the backup URL.
     fn path(&self, name: &str) -> Path {
         let name = Path::parse(name).unwrap_or_else(|_| Path::from(name));
         self.location.prefix.parts().chain(name.parts()).collect()
     }
 
+    /// The inverse of [`Provider::path`].
     fn name(&self, path: &Path) -> String {
         path.prefix_match(&self.location.prefix).into_iter().flatten().collect::<Path>().into()
     }
@@ -50,19 +52,25 @@ impl Provider {
         Entry { name: self.name(&meta.location), bytes: meta.size, modified }
     }
 
-    /// Lists one directory at a time: file systems have no order, and WebDAV servers may refuse to
-    /// list a tree.
+    /// Appends the objects whose names follow `after` to `page`, in order, until the page is full.
+    /// It lists one directory at a time: file systems have no order, and WebDAV servers may refuse
+    /// to list a tree.
     async fn walk(&self, directory: &str, after: &str, page: &mut Vec<Entry>) -> Result<(), Error> {
         let listing = self.store.list_with_delimiter(Some(&self.path(directory))).await?;
-        let files =
-            listing.objects.iter().map(|it| self.entry(it)).map(|it| (it.name.clone(), Some(it)));
-        let directories = listing.common_prefixes.iter().map(|it| (self.name(it) + "/", None));
+        let files = listing
+            .objects
+            .iter()
+            .map(|meta| self.entry(meta))
+            .map(|entry| (entry.name.clone(), Some(entry)));
+        let directories = listing.common_prefixes.iter().map(|path| (self.name(path) + "/", None));
         let mut children: Vec<_> =
             files.chain(directories).filter(|(name, _)| name.starts_with(directory)).collect();
         children.sort_by(|a, b| a.0.cmp(&b.0));
         for (name, file) in children {
             match file {
-                Some(entry) => page.extend((*name > *after).then_some(entry)),
+                Some(entry) if *name > *after => page.push(entry),
+                Some(_) => {}
+                // Everything in this subdirectory precedes `after`.
                 None if *name < *after && !after.starts_with(&name) => {}
                 None if page.len() >= PAGE_ENTRIES => break,
                 None => {
@@ -77,15 +85,17 @@ impl Provider {
     }
 }
 
-/// Values and password hashes are for the owner alone, as in the data directory.
+/// Creates a directory and its missing parents. They get mode 0700, as the data directory does,
+/// because a backup holds values and password hashes.
 fn create_durably(directory: &std::path::Path) -> io::Result<()> {
-    let missing = directory.ancestors().take_while(|it| !it.is_dir()).count();
+    let missing = directory.ancestors().take_while(|path| !path.is_dir()).count();
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    directory
-        .ancestors()
-        .skip(1)
-        .take(missing)
-        .try_for_each(|parent| File::open(parent)?.sync_all())
+    // A new directory's name is stored in its parent. Without these syncs, a power failure could
+    // remove the directory with all objects that were reported as uploaded.
+    for parent in directory.ancestors().skip(1).take(missing) {
+        File::open(parent)?.sync_all()?;
+    }
+    Ok(())
 }
 
 fn or_missing<T>(name: &str, outcome: object_store::Result<T>) -> Result<T, Error> {
@@ -98,7 +108,8 @@ fn or_missing<T>(name: &str, outcome: object_store::Result<T>) -> Result<T, Erro
 impl Storage for Provider {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Response<'a, ()> {
         Box::pin(async move {
-            if let Some((root, (cluster, _))) = self.location.directory().zip(name.split_once('/'))
+            if let Some(root) = self.location.directory()
+                && let Some((cluster, _)) = name.split_once('/')
             {
                 let directory = root.join(cluster);
                 let create = move || {
@@ -142,21 +153,23 @@ impl Storage for Provider {
             if matches!(self.location.scheme, Scheme::Local | Scheme::Http) {
                 return self.walk(directory, after, &mut page).await.map(|()| page);
             }
-            let listing = match after.is_empty() {
-                true => self.store.list(Some(&self.path(directory))),
-                false => {
-                    self.store.list_with_offset(Some(&self.path(directory)), &self.path(after))
-                }
+            let listing = if after.is_empty() {
+                self.store.list(Some(&self.path(directory)))
+            } else {
+                self.store.list_with_offset(Some(&self.path(directory)), &self.path(after))
             };
             // Some servers ignore the offset.
-            let is_wanted = |it: &Entry| ready(*it.name > *after && it.name.starts_with(directory));
+            let is_wanted =
+                |entry: &Entry| ready(*entry.name > *after && entry.name.starts_with(directory));
             page = listing
-                .map_ok(|it| self.entry(&it))
+                .map_ok(|meta| self.entry(&meta))
                 .try_filter(is_wanted)
                 .take(PAGE_ENTRIES)
                 .try_collect()
                 .await?;
-            if page.len() == PAGE_ENTRIES && !page.is_sorted_by_key(|it| &it.name) {
+            // The next page starts after this page's last name, so it would skip objects of an
+            // unordered listing.
+            if page.len() == PAGE_ENTRIES && !page.is_sorted_by_key(|entry| &entry.name) {
                 return Err(Error::Bucket(
                     "the bucket does not list names in order, which a backup needs".to_owned(),
                 ));
