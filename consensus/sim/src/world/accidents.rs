@@ -14,8 +14,8 @@ use synod_node::{
 };
 use synod_wal::sim_disk::{Loss, SimDisk};
 
-use super::node::{Health, Joined, Mounted, Volume};
-use super::storage::{DurableLog, Noted};
+use super::node::{Health, JoinMethod, Mount, Volume};
+use super::storage::{AppliedNote, DurableLog};
 use super::{CLUSTER, Event, World};
 use crate::family::Family;
 use crate::faults::FaultKind;
@@ -25,18 +25,24 @@ use crate::trace::{FaultDuration, TraceKind};
 /// A copy of a running member's directory.
 pub(super) struct VolumeCopy {
     pub(super) volume: Volume,
+    /// The ID of the process that ran when the copy was taken.
     pub(super) process: u64,
-    /// The copy holds no more than this.
+    /// The end of the member's log at that time. The copy holds no more than this.
     pub(super) end: Promise,
     pub(super) voters: Vec<NodeId>,
 }
 
+/// The scheduled second half of an accident.
 pub(super) enum Step {
+    /// Replaces the machine's directory by this older copy.
     PutBack(NodeId, Box<VolumeCopy>),
+    /// Gives the machine its own directory back.
     Mount(NodeId),
 }
 
 impl<S: Subject> World<S> {
+    /// Begins an accident. `lasts` is the time until a copy is put back, or until a missing volume
+    /// is mounted.
     pub(super) fn accident(&mut self, id: NodeId, kind: FaultKind, lasts: Duration, draw: u64) {
         match kind {
             FaultKind::Clone => _ = self.start_clone(id),
@@ -45,17 +51,23 @@ impl<S: Subject> World<S> {
                 let Some(copy) = self.copy_volume(id) else { return };
                 self.events
                     .push(self.now + lasts, Event::Accident(Step::PutBack(id, Box::new(copy))));
+                // Peers must recognize the copy both within one run of the member and across a
+                // restart.
                 if draw.is_multiple_of(2) {
                     self.crash(id, None, lasts / 8);
                 }
             }
             FaultKind::Revert => self.plan_revert(id, lasts, draw),
             FaultKind::LateMount => {
-                let id = if self.node(id).joined == Joined::AtFirst { id } else { NodeId(1) };
+                // Only a founder could create a second cluster from an empty directory.
+                let id = if self.node(id).joined == JoinMethod::AtFirst { id } else { NodeId(1) };
                 if self.is_witnessed(id, |_| true) {
-                    self.fault(Some(id), kind, FaultDuration::Until(self.now + lasts), || {
-                        "restarts without its volume".to_owned()
-                    });
+                    self.record_fault(
+                        Some(id),
+                        kind,
+                        FaultDuration::Until(self.now + lasts),
+                        || "restarts without its volume".to_owned(),
+                    );
                     let empty = self.empty_volume();
                     self.mount_stray(id, empty, Index::ZERO, lasts);
                 }
@@ -72,8 +84,11 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Copies a running member's directory, if its log is idle and all other voters know its
+    /// current process.
     pub(super) fn copy_volume(&mut self, id: NodeId) -> Option<VolumeCopy> {
-        let (seed, voters) = (self.disk_rng.next_u64(), self.voters());
+        let seed = self.disk_rng.next_u64();
+        let voters = self.voters();
         let process = self.greeting(id, id).credentials?.process;
         // Any other run that a peer remembers from now on is a later one.
         if !self.is_witnessed(id, |seen| seen.run.process == process) {
@@ -100,7 +115,7 @@ impl<S: Subject> World<S> {
         Volume {
             disk: SimDisk::new(self.disk_rng.next_u64()),
             known: KnownPeers { addresses, ..KnownPeers::default() },
-            noted: Noted::default(),
+            noted: AppliedNote::default(),
             kept: DurableLog::default(),
             has_run: false,
             first_number: 0,
@@ -108,8 +123,11 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Whether no accident or change is in progress, and what each other voter remembers of this
-    /// one passes `test`.
+    /// Whether every other voter has a record of this member that passes `test`, while no accident,
+    /// repair or configuration change is in progress.
+    ///
+    /// This also makes the `peers` files that it reads durable, so that a later power failure
+    /// cannot destroy the evidence.
     pub(super) fn is_witnessed(&mut self, id: NodeId, test: impl Fn(&Witnessed) -> bool) -> bool {
         let voters = self.voters();
         let members = Members::of(voters.iter().copied());
@@ -143,21 +161,24 @@ impl<S: Subject> World<S> {
         let is_later =
             |seen: &Witnessed| seen.run.process != copy.process || seen.promise > copy.end;
         let protocol = self.node(id).running.as_ref().map(|running| running.replica().protocol());
+        // The member loses entries that it has acknowledged, so other members must have them.
         let has_spare_copies = protocol.is_some_and(|protocol| family.copies_on_majority(protocol))
             && copy.voters.len() > 2;
         if !has_spare_copies || copy.voters != self.voters() || !self.is_witnessed(id, is_later) {
             return false;
         }
-        self.fault(Some(id), FaultKind::Rollback, FaultDuration::AMoment, || {
+        self.record_fault(Some(id), FaultKind::Rollback, FaultDuration::AMoment, || {
             "an older copy of its directory is put back".to_owned()
         });
+        // Without repair the member cannot rejoin, so its own directory must return later.
         if !self.plan.properties().is_repairable {
             self.mount_stray(id, copy.volume, copy.end.index, self.plan.election * 3);
             return true;
         }
         self.swap_volume(id, copy.volume);
         let node = self.node(id);
-        (node.mounted, node.shown_upto) = (Mounted::OlderCopy(copy.end.index), Index::ZERO);
+        node.mounted = Mount::OlderCopy(copy.end.index);
+        node.shown_upto = Index::ZERO;
         true
     }
 
@@ -175,24 +196,28 @@ impl<S: Subject> World<S> {
         std::mem::swap(&mut node.has_run, &mut volume.has_run);
         std::mem::swap(&mut node.first_number, &mut volume.first_number);
         std::mem::swap(&mut node.promised, &mut volume.promised);
-        (node.left, node.flights_void, node.health) = (None, flights, Health::Fine);
+        node.left = None;
+        node.flights_void = flights;
+        node.health = Health::Fine;
         volume
     }
 
+    /// Restarts a machine with a wrong directory whose log ends at `end`. Its own returns after
+    /// `lasts`.
     fn mount_stray(&mut self, id: NodeId, volume: Volume, end: Index, lasts: Duration) {
         let own = self.swap_volume(id, volume);
-        self.node(id).mounted = Mounted::Stray(end, Box::new(own));
+        self.node(id).mounted = Mount::Stray(end, Box::new(own));
         self.events.push(self.now + lasts, Event::Accident(Step::Mount(id)));
     }
 
     /// Gives a machine with a stray directory its own again.
     pub(super) fn mount_own(&mut self, id: NodeId) {
-        if !matches!(self.node(id).mounted, Mounted::Stray(..)) {
+        if !matches!(self.node(id).mounted, Mount::Stray(..)) {
             return;
         }
         self.crash(id, None, Duration::ZERO);
         self.end_revert(id);
-        if let Mounted::Stray(_, own) = std::mem::take(&mut self.node(id).mounted) {
+        if let Mount::Stray(_, own) = std::mem::take(&mut self.node(id).mounted) {
             self.recorder
                 .note(self.now, Some(id), || TraceKind::Fault("its own volume is back".to_owned()));
             self.swap_volume(id, *own);
@@ -201,45 +226,57 @@ impl<S: Subject> World<S> {
 
     /// Whether the oracles for one history apply to this member.
     pub(super) fn is_judged(&self, id: NodeId) -> bool {
-        !self.is_forked && !matches!(self.nodes[id.0 as usize - 1].mounted, Mounted::Stray(..))
+        !self.is_forked && !matches!(self.nodes[id.0 as usize - 1].mounted, Mount::Stray(..))
     }
 
     /// Checks that a member with a wrong directory gets nothing from its peers, except by a repair.
     pub(super) fn judge_mounted(&mut self, id: NodeId) {
         let node = &mut self.nodes[id.0 as usize - 1];
+        // A process that was reverted with open connections has no handshake at which peers could
+        // refuse it.
         if node.revert.as_ref().is_some_and(|revert| revert.has_connections()) {
             return;
         }
-        let (Mounted::OlderCopy(end) | Mounted::Stray(end, _)) = node.mounted else { return };
-        if let Some(applied) = self.trail.iter().find(|it| it.at > end && it.id.origin != id) {
+        let (Mount::OlderCopy(end) | Mount::Stray(end, _)) = node.mounted else { return };
+        if let Some(applied) =
+            self.trail.iter().find(|applied| applied.at > end && applied.id.origin != id)
+        {
             let property = if end == Index::ZERO {
                 "one history"
             } else {
                 "a rolled-back member takes no part"
             };
-            self.broken((
+            self.report_violation((
                 property,
                 format!("{id:?} applies {:?} with a wrong directory", applied.id),
             ));
         }
     }
 
-    /// Whether a founder with an empty directory starts, by what it hears from the members that it
-    /// reaches.
-    pub(super) fn arrives(&mut self, id: NodeId) -> bool {
-        let (mut reports, mut witness) = (Vec::new(), None);
+    /// Returns whether a founder with an empty directory starts, given what it hears from the
+    /// members that it reaches. It must not create a cluster while a member of the existing one
+    /// reaches it.
+    pub(super) fn empty_founder_starts(&mut self, id: NodeId) -> bool {
+        let mut reports = Vec::new();
+        let mut witness = None;
         for peer in (1..=self.nodes.len() as u64).map(NodeId).filter(|peer| *peer != id) {
+            // A founder can ask only the other founders. It hears of later members when they dial
+            // it.
             let is_asked = peer.0 <= self.plan.nodes;
-            if !self.wants(peer, id) || self.is_parted(peer, id) || self.paused(peer).is_some() {
-                reports.extend(is_asked.then_some(PeerReport::Unknown));
+            if !self.has_peer(peer, id) || self.is_parted(peer, id) || self.paused(peer).is_some() {
+                if is_asked {
+                    reports.push(PeerReport::Unknown);
+                }
                 continue;
             }
             witness = Some(peer);
-            reports.push(match is_asked {
-                true => self.report_on_founder(peer, id),
-                false => Caller { cluster: CLUSTER, to: id, greeting: self.greeting(peer, id) }
-                    .report(LoneFounder { id, cluster: CLUSTER, founders_digest: 0, name: 0 }),
-            });
+            let report = if is_asked {
+                self.report_on_founder(peer, id)
+            } else {
+                let caller = Caller { cluster: CLUSTER, to: id, greeting: self.greeting(peer, id) };
+                caller.report(LoneFounder { id, cluster: CLUSTER, founders_digest: 0, name: 0 })
+            };
+            reports.push(report);
         }
         let arrival = Arrival::choose(
             if self.plan.is_automatic { Past::MayCreate } else { Past::MustCreate },
@@ -249,7 +286,7 @@ impl<S: Subject> World<S> {
             TraceKind::Note(format!("has no data, hears {reports:?}: {arrival:?}"))
         });
         if let (Arrival::Create, Some(peer)) = (arrival, witness) {
-            self.broken((
+            self.report_violation((
                 "one history",
                 format!("{id:?} founds a second cluster while {peer:?} dials it"),
             ));
@@ -257,6 +294,7 @@ impl<S: Subject> World<S> {
         matches!(arrival, Arrival::Create | Arrival::Enter)
     }
 
+    /// Returns a peer's answer to a founder that asks whether it is a member and has run before.
     fn report_on_founder(&mut self, peer: NodeId, founder: NodeId) -> PeerReport {
         let node = self.node(peer);
         let Some(running) = &mut node.running else { return PeerReport::Unknown };
@@ -264,8 +302,8 @@ impl<S: Subject> World<S> {
             .member
             .machine_mut()
             .with_state(|state| state.member_table().get(&founder.0).cloned());
-        let has_run =
-            stored.is_some_and(|it| it.has_started()) || node.known.levels.contains_key(&founder);
+        let has_run = stored.is_some_and(|attributes| attributes.has_started())
+            || node.known.levels.contains_key(&founder);
         let is_member = running.replica().protocol().members_in_force().contains(founder);
         let report = PeerReport::of(is_member.then_some(Listing { has_run, is_founder: true }));
         if running.member.is_open() { report } else { report.while_replaying() }
@@ -274,35 +312,46 @@ impl<S: Subject> World<S> {
     /// A second process of a member connects to its peers from elsewhere; returns those that admit
     /// it.
     pub(super) fn start_clone(&mut self, id: NodeId) -> Vec<NodeId> {
-        self.fault(Some(id), FaultKind::Clone, FaultDuration::AMoment, || {
+        self.record_fault(Some(id), FaultKind::Clone, FaultDuration::AMoment, || {
             "a copy of its directory is started elsewhere".to_owned()
         });
-        let (process, mut peers) = (self.rng.next_u64(), self.voters());
+        let process = self.rng.next_u64();
+        let mut peers = self.voters();
         peers.retain(|&peer| {
-            let (mut greeting, mut is_admitted) = (self.greeting(id, peer), false);
+            let mut greeting = self.greeting(id, peer);
+            let mut is_admitted = false;
             greeting.credentials =
                 greeting.credentials.map(|original| Credentials { process, ..original });
             if peer != id && self.paused(peer).is_none() && greeting.credentials.is_some() {
-                self.with(peer, |member, now| is_admitted = member.admit(now, greeting).is_ok());
+                self.with_member(peer, |member, now| {
+                    is_admitted = member.admit(now, greeting).is_ok()
+                });
             }
             is_admitted
         });
-        peers.iter().for_each(|peer| self.displace(id, *peer));
+        for peer in &peers {
+            self.displace(id, *peer);
+        }
         peers
     }
 
-    /// A member stops because of its directory.
+    /// Handles a member that stops because of its directory. That is expected after a revert, with
+    /// a stray directory, after a fork, and when a repair is blocked. Any other such stop needs
+    /// corruption as its cause.
     pub(super) fn stop_for_directory(&mut self, id: NodeId, stop: &Stop) {
         if self.node(id).revert.is_some() {
-            return self.stop_after_revert(id, stop);
+            self.stop_after_revert(id, stop);
+            return;
         }
         if self.is_judged(id) && !matches!(stop, Stop::RepairBlocked(_)) {
-            return self.stop(id, &stop.to_string());
+            self.stop(id, &stop.to_string());
+            return;
         }
         self.counts.stopped += 1;
         self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {stop}")));
         if matches!(stop, Stop::RepairBlocked(_)) {
-            return self.succeed(id, self.plan.election / 4);
+            self.replace_by_applicant(id, self.plan.election / 4);
+            return;
         }
         self.crash(id, None, Duration::ZERO);
         self.node(id).health = Health::Dead(stop.to_string());

@@ -9,7 +9,7 @@ use synod_core::{Members, NodeId, Protocol as _};
 use synod_node::{Applicant, MemberRequest};
 
 use super::nemesis::MACHINES_MAX;
-use super::{Event, Health, Joined, Loss, World};
+use super::{Event, Health, JoinMethod, Loss, World};
 use crate::family::Family;
 use crate::faults::{Cue, FaultKind};
 use crate::network::NODES_MAX;
@@ -20,6 +20,7 @@ use crate::trace::{FaultDuration, TraceKind};
 const SCALE_REPEATS: u32 = 24;
 
 pub(super) enum Step {
+    /// This machine starts if it has become a member, and otherwise asks to join again.
     Apply(NodeId),
     /// This machine's disk is attached again.
     Return(NodeId),
@@ -28,30 +29,32 @@ pub(super) enum Step {
 }
 
 impl<S: Subject> World<S> {
-    /// The machine that now stands where this one stood.
+    /// Returns the machine that now has this machine's address.
     pub(super) fn occupant(&self, id: NodeId) -> NodeId {
         self.occupants.get(&self.nodes[id.0 as usize - 1].address).copied().unwrap_or(id)
     }
 
     /// Gives a machine an empty disk.
     pub(super) fn wipe_and_apply(&mut self, id: NodeId, down: Duration) {
-        if self.nodes.len() + 2 >= if self.operator.is_some() { NODES_MAX } else { MACHINES_MAX } {
+        let machines_max = if self.operator.is_some() { NODES_MAX } else { MACHINES_MAX };
+        if self.nodes.len() + 2 >= machines_max {
             return;
         }
-        self.fault(Some(id), FaultKind::Wipe, FaultDuration::AMoment, || {
+        self.record_fault(Some(id), FaultKind::Wipe, FaultDuration::AMoment, || {
             "the disk is replaced by an empty one".to_owned()
         });
         if self.node(id).has_published && self.operator.is_none() && self.rng.chance(0.25) {
             let at = self.now + self.rng.span(down, down + self.plan.election * 3);
             self.events.push(at, Event::Applicant(Step::Return(id)));
         }
-        self.succeed(id, down);
+        self.replace_by_applicant(id, down);
     }
 
     /// Ends a machine, and lets a new one apply at its address.
-    pub(super) fn succeed(&mut self, old: NodeId, after: Duration) {
+    pub(super) fn replace_by_applicant(&mut self, old: NodeId, after: Duration) {
         self.detach(old);
-        let (id, address) = (self.new_applicant(after), self.node(old).address);
+        let id = self.new_applicant(after);
+        let address = self.node(old).address;
         self.node(id).address = address;
         self.occupants.insert(address, id);
     }
@@ -61,10 +64,10 @@ impl<S: Subject> World<S> {
         self.node(id).health = Health::Dead("its disk is gone".to_owned());
     }
 
-    /// A machine with an address of its own.
+    /// Adds a machine with an address of its own, which begins to apply after this delay.
     pub(super) fn new_applicant(&mut self, after: Duration) -> NodeId {
         let id = NodeId(self.nodes.len() as u64 + 1);
-        self.add_machine(id, Joined::Applied);
+        self.add_machine(id, JoinMethod::Applied);
         self.node(id).held_down = true;
         self.events.push(self.now + after, Event::Applicant(Step::Apply(id)));
         id
@@ -74,7 +77,7 @@ impl<S: Subject> World<S> {
     pub(super) fn scale_down(&mut self, members: &Members, draw: u64) {
         let kept: Vec<NodeId> =
             members.voters.iter().copied().skip(1 + draw as usize % 2).collect();
-        self.fault(None, FaultKind::Members, FaultDuration::AMoment, || {
+        self.record_fault(None, FaultKind::Members, FaultDuration::AMoment, || {
             format!("the cluster is scaled to {kept:?}")
         });
         let urls = kept.into_iter().flat_map(|id| self.node(id).urls()).collect();
@@ -85,7 +88,8 @@ impl<S: Subject> World<S> {
         let again = self.now + self.plan.election / 4;
         match step {
             Step::Apply(id) if self.node(id).health == Health::Fine => {
-                if !self.enter(id) {
+                let has_started = self.enter(id);
+                if !has_started {
                     let urls = self.node(id).urls();
                     self.apply(id, urls);
                     self.events.push(again, Event::Applicant(step));
@@ -131,45 +135,46 @@ impl<S: Subject> World<S> {
         }));
     }
 
-    /// Deposed leaders are asked, too.
+    /// Sends a request to every member that considers itself the leader, including deposed ones.
     pub(super) fn ask_leaders(&mut self, request: &MemberRequest) {
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
             let leads = self
                 .node(id)
                 .running
                 .as_ref()
-                .is_some_and(|it| it.member.status().leader == Some(id));
+                .is_some_and(|running| running.member.status().leader == Some(id));
             if leads && self.paused(id).is_none() {
-                self.with(id, |member, now| member.request(now, request.clone(), None));
+                self.with_member(id, |member, now| member.request(now, request.clone(), None));
             }
         }
     }
 
     /// The sound machines that stand in for a wiped voter, and have no vote.
     pub(super) fn unreplaced(&self) -> Vec<NodeId> {
+        // Operators may have removed them on purpose.
+        if self.plan.faults.has(FaultKind::Members) {
+            return Vec::new();
+        }
         let voters = self.voters();
         let lacks_vote =
             |id: &NodeId| self.is_sound(&self.nodes[id.0 as usize - 1]) && !voters.contains(id);
-        // Operators may have removed them.
-        self.occupants
-            .values()
-            .copied()
-            .filter(|_| !self.plan.faults.has(FaultKind::Members))
-            .filter(lacks_vote)
-            .collect()
+        self.occupants.values().copied().filter(lacks_vote).collect()
     }
 
-    /// In a healthy cluster, a second process claims the address of each voter.
+    /// Checks that an applicant cannot evict a live voter by claiming its address.
     pub(super) fn impersonate(&mut self) {
         for voter in self.voters() {
             let id = NodeId(self.nodes.len() as u64 + 1);
-            self.add_machine(id, Joined::Applied);
+            self.add_machine(id, JoinMethod::Applied);
             let urls = self.node(voter).urls();
             self.apply(id, urls);
             self.run_for(self.plan.election);
             if !self.voters().contains(&voter) {
-                return self
-                    .broken(("a live member is never replaced", format!("{voter:?} was removed")));
+                self.report_violation((
+                    "a live member is never replaced",
+                    format!("{voter:?} was removed"),
+                ));
+                return;
             }
         }
     }

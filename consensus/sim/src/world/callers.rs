@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_core::{CommandId, NodeId, Vector};
 use synod_node::{MemberReply, MemberRequest};
 
-use super::outside::Answered;
+use super::outside::Answer;
 use super::{Calling, Event, World};
 use crate::client::{Clients, Ended};
 use crate::family::{Family, Reads, Sessions};
@@ -22,8 +22,10 @@ use crate::trace::TraceKind;
 pub(super) struct ElectionClients {
     /// Their indices among the clients, the writer first; `None` in runs with a single client.
     places: Option<(usize, usize)>,
-    /// The number of requests that each still sends.
-    left: (u32, u32),
+    /// The number of requests that the writer still sends.
+    writes_left: u32,
+    /// The number of requests that the reader still sends.
+    reads_left: u32,
 }
 
 /// The number of requests after each election.
@@ -34,7 +36,8 @@ impl ElectionClients {
     pub(super) fn hired<S: Subject>(clients: &mut Clients<S>) -> ElectionClients {
         ElectionClients {
             places: Some((clients.hire(NodeId(1)), clients.hire(NodeId(1)))),
-            left: (0, 0),
+            writes_left: 0,
+            reads_left: 0,
         }
     }
 
@@ -44,31 +47,37 @@ impl ElectionClients {
 }
 
 impl<S: Subject> World<S> {
-    /// Activates them after an election.
-    pub(super) fn let_pass(&mut self) {
-        let Some((writer, reader)) = self.passers.places.filter(|_| self.deposed.is_some()) else {
+    /// Activates the [`ElectionClients`], if there is a previous leader to read from.
+    pub(super) fn wake_election_clients(&mut self) {
+        let Some((writer, reader)) = self.election_clients.places else { return };
+        if self.deposed.is_none() {
             return;
-        };
-        self.passers.left = (WRITES_MAX, READS_MAX);
+        }
+        self.election_clients.writes_left = WRITES_MAX;
+        self.election_clients.reads_left = READS_MAX;
         // The writer at once, before the new leader has committed an entry of its term.
         self.events.push(self.now, Event::Call { client: writer });
-        let at = self.now + self.pause(reader);
+        let at = self.now + self.think_time(reader);
         self.events.push(at, Event::Call { client: reader });
     }
 
     /// A client's pause before its next request.
-    fn pause(&mut self, client: usize) -> Duration {
-        let most = if self.passers.has(client) { self.plan.election / 20 } else { self.plan.think };
+    fn think_time(&mut self, client: usize) -> Duration {
+        let most = if self.election_clients.has(client) {
+            self.plan.election / 20
+        } else {
+            self.plan.think
+        };
         self.clients.think(most)
     }
 
-    /// The replica and the request of one of these clients; `None` when it is done.
-    fn in_passing(&mut self, client: usize) -> Option<(NodeId, S::Ask)> {
-        let (writer, _) = self.passers.places?;
+    /// Returns the replica and the next request of an election client; `None` when it is done.
+    fn election_client_request(&mut self, client: usize) -> Option<(NodeId, S::Ask)> {
+        let (writer, _) = self.election_clients.places?;
         let (left, node) = if client == writer {
-            (&mut self.passers.left.0, self.elected.map(|(_, node, _)| node))
+            (&mut self.election_clients.writes_left, self.elected.map(|(_, node, _)| node))
         } else {
-            (&mut self.passers.left.1, self.deposed)
+            (&mut self.election_clients.reads_left, self.deposed)
         };
         *left = left.checked_sub(1)?;
         let rng = &mut self.clients.rng;
@@ -76,6 +85,8 @@ impl<S: Subject> World<S> {
         Some((node?, ask))
     }
 
+    /// Lets an idle client choose a replica and a request. If the replica cannot take it, the
+    /// client tries again later.
     pub(super) fn call(&mut self, client: usize) {
         let mut candidates: Vec<NodeId> = match self.calling {
             Calling::No => return,
@@ -105,7 +116,7 @@ impl<S: Subject> World<S> {
                 self.clients.clients[client].node = candidates[0];
                 (candidates[0], self.subject.probe(&mut self.clients.rng))
             }
-            _ if self.passers.has(client) => match self.in_passing(client) {
+            _ if self.election_clients.has(client) => match self.election_client_request(client) {
                 Some((node, ask)) if candidates.contains(&node) => {
                     self.clients.clients[client].node = node;
                     (node, ask)
@@ -123,11 +134,13 @@ impl<S: Subject> World<S> {
                 }
             }
         };
-        if !self.is_open(node) || self.paused(node).is_some() && self.calling == Calling::Probing {
+        let probes_paused_node = self.calling == Calling::Probing && self.paused(node).is_some();
+        if !self.is_open(node) || probes_paused_node {
             // Connection refused: the client tries another replica after a while.
             self.clients.clients[client].node = NodeId(0);
-            let at = self.now + self.pause(client);
-            return self.events.push(at, Event::Call { client });
+            let at = self.now + self.think_time(client);
+            self.events.push(at, Event::Call { client });
+            return;
         }
         if self.plan.family.sessions(&self.plan.options) == Sessions::Carried
             && self.calling == Calling::Yes
@@ -138,13 +151,14 @@ impl<S: Subject> World<S> {
             if self.vector_of(node).is_some_and(|vector| !vector.dominates(token)) {
                 let at =
                     self.now + self.clients.think(self.plan.think / 4) + Duration::from_millis(1);
-                return self.events.push(at, Event::Call { client });
+                self.events.push(at, Event::Call { client });
+                return;
             }
         }
         self.ask(client, node, ask);
     }
 
-    /// Whether this client keeps using the previous leader.
+    /// Whether this client keeps reading from the previous leader, to catch stale reads.
     fn is_loyal(&self, client: usize) -> bool {
         self.plan.loyal
             && client == 0
@@ -157,13 +171,14 @@ impl<S: Subject> World<S> {
         self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().inner.vector()
     }
 
+    /// Begins a client's operation at a replica, and schedules its timeout.
     pub(super) fn ask(&mut self, client: usize, id: NodeId, ask: S::Ask) {
         let now = self.now;
         let turn = self.clients.begin(client, now, id, ask.clone());
         self.recorder
             .note(now, Some(id), || TraceKind::Client(format!("client {client} asks {ask:?}")));
         let give_up = Event::GiveUp { client, turn };
-        let patience = if self.is_loyal(client) || self.passers.has(client) {
+        let patience = if self.is_loyal(client) || self.election_clients.has(client) {
             self.plan.election / 2
         } else {
             self.plan.patience
@@ -189,11 +204,11 @@ impl<S: Subject> World<S> {
         }
         match S::route(&ask) {
             Route::Read if self.plan.family.reads() == Reads::Fenced => {
-                self.with(id, |member, _| member.read(Some(ticket)))
+                self.with_member(id, |member, _| member.read(Some(ticket)))
             }
             Route::Read => self.serve(id, ticket),
             Route::Renewal(lease) => {
-                self.with(id, |member, now| {
+                self.with_member(id, |member, now| {
                     member.request(now, MemberRequest::Renew(lease), Some(ticket))
                 });
             }
@@ -205,7 +220,7 @@ impl<S: Subject> World<S> {
     pub(super) fn propose(&mut self, id: NodeId, payload: Bytes, ticket: super::outside::Ticket) {
         let command = CommandId { origin: id, number: self.node(id).commands + 1 };
         let seen = self.vector_of(id).cloned();
-        self.with(id, |member, now| member.propose(now, payload, (ticket, Some(command))));
+        self.with_member(id, |member, now| member.propose(now, payload, (ticket, Some(command))));
         if let Some(seen) = seen {
             self.ledger.submitted_after(command, &seen);
         }
@@ -215,42 +230,51 @@ impl<S: Subject> World<S> {
     pub(super) fn serve(&mut self, id: NodeId, (client, turn): (usize, u64)) {
         let Some(ask) = self.clients.waiting(client, turn) else { return };
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        self.ended(client, Ended::Said(S::serve(&running.replica().machine().inner, ask)));
+        self.end_operation(client, Ended::Said(S::serve(&running.replica().machine().inner, ask)));
     }
 
     /// Passes a member's answer to its client, if that still waits.
-    pub(super) fn answer(&mut self, id: NodeId, answered: Answered<ReplyOf<S>>) {
+    pub(super) fn answer(&mut self, id: NodeId, answered: Answer<ReplyOf<S>>) {
         let (ticket, ended) = match answered {
-            Answered::Written(ticket, command, Ok(said)) => {
-                command.into_iter().for_each(|command| self.ledger.acknowledge(command));
+            Answer::Written(ticket, command, Ok(said)) => {
+                if let Some(command) = command {
+                    self.ledger.acknowledge(command);
+                }
                 (ticket, Ended::Said(said))
             }
-            Answered::Written(ticket, command, Err(_)) => {
+            Answer::Written(ticket, command, Err(_)) => {
+                // Only a refused command is certain to have no effect. Any other may still be
+                // decided.
                 let is_refused = command.is_some_and(|command| self.ledger.is_refused(command));
                 (ticket, if is_refused { Ended::Refused } else { Ended::Unknown })
             }
-            Answered::Released(Some(ticket), Ok(())) => return self.serve(id, ticket),
-            Answered::Released(ticket, _) => (ticket, Ended::Refused),
-            Answered::Responded(None, outcome) => {
+            Answer::Released(Some(ticket), Ok(())) => {
+                self.serve(id, ticket);
+                return;
+            }
+            Answer::Released(ticket, _) => (ticket, Ended::Refused),
+            Answer::Responded(None, outcome) => {
                 self.counts.changes_granted += u64::from(outcome == Ok(MemberReply::Changed));
-                return self
-                    .recorder
+                self.recorder
                     .note(self.now, Some(id), || TraceKind::Note(format!("answers {outcome:?}")));
+                return;
             }
-            Answered::Responded(Some(ticket), Ok(MemberReply::Lives { .. })) => {
-                return self.serve(id, ticket);
+            Answer::Responded(Some(ticket), Ok(MemberReply::Lives { .. })) => {
+                self.serve(id, ticket);
+                return;
             }
-            Answered::Responded(ticket, Ok(_)) => (ticket, Ended::Refused),
-            Answered::Responded(ticket, Err(_)) => (ticket, Ended::Unknown),
+            Answer::Responded(ticket, Ok(_)) => (ticket, Ended::Refused),
+            Answer::Responded(ticket, Err(_)) => (ticket, Ended::Unknown),
         };
         if let Some((client, _)) =
             ticket.filter(|(client, turn)| self.clients.waiting(*client, *turn).is_some())
         {
-            self.ended(client, ended);
+            self.end_operation(client, ended);
         }
     }
 
-    pub(super) fn ended(&mut self, client: usize, ended: Ended<ReplyOf<S>>) {
+    /// Ends a client's open operation. A reply also advances its session token.
+    pub(super) fn end_operation(&mut self, client: usize, ended: Ended<ReplyOf<S>>) {
         let node = self.clients.clients[client].node;
         if matches!(ended, Ended::Said(_))
             && node.0 > 0
@@ -262,12 +286,12 @@ impl<S: Subject> World<S> {
             self.note_seen(client, node);
         }
         if let Some(record) = self.clients.end(client, self.now, ended) {
-            self.after(client, record);
+            self.judge_operation(client, record);
         }
     }
 
     /// Handles the end of an operation: checks its reply, and schedules the client's next one.
-    pub(super) fn after(&mut self, client: usize, record: RecordOf<S>) {
+    pub(super) fn judge_operation(&mut self, client: usize, record: RecordOf<S>) {
         self.recorder.note(self.now, Some(record.node), || {
             TraceKind::Client(format!(
                 "client {client} hears {:?} to {:?}",
@@ -278,9 +302,9 @@ impl<S: Subject> World<S> {
         self.poll_subject();
         if let Ended::Said(reply) = &record.ended {
             let position = S::position(reply);
-            self.stir(position as u64);
+            self.mix_into_hash(position as u64);
             if self.ledger.judging() == Judging::Places && position < record.floor {
-                self.broken((
+                self.report_violation((
                     "monotonic revisions",
                     format!(
                         "client {client} is answered revision {} by {:?}, when {} was answered before it asked",
@@ -296,13 +320,15 @@ impl<S: Subject> World<S> {
         if self.manual.hear(client, record) {
             return; // The experiment decides what a manual client does next.
         }
-        let at = self.now + self.pause(client);
+        let at = self.now + self.think_time(client);
         self.events.push(at, Event::Call { client });
     }
 
+    /// Times an operation out, if it is still open. It may yet take effect, so its outcome is
+    /// unknown.
     pub(super) fn give_up(&mut self, client: usize, turn: u64) {
         if self.clients.waiting(client, turn).is_some() {
-            self.ended(client, Ended::Unknown);
+            self.end_operation(client, Ended::Unknown);
         }
     }
 }

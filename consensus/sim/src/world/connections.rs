@@ -80,19 +80,20 @@ impl<S: Subject> World<S> {
     pub(super) fn is_orphaned(&mut self, from: NodeId, to: NodeId) -> bool {
         let life = self.node(to).life;
         self.compares_histories
-            && self
-                .connection(from, to)
-                .is_some_and(|it| it.state == State::Up && it.receiver_life != life)
+            && self.connection(from, to).is_some_and(|connection| {
+                connection.state == State::Up && connection.receiver_life != life
+            })
     }
 
     /// Whether a running member has another among its peers.
-    pub(super) fn wants(&self, id: NodeId, peer: NodeId) -> bool {
+    pub(super) fn has_peer(&self, id: NodeId, peer: NodeId) -> bool {
         self.nodes[id.0 as usize - 1]
             .running
             .as_ref()
             .is_some_and(|running| running.connections.contains_key(&peer))
     }
 
+    /// Whether either direction between two machines is cut. A handshake or a ping needs both.
     pub(super) fn is_parted(&self, one: NodeId, other: NodeId) -> bool {
         self.network.is_cut(one, other) || self.network.is_cut(other, one)
     }
@@ -123,11 +124,13 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Ends a failed attempt to connect. If it was the first after a close, the member is notified
+    /// that its peer is gone: a mere reset would have let it reconnect.
     fn fail_attempt(&mut self, from: NodeId, to: NodeId, pause: Option<Duration>) {
         let was_up = self.connection(from, to).is_some_and(|connection| connection.was_up);
         self.redial(from, to, pause);
         if was_up && self.paused(from).is_none() {
-            self.with(from, |member, now| member.link(now, to, LinkEvent::Gone));
+            self.with_member(from, |member, now| member.link(now, to, LinkEvent::Gone));
         }
     }
 
@@ -177,20 +180,25 @@ impl<S: Subject> World<S> {
 
     /// Closes the connections of all others to this member.
     pub(super) fn close_all_to(&mut self, id: NodeId) {
-        (1..=self.nodes.len() as u64).for_each(|other| self.close(NodeId(other), id));
+        for other in 1..=self.nodes.len() as u64 {
+            self.close(NodeId(other), id);
+        }
     }
 
     /// Closes all connections from and to a member.
     pub(super) fn reset_connections(&mut self, id: NodeId) {
         self.close_all_to(id);
-        (1..=self.nodes.len() as u64).for_each(|other| self.close(id, NodeId(other)));
+        for other in 1..=self.nodes.len() as u64 {
+            self.close(id, NodeId(other));
+        }
     }
 
     /// Closes the connections whose end a partition has hidden, as the next ping would.
     pub(super) fn close_abandoned(&mut self) {
         let all = || (1..=self.nodes.len() as u64).map(NodeId);
         let pairs = all().flat_map(|from| all().map(move |to| (from, to)));
-        for (from, to) in pairs.filter(|(from, to)| !self.wants(*to, *from)).collect::<Vec<_>>() {
+        for (from, to) in pairs.filter(|(from, to)| !self.has_peer(*to, *from)).collect::<Vec<_>>()
+        {
             self.close(from, to);
         }
     }
@@ -208,7 +216,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// A node has new peers.
+    /// Stores a member's new list of peers, drops its connections to removed, barred or moved
+    /// peers, and dials the new ones.
     pub(super) fn set_peers(&mut self, id: NodeId, known: KnownPeers, barred: &BTreeSet<NodeId>) {
         let wanted: BTreeSet<NodeId> = known
             .addresses
@@ -227,52 +236,55 @@ impl<S: Subject> World<S> {
             .extract_if(.., |peer, _| is_stale(peer))
             .map(|(peer, _)| peer)
             .collect();
-        dropped.into_iter().for_each(|peer| self.close(peer, id));
+        for peer in dropped {
+            self.close(peer, id);
+        }
         for peer in wanted {
-            if !self.wants(id, peer) {
+            if !self.has_peer(id, peer) {
                 self.redial(id, peer, Some(Duration::ZERO));
             }
         }
     }
 
+    /// Advances a connection by one stage, unless a newer attempt has replaced this one.
     pub(super) fn step_connection(&mut self, step: Step) {
         let Step { from, to, attempt, what } = step;
         if self.connection(from, to).is_none_or(|connection| connection.attempt != attempt) {
             return;
         }
-        if let Some(until) = self.paused(if matches!(what, Stage::Hello) { to } else { from }) {
-            return self
-                .events
-                .push(turn_after_pause(until, Waits::Packets), Event::Connection(step));
+        let acting_end = if matches!(what, Stage::Hello) { to } else { from };
+        if let Some(until) = self.paused(acting_end) {
+            self.events.push(turn_after_pause(until, Waits::Packets), Event::Connection(step));
+            return;
         }
         let backoff = Some(self.plan.election / 4);
         match what {
             Stage::Closed => {
                 self.redial(from, to, Some(Duration::ZERO));
-                self.connection(from, to)
-                    .into_iter()
-                    .for_each(|connection| connection.was_up = true);
-                self.with(from, |member, now| member.link(now, to, LinkEvent::Down));
+                if let Some(connection) = self.connection(from, to) {
+                    connection.was_up = true;
+                }
+                self.with_member(from, |member, now| member.link(now, to, LinkEvent::Down));
             }
             Stage::FalseHint { is_up } => {
                 let event =
                     if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Gone };
-                self.with(from, |member, now| member.link(now, to, event));
+                self.with_member(from, |member, now| member.link(now, to, event));
             }
             _ if self.node(to).running.is_none() => self.fail_attempt(from, to, None),
             _ if self.is_parted(from, to) => self.fail_attempt(from, to, backoff),
             Stage::Dial => {
-                self.connection(from, to)
-                    .into_iter()
-                    .for_each(|connection| connection.state = State::Dialling);
+                if let Some(connection) = self.connection(from, to) {
+                    connection.state = State::Dialling;
+                }
                 self.schedule(from, to, Duration::ZERO, Stage::Hello);
             }
             Stage::Hello => self.greet(from, to),
             Stage::Answer(Ok(level)) => {
-                self.connection(from, to)
-                    .into_iter()
-                    .for_each(|connection| connection.state = State::Up);
-                self.with(from, |member, now| member.link(now, to, LinkEvent::Up(level)));
+                if let Some(connection) = self.connection(from, to) {
+                    connection.state = State::Up;
+                }
+                self.with_member(from, |member, now| member.link(now, to, LinkEvent::Up(level)));
             }
             Stage::Answer(Err(rejection)) => {
                 self.recorder.note(self.now, Some(to), || {
@@ -280,12 +292,13 @@ impl<S: Subject> World<S> {
                 });
                 self.fail_attempt(from, to, backoff);
                 if let Some(event) = LinkEvent::of_refusal(from, rejection.wire_text().as_bytes()) {
-                    self.with(from, |member, now| member.link(now, to, event));
+                    self.with_member(from, |member, now| member.link(now, to, event));
                 }
             }
         }
     }
 
+    /// Returns the greeting with which one member would now open a connection to another.
     pub(super) fn greeting(&mut self, from: NodeId, to: NodeId) -> Greeting {
         let node = &mut self.nodes[from.0 as usize - 1];
         let credentials = node
@@ -299,9 +312,10 @@ impl<S: Subject> World<S> {
     pub(super) fn tell_address(&mut self, id: NodeId, of: NodeId) {
         if self.plan.changes == Changes::Direct
             && self.plan.changes_members()
-            && !self.wants(id, of)
+            && !self.has_peer(id, of)
         {
-            let (greeting, now) = (self.greeting(of, id), self.now);
+            let greeting = self.greeting(of, id);
+            let now = self.now;
             let node = self.node(id);
             if let Some(running) = &mut node.running {
                 // It refuses a member that it knows to be removed.
@@ -310,25 +324,28 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Delivers a greeting, and schedules the receiver's answer.
     fn greet(&mut self, from: NodeId, to: NodeId) {
         self.counts.handshakes += 1;
         let life = self.node(to).life;
-        self.connection(from, to)
-            .into_iter()
-            .for_each(|connection| connection.receiver_life = life);
+        if let Some(connection) = self.connection(from, to) {
+            connection.receiver_life = life;
+        }
         if let Some(revert) = &mut self.node(to).revert {
             revert.greeted_by.insert(from);
         }
         let greeting = self.greeting(from, to);
         let mut answer = Ok(self.node(to).level);
+        // All simulated files have one cluster ID, so a restore's new ID exists only in the
+        // handshake.
         if self.restore_changes_id && self.node(from).is_restored != self.node(to).is_restored {
-            let (caller, refusal) =
-                (Caller { cluster: !CLUSTER, to, greeting }, Err(Rejection::Unknown(from)));
-            self.with(to, |member, now| {
+            let caller = Caller { cluster: !CLUSTER, to, greeting };
+            let refusal = Err(Rejection::Unknown(from));
+            self.with_member(to, |member, now| {
                 answer = member.greeted_by_other_cluster(now, &caller).and(refusal)
             });
         } else {
-            self.with(to, |member, now| answer = member.admit(now, greeting).and(answer));
+            self.with_member(to, |member, now| answer = member.admit(now, greeting).and(answer));
         }
         self.schedule(from, to, Duration::ZERO, Stage::Answer(answer));
         if answer.is_ok() {
@@ -348,22 +365,27 @@ impl<S: Subject> World<S> {
         for from in (1..=self.nodes.len() as u64).map(NodeId) {
             let running = self.nodes[from.0 as usize - 1].running.iter();
             let connections = running.flat_map(|running| &running.connections);
-            let peers: Vec<NodeId> =
-                connections.filter(|(_, it)| it.state == State::Up).map(|(to, _)| *to).collect();
+            let peers: Vec<NodeId> = connections
+                .filter(|(_, connection)| connection.state == State::Up)
+                .map(|(to, _)| *to)
+                .collect();
             if peers.is_empty() || self.paused(from).is_some() {
                 continue;
             }
             let answered: Vec<NodeId> =
                 peers.into_iter().filter(|to| self.is_ping_answered(from, *to)).collect();
-            self.with(from, |member, now: Time| {
-                answered.into_iter().for_each(|to| member.link(now, to, LinkEvent::Answered));
+            self.with_member(from, |member, now: Time| {
+                for to in answered {
+                    member.link(now, to, LinkEvent::Answered);
+                }
             });
         }
     }
 
+    /// Pings a peer, and returns whether it answers. Too many silent pings close the connection.
     fn is_ping_answered(&mut self, from: NodeId, to: NodeId) -> bool {
         let answers =
-            !self.is_parted(from, to) && self.wants(to, from) && self.paused(to).is_none();
+            !self.is_parted(from, to) && self.has_peer(to, from) && self.paused(to).is_none();
         let Some(connection) = self.connection(from, to) else { return false };
         connection.silent_pings = if answers { 0 } else { connection.silent_pings + 1 };
         if connection.silent_pings == SILENT_PINGS {

@@ -15,7 +15,7 @@ use synod_core::repair::Condition;
 use synod_core::{Index, NodeId, Protocol, Rng};
 use synod_wal::{Identity, Log, LogOptions, OnDamage};
 
-use super::node::Mounted;
+use super::node::Mount;
 use super::{CLUSTER, Health, World};
 use crate::disk::{Loss, SimDisk};
 use crate::family::{Family, Finality};
@@ -95,7 +95,8 @@ impl<S: Subject> World<S> {
         let noted = self.node(id).running.as_ref().map(|running| running.storage.noted());
         self.crash(id, Some(Loss::Nothing), down);
         let node = self.node(id);
-        (node.noted, node.is_decayed) = (noted.unwrap_or_default(), true);
+        node.noted = noted.unwrap_or_default();
+        node.is_decayed = true;
     }
 
     /// Whether the run has damage that must be repaired.
@@ -103,6 +104,8 @@ impl<S: Subject> World<S> {
         self.plan.faults.has(FaultKind::Decay) || self.plan.faults.has(FaultKind::ReadError)
     }
 
+    /// Whether the cluster could repair new damage now. Otherwise none is injected, since a failed
+    /// repair would show no bug.
     pub(super) fn can_repair_from_peers(&self, voters: &[NodeId]) -> bool {
         // Earlier damage has taken copies, and a member that stays away can block a repair.
         let is_ready = |id: &NodeId| {
@@ -116,7 +119,8 @@ impl<S: Subject> World<S> {
                 .filter(|protocol| self.plan.family.copies_on_majority(*protocol))
                 .map(|protocol| protocol.status().members);
             !self.plan.changes_members()
-                || latest.is_some_and(|it| !it.is_joint() && it.voters.iter().eq(voters))
+                || latest
+                    .is_some_and(|members| !members.is_joint() && members.voters.iter().eq(voters))
         });
         voters.len() > 1
             && is_stable
@@ -124,8 +128,11 @@ impl<S: Subject> World<S> {
             && !self.nodes.iter().any(|node| node.is_decayed)
     }
 
+    /// Damages the log of one running replica, any files of a minority, or parts of all voters'
+    /// files.
     pub(super) fn decay(&mut self, draw: u64, down: Duration) {
-        let (mut rng, voters) = (Rng::new(draw), self.voters());
+        let mut rng = Rng::new(draw);
+        let voters = self.voters();
         if !self.can_repair_from_peers(&voters) {
             return;
         }
@@ -137,7 +144,9 @@ impl<S: Subject> World<S> {
                 let others = voters.iter().copied().filter(|id| *id != one && rng.chance(0.5));
                 let minority: Vec<NodeId> =
                     [one].into_iter().chain(others).take((voters.len() - 1) / 2).collect();
-                minority.into_iter().for_each(|id| self.decay_anything(id, down, &mut rng));
+                for id in minority {
+                    self.decay_anything(id, down, &mut rng);
+                }
             }
             _ => self.decay_everywhere(&voters, down, &mut rng),
         }
@@ -146,12 +155,14 @@ impl<S: Subject> World<S> {
     /// Damages any files of one replica, in any way.
     fn decay_anything(&mut self, id: NodeId, down: Duration, rng: &mut Rng) {
         self.stop_for_damage(id, down);
-        let (disk, share) = (self.disk(id).clone(), [0.2, 0.5, 1.0][rng.below(3) as usize]);
+        let disk = self.disk(id).clone();
+        let share = [0.2, 0.5, 1.0][rng.below(3) as usize];
         let batches = self.stored_batches(id);
         let is_found = || self.salvage(id, &disk).is_some();
         for batch in batches.iter().rev().take(rng.below(4) as usize) {
             let bit = any_bit(&batch.range, rng);
             disk.flip(&batch.file, bit);
+            // Undo a flip that recovery does not recognize as damage: it would start no repair.
             if !is_found() {
                 disk.flip(&batch.file, bit);
             }
@@ -169,7 +180,7 @@ impl<S: Subject> World<S> {
             }
         }
         self.excuse_lost_end(id);
-        self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
+        self.record_fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
             "its files are changed, truncated or deleted".to_owned()
         });
     }
@@ -179,13 +190,14 @@ impl<S: Subject> World<S> {
     pub(super) fn excuse_lost_end(&mut self, id: NodeId) {
         if self.salvage(id, self.disk(id)) == Some(false) {
             let decided = self.nodes.iter().map(|node| node.shown_upto).max().unwrap_or_default();
-            self.node(id)
-                .promised
-                .retain(|it| it.place.is_none() && it.holds.is_some_and(|(at, _)| at <= decided));
+            self.node(id).promised.retain(|promise| {
+                promise.place.is_none() && promise.holds.is_some_and(|(at, _)| at <= decided)
+            });
         }
     }
 
-    /// If a replica's log is damaged, whether it knows what it has lost.
+    /// Recovers a copy of the disk. If that finds a damaged log, returns whether the replica knows
+    /// all that it has lost.
     fn salvage(&self, id: NodeId, disk: &SimDisk) -> Option<bool> {
         let options = LogOptions { on_damage: OnDamage::Salvage, ..LogOptions::default() };
         match Log::open(Arc::new(disk.copy(0)), identity(id), options).ok()?.1.condition {
@@ -197,7 +209,9 @@ impl<S: Subject> World<S> {
     /// Stops all voters, and damages batches and snapshots of each, as long as one copy of every
     /// entry is left.
     fn decay_everywhere(&mut self, voters: &[NodeId], down: Duration, rng: &mut Rng) {
-        voters.iter().for_each(|id| self.stop_for_damage(*id, down));
+        for id in voters {
+            self.stop_for_damage(*id, down);
+        }
         let logs: Vec<(NodeId, Vec<StoredBatch>)> =
             voters.iter().map(|id| (*id, self.stored_batches(*id))).collect();
         let snapshot_of = |id: NodeId| {
@@ -214,28 +228,8 @@ impl<S: Subject> World<S> {
         if self.plan.finality() != Finality::Certain {
             covered = Index::ZERO;
         }
-        // For each entry that a log still has, the batches that hold it.
-        let mut holders: BTreeMap<(Index, Epoch), Vec<(NodeId, usize)>> = BTreeMap::new();
-        for (id, batches) in &logs {
-            let mut log = BTreeMap::new();
-            for (number, (at, epoch)) in
-                (0..).zip(batches).flat_map(|(n, it)| it.entries.iter().map(move |e| (n, *e)))
-            {
-                if self
-                    .plan
-                    .family
-                    .protocol()
-                    .repair
-                    .is_some_and(|repair| repair.rules.layout == Layout::Chain)
-                {
-                    log.split_off(&at);
-                }
-                log.insert(at, (epoch, number));
-            }
-            log.into_iter().for_each(|(at, (epoch, number))| {
-                holders.entry((at, epoch)).or_default().push((*id, number))
-            });
-        }
+        let mut holders = self.batches_by_entry(&logs);
+        // The keeper's snapshot stays intact. For each later entry, one batch is spared.
         holders.retain(|(at, _), _| *at > covered);
         let spared: BTreeSet<(NodeId, usize)> = holders
             .values()
@@ -247,32 +241,70 @@ impl<S: Subject> World<S> {
             let mut flips: Vec<(String, usize)> = Vec::new();
             for (number, StoredBatch { file, range, .. }) in batches.into_iter().enumerate() {
                 let bit = any_bit(&range, rng);
-                flips.extend(
-                    (rng.chance(share) && !spared.contains(&(id, number))).then_some((file, bit)),
-                );
+                let is_drawn = rng.chance(share);
+                if is_drawn && !spared.contains(&(id, number)) {
+                    flips.push((file, bit));
+                }
             }
-            flips.iter().for_each(|(file, bit)| disk.flip(file, *bit));
+            for (file, bit) in &flips {
+                disk.flip(file, *bit);
+            }
             // The last writes may be in no outline yet. A majority that loses those cannot know
-            // what it has decided.
+            // what it has decided. So undo the last flips until the replica knows what it has lost.
             while self.salvage(id, &disk) != Some(true) && !flips.is_empty() {
-                flips.drain(flips.len() * 3 / 4..).for_each(|(file, bit)| disk.flip(&file, bit));
+                for (file, bit) in flips.drain(flips.len() * 3 / 4..) {
+                    disk.flip(&file, bit);
+                }
             }
             let loses_state = id != keeper && covered > Index::ZERO && rng.chance(0.4);
             let prefix = if rng.chance(0.5) { "snapshot-" } else { "values-" };
-            files(&disk, prefix)
-                .iter()
-                .filter(|_| loses_state)
-                .for_each(|file| spoil(&disk, file, rng));
+            let state_files = files(&disk, prefix);
+            if loses_state {
+                for file in &state_files {
+                    spoil(&disk, file, rng);
+                }
+            }
             let state = if loses_state { ", and so is its state" } else { "" };
             let text = || format!("{} batches of its log are damaged{state}", flips.len());
-            self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, text);
+            self.record_fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, text);
         }
+    }
+
+    /// Returns, for each entry that a log still has, the replicas that hold it and the number of
+    /// the batch in each.
+    fn batches_by_entry(
+        &self,
+        logs: &[(NodeId, Vec<StoredBatch>)],
+    ) -> BTreeMap<(Index, Epoch), Vec<(NodeId, usize)>> {
+        let is_chain = self
+            .plan
+            .family
+            .protocol()
+            .repair
+            .is_some_and(|repair| repair.rules.layout == Layout::Chain);
+        let mut holders: BTreeMap<(Index, Epoch), Vec<(NodeId, usize)>> = BTreeMap::new();
+        for (id, batches) in logs {
+            let mut log: BTreeMap<Index, (Epoch, usize)> = BTreeMap::new();
+            for (number, batch) in batches.iter().enumerate() {
+                for &(at, epoch) in &batch.entries {
+                    // In a chain, overwriting an entry also discards all entries after it.
+                    if is_chain {
+                        log.split_off(&at);
+                    }
+                    log.insert(at, (epoch, number));
+                }
+            }
+            for (at, (epoch, number)) in log {
+                holders.entry((at, epoch)).or_default().push((*id, number));
+            }
+        }
+        holders
     }
 
     /// Damages the log of a running replica, whose scrub must find that.
     fn decay_while_running(&mut self, id: NodeId, rng: &mut Rng) {
         let is_idle = self.paused(id).is_none()
-            && self.node(id).running.as_ref().is_some_and(|it| it.storage.is_idle());
+            && self.node(id).running.as_ref().is_some_and(|running| running.storage.is_idle());
         let mut batches = self.stored_batches(id);
         batches.retain(|batch| is_idle && !batch.entries.is_empty());
         let Some(StoredBatch { file, range, .. }) =
@@ -282,12 +314,12 @@ impl<S: Subject> World<S> {
         };
         self.disk(id).flip(file, any_bit(range, rng));
         self.node(id).is_decayed = true;
-        self.fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
+        self.record_fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
             format!("a bit of {file} flips while it runs")
         });
         match self.scrub(id) {
-            Some(_) => self.with(id, |member, _| member.rewrite_files()),
-            None => self.broken((
+            Some(_) => self.with_member(id, |member, _| member.rewrite_files()),
+            None => self.report_violation((
                 "the scrub is right",
                 format!("{id:?} does not find the damage in {file}"),
             )),
@@ -304,7 +336,7 @@ impl<S: Subject> World<S> {
     pub(super) fn judge_scrubs(&mut self) {
         let mut sound = self.nodes.iter().filter(|node| !node.harmed && !self.has_repairs());
         if let Some((id, damage)) = sound.find_map(|node| Some((node.id, self.scrub(node.id)?))) {
-            self.broken((
+            self.report_violation((
                 "the scrub is right",
                 format!("{id:?} reports damage where there is none: {damage}"),
             ));
@@ -318,26 +350,32 @@ impl<S: Subject> World<S> {
         if self.repair_status(id).is_some() {
             return;
         }
-        if was_repairing && matches!(self.node(id).mounted, Mounted::OlderCopy(_)) {
-            self.node(id).mounted = Mounted::Own;
+        if was_repairing && matches!(self.node(id).mounted, Mount::OlderCopy(_)) {
+            self.node(id).mounted = Mount::Own;
         }
 
-        if !was_repairing && !self.node(id).is_decayed
-            || self.scrub(id).is_some()
-            || self.repairs_own_files(id)
-        {
+        let was_damaged = was_repairing || self.node(id).is_decayed;
+        if !was_damaged {
+            return;
+        }
+        let is_still_damaged = self.scrub(id).is_some() || self.repairs_own_files(id);
+        if is_still_damaged {
             return;
         }
         self.counts.repaired += 1;
         let node = self.node(id);
         node.is_decayed = false;
-        let Some(running) = node.running.as_ref().filter(|_| !node.harmed) else { return };
+        // Unlike decay, other corruption may have destroyed the only record of a promise.
+        if node.harmed {
+            return;
+        }
+        let Some(running) = &node.running else { return };
         if let Some(what) = node
             .promised
             .iter()
             .find_map(|promised| family.forgot(promised, running.replica().protocol()))
         {
-            self.broken((
+            self.report_violation((
                 "durability",
                 format!("{id:?} has forgotten a promise in its repair: {what}"),
             ));

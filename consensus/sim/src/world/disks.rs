@@ -17,6 +17,7 @@ use crate::trace::TraceKind;
 const MARK_AFTER: Duration = Duration::from_millis(20);
 
 impl<S: Subject> World<S> {
+    /// Lets each free worker of a member begin its next job, and schedules the job's completion.
     pub(super) fn start_workers(&mut self, id: NodeId) {
         let (disk_min, disk_max) = self.plan.disk;
         let now = self.now;
@@ -52,7 +53,10 @@ impl<S: Subject> World<S> {
     /// Retries after a full disk.
     pub(super) fn try_for_room(&mut self, id: NodeId, life: u64) {
         let node = self.node(id);
-        let Some(running) = node.running.as_mut().filter(|_| node.life == life) else { return };
+        if node.life != life {
+            return;
+        }
+        let Some(running) = &mut node.running else { return };
         running.waits_for_room = false;
         self.report_late_events(id, life);
         self.start_workers(id);
@@ -73,48 +77,58 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Completes a worker's job, or postpones that while the process is paused or the disk is
+    /// stuck.
     pub(super) fn disk_done(&mut self, id: NodeId, life: u64, worker: Worker) {
         let now = self.now;
         let paused = self.paused(id);
         let node = &mut self.nodes[id.0 as usize - 1];
-        let Some(running) = node.running.as_mut().filter(|_| node.life == life) else { return };
+        if node.life != life {
+            return;
+        }
+        let Some(running) = &mut node.running else { return };
         let later = paused.or((node.stuck_until > now).then_some(node.stuck_until));
         if let Some(until) = later {
             let event = match worker {
                 Worker::Log => Event::LogDone { node: id, life },
                 Worker::Snapshot => Event::SnapshotDone { node: id, life },
             };
-            return self.events.push(super::turn_after_pause(until, super::Waits::Disk), event);
+            self.events.push(super::turn_after_pause(until, super::Waits::Disk), event);
+            return;
         }
         let result = match worker {
             Worker::Log => running.storage.finish_log(),
             Worker::Snapshot => running.storage.finish_snapshot(),
         };
         if let Err(error) = result {
-            return self.disk_failed(id, &error);
+            self.disk_failed(id, &error);
+            return;
         }
         self.report_events(id, life);
     }
 
     /// Passes the workers' reports to the node.
     fn report_events(&mut self, id: NodeId, life: u64) {
-        let (now, node) = (self.now, &mut self.nodes[id.0 as usize - 1]);
+        let now = self.now;
+        let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
         let notices = std::mem::take(running.storage.events());
         node.kept = running.storage.kept();
         if node.disk.died_at().is_some() {
-            return self.disk_failed_with(id, "the power is off");
+            self.disk_failed_with(id, "the power is off");
+            return;
         }
         let own = node.clock.shows(now);
-        // If a replica reports that it does not wait for its disk, notifications may be delayed
-        // without an effect.
+        // A member that says that it does not wait for its disk must not act on a sync. That can be
+        // checked only if nothing else could cause an effect in the next flush.
         let is_due = running.member.deadline().is_some_and(|deadline| deadline <= own);
         let nothing_else = !notices.is_empty()
             && notices.iter().all(|notice| matches!(notice, DiskEvent::Durable(_)));
         // The steps of a membership change are polled in any flush.
         let polls = self.plan.changes_members();
         let expects_nothing = nothing_else && !is_due && !polls && !running.member.awaits_disk();
-        let (mut installed, was_repairing) = (false, running.replica().repair_status().is_some());
+        let mut installed = false;
+        let was_repairing = running.replica().repair_status().is_some();
         let has_checkpoint =
             notices.iter().any(|notice| matches!(notice, DiskEvent::Checkpointed(..)));
         for notice in notices {
@@ -155,10 +169,14 @@ impl<S: Subject> World<S> {
         self.flush_and_judge(id, expects_nothing);
     }
 
-    /// Writes a mark if the log was idle.
+    /// Writes a mark if the log is idle. The mark proves that the last batch was complete, so that
+    /// later damage to it is not mistaken for a torn write.
     pub(super) fn mark(&mut self, id: NodeId, life: u64) {
         let node = self.node(id);
-        let Some(running) = node.running.as_mut().filter(|_| node.life == life) else { return };
+        if node.life != life {
+            return;
+        }
+        let Some(running) = &mut node.running else { return };
         if !running.storage.is_idle() {
             return;
         }

@@ -7,7 +7,7 @@ use synod_core::{NodeId, Role, Time};
 use synod_node::Stop;
 
 use super::node::End;
-use super::outside::Reported;
+use super::outside::OwnedReport;
 use super::{World, foresight};
 use crate::family::{Family, Finality};
 use crate::faults::{Cue, Side};
@@ -19,7 +19,7 @@ use crate::trace::TraceKind;
 /// The writes that may wait for a disk beyond what a member's limit allows: those that its own
 /// timers cause.
 const QUEUE_SLACK: usize = 64;
-/// The least that a member counts for each of them.
+/// The fewest bytes that a member counts against its limit for one write.
 const WRITE_BYTES_MIN: usize = 256;
 /// A member that asks for more flushes than this, while no time passes, would never stop.
 const ENDLESS_FLUSHES: u32 = 100_000;
@@ -29,13 +29,19 @@ impl<S: Subject> World<S> {
         self.flush_and_judge(id, false);
     }
 
-    /// As [`World::flush`], and reports an unexpected effect as a violation.
+    /// Flushes a member until it asks for no further flush, and checks and executes the effects.
+    ///
+    /// `expects_nothing` is set after a sync for which the member said that it was not waiting.
+    /// Such a notification may be delayed, so any effect of the first flush is a violation.
     pub(super) fn flush_and_judge(&mut self, id: NodeId, mut expects_nothing: bool) {
         let now = self.now;
         for flushes in 0.. {
             if flushes == ENDLESS_FLUSHES {
-                return self
-                    .broken(("termination", format!("{id:?} asks for one flush after another")));
+                self.report_violation((
+                    "termination",
+                    format!("{id:?} asks for one flush after another"),
+                ));
+                return;
             }
             let node = &mut self.nodes[id.0 as usize - 1];
             let own = node.clock.shows(now);
@@ -49,31 +55,36 @@ impl<S: Subject> World<S> {
                 crate::machine::Auditable::tend_volume(&mut running.member.machine_mut().inner);
             }
             let outcome = running.member.flush(own);
-            running
-                .member
-                .host_mut()
-                .run_writes
-                .drain(..)
-                .for_each(|write| write.apply_or_log(&node.disk));
+            for write in running.member.host_mut().run_writes.drain(..) {
+                write.apply_or_log(&node.disk);
+            }
             let is_removed = match outcome {
                 Ok(()) => false,
                 Err(Stop::Removed) => true,
-                Err(Stop::Halted(halt)) => return self.halted(id, &halt),
-                Err(stop) => return self.stop_for_directory(id, &stop),
+                Err(Stop::Halted(halt)) => {
+                    self.halted(id, &halt);
+                    return;
+                }
+                Err(stop) => {
+                    self.stop_for_directory(id, &stop);
+                    return;
+                }
             };
             // The state machine may have written files of its own.
             if node.disk.died_at().is_some() {
-                return self.disk_failed_with(id, "the power is off");
+                self.disk_failed_with(id, "the power is off");
+                return;
             }
             let again = running.member.deadline() == Some(Time::ZERO);
             // The lanes of the last flush keep their allocations.
             std::mem::swap(&mut self.effects, running.member.host_mut());
-            if std::mem::take(&mut expects_nothing) && self.effects.is_something() {
+            if expects_nothing && self.effects.is_something() {
                 let what = format!(
                     "{id:?} said that it did not wait for its disk, and acts upon its news"
                 );
-                self.broken(("waiting", what));
+                self.report_violation(("waiting", what));
             }
+            expects_nothing = false;
             if self.is_judged(id) {
                 self.take_reports(id);
                 self.observe(id);
@@ -82,9 +93,10 @@ impl<S: Subject> World<S> {
             } else {
                 self.observe_unjudged(id);
             }
-            self.let_out(id);
+            self.execute_effects(id);
             if is_removed {
-                return self.depart(id);
+                self.depart(id);
+                return;
             }
             if !again || self.violation.is_some() {
                 break;
@@ -92,10 +104,11 @@ impl<S: Subject> World<S> {
         }
         self.start_workers(id);
         self.ask_for_wake_up(id);
-        self.serve_followers(id);
+        self.serve_waiting_reads(id);
     }
 
-    /// For a member that may be on another history than the ledger.
+    /// Checks a member that may be on another history than the ledger. Its commands and answers are
+    /// discarded, since they would contradict the ledger without any bug.
     fn observe_unjudged(&mut self, id: NodeId) {
         let Some(running) = &mut self.nodes[id.0 as usize - 1].running else { return };
         std::mem::swap(&mut self.trail, &mut running.member.machine_mut().trail);
@@ -103,7 +116,7 @@ impl<S: Subject> World<S> {
         self.judge_answers_after_revert(id);
         self.trail.clear();
         for report in self.effects.reports.drain(..) {
-            self.counts.accepted_losses += u64::from(matches!(report, Reported::LossAccepted));
+            self.counts.accepted_losses += u64::from(matches!(report, OwnedReport::LossAccepted));
         }
         self.effects.answers.clear();
     }
@@ -115,7 +128,8 @@ impl<S: Subject> World<S> {
         std::mem::swap(&mut self.trail, &mut running.member.machine_mut().trail);
         let (role, term) = self.plan.family.role_and_term(running.replica().protocol());
         let changed = (role, term) != (running.role, running.term);
-        (running.role, running.term) = (role, term);
+        running.role = role;
+        running.term = term;
         self.judge_mounted(id);
         let is_liar = self.plan.liars.contains(&id);
         // Where decisions may be revoked, a primary decides alone. Once another one leads, it must
@@ -126,7 +140,7 @@ impl<S: Subject> World<S> {
             && !self.trail.is_empty()
             && self.plan.finality() == Finality::Revocable
         {
-            self.broken((
+            self.report_violation((
                 "fencing",
                 format!(
                     "{id:?} keeps deciding in term {term}, although another leads in term {newest}"
@@ -134,17 +148,55 @@ impl<S: Subject> World<S> {
             ));
         }
         let mut trail = std::mem::take(&mut self.trail);
-        for applied in &trail {
+        self.judge_applied(id, &trail);
+        // After the ledger, so that a disagreement is not blamed on the state machine.
+        self.poll_subject();
+        self.observe_pasts(id, &trail);
+        let applied = !trail.is_empty();
+        trail.clear();
+        self.trail = trail;
+        self.judge_state(id);
+        if applied {
+            self.judge_addresses(id);
+        }
+        // The protocol promises nothing about the state of a Byzantine replica.
+        if is_liar {
+            return;
+        }
+        let has_news = changed || applied;
+        if has_news
+            && let Some(running) = &self.nodes[id.0 as usize - 1].running
+            && let Err(what) = self.plan.family.examine(running.replica().protocol())
+        {
+            self.report_violation(("what a replica says of itself", format!("{id:?}: {what}")));
+        }
+        if changed {
+            self.mix_into_hash(term << 8 | role as u64);
+            self.recorder
+                .note(self.now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
+            if matches!(role, Role::Leader | Role::Primary) {
+                self.note_election(id, term);
+            }
+        }
+        self.judge_electable_logs(id);
+    }
+
+    /// Traces the commands that a replica has just applied. Unless it is Byzantine, the ledger and
+    /// the subject check them.
+    fn judge_applied(&mut self, id: NodeId, trail: &[Applied]) {
+        let is_liar = self.plan.liars.contains(&id);
+        for applied in trail {
             self.hash = mix(self.hash, applied.chain);
             if self.recorder.is_on() {
-                let (at, text) = (applied.at.0, format!("{:?}", applied.id));
+                let at = applied.at.0;
+                let text = format!("{:?}", applied.id);
                 self.recorder.note(self.now, Some(id), || TraceKind::Applied { at, text });
             }
             if is_liar {
                 continue;
             }
             if let Err(broken) = self.ledger.apply(id, applied) {
-                self.broken(broken);
+                self.report_violation(broken);
                 break;
             }
             if let Some(running) = &self.nodes[id.0 as usize - 1].running
@@ -155,50 +207,29 @@ impl<S: Subject> World<S> {
                     &running.replica().machine().inner,
                 )
             {
-                self.broken(broken);
+                self.report_violation(broken);
             }
         }
-        // After the ledger, so that a disagreement is not blamed on the state machine.
-        self.poll_subject();
-        self.observe_pasts(id, &trail);
-        let applied = !trail.is_empty();
-        trail.clear();
-        self.trail = trail;
-        self.judge_leadership(id);
-        if applied {
-            self.judge_addresses(id);
-        }
-        if is_liar {
-            return;
-        }
-        if (changed || applied)
-            && let Some(running) = &self.nodes[id.0 as usize - 1].running
-            && let Err(what) = self.plan.family.examine(running.replica().protocol())
+    }
+
+    /// Checks a new leader, and starts the clients and faults that wait for an election.
+    fn note_election(&mut self, id: NodeId, term: u64) {
+        if let Some((_, before, _)) = self.elected
+            && before != id
         {
-            self.broken(("what a replica says of itself", format!("{id:?}: {what}")));
+            self.deposed = Some(before);
         }
-        if changed {
-            self.stir(term << 8 | role as u64);
-            self.recorder
-                .note(self.now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
-            if matches!(role, Role::Leader | Role::Primary) {
-                if let Some((_, before, _)) = self.elected.filter(|(_, before, _)| *before != id) {
-                    self.deposed = Some(before);
-                }
-                self.elected = Some((self.now, id, term));
-                self.looked.1 = foresight::LOOKS_MAX;
-                self.examine_leader(id, term);
-                self.let_pass();
-                self.cue(Cue::Lead, id);
-            }
-        }
-        self.look_ahead(id);
+        self.elected = Some((self.now, id, term));
+        self.foresight_checks_left = foresight::LOOKS_MAX;
+        self.examine_leader(id, term);
+        self.wake_election_clients();
+        self.cue(Cue::Lead, id);
     }
 
     /// Reports a violation that the subject's state machines have found.
     pub(super) fn poll_subject(&mut self) {
         if let Some(broken) = self.subject.violation() {
-            self.broken(broken);
+            self.report_violation(broken);
         }
     }
 
@@ -206,14 +237,14 @@ impl<S: Subject> World<S> {
     /// one that some correct replica has had or will reach. The ledger only holds what correct
     /// replicas applied: a liar may be the first to learn of a decision, and restart from a
     /// snapshot after it before the others have learned of it.
-    pub(super) fn judge_leadership(&mut self, id: NodeId) {
+    pub(super) fn judge_state(&mut self, id: NodeId) {
         if self.plan.liars.contains(&id) || !self.is_judged(id) {
             return;
         }
         if let Some(running) = &self.nodes[id.0 as usize - 1].running
             && let Err(broken) = self.ledger.stands(id, running.replica().machine())
         {
-            self.broken(broken);
+            self.report_violation(broken);
         }
     }
 
@@ -227,17 +258,20 @@ impl<S: Subject> World<S> {
             let what = format!(
                 "{id:?} applies what was written at {clock}, though all from {floor} on is settled"
             );
-            return self.broken(("convergence", what));
+            self.report_violation(("convergence", what));
+            return;
         }
         let Some(vector) = running.replica().machine().inner.vector() else { return };
         if !vector.dominates(&node.shown) {
             let what = format!("{id:?} goes back from {:?} to {vector:?}", node.shown);
-            return self.broken(("monotonic revisions", what));
+            self.report_violation(("monotonic revisions", what));
+            return;
         }
         node.shown = vector.clone();
         for (applied, past) in trail.iter().zip(&pasts) {
             if let Err(broken) = self.ledger.depends(id, applied.id, past) {
-                return self.broken(broken);
+                self.report_violation(broken);
+                return;
             }
         }
     }
@@ -245,7 +279,8 @@ impl<S: Subject> World<S> {
     /// Checks a new leader: election safety, log matching, leader completeness.
     pub(super) fn examine_leader(&mut self, id: NodeId, term: u64) {
         if let Err(broken) = self.leaders.leads(id, term) {
-            return self.broken(broken);
+            self.report_violation(broken);
+            return;
         }
         let mut logs = Vec::new();
         for node in self.nodes.iter().filter(|node| node.has_own_volume()) {
@@ -266,7 +301,7 @@ impl<S: Subject> World<S> {
             }
         }
         if let Err(broken) = result {
-            self.broken(broken);
+            self.report_violation(broken);
         }
     }
 
@@ -278,9 +313,10 @@ impl<S: Subject> World<S> {
         }
         let mut log = Vec::new();
         self.plan.family.log(running.replica().protocol(), &mut log);
-        let (term, applied) = (running.term, running.replica().applied());
+        let term = running.term;
+        let applied = running.replica().applied();
         if let Err(broken) = self.leaders.note_committed(id, term, &log, applied) {
-            self.broken(broken);
+            self.report_violation(broken);
         }
     }
 
@@ -290,47 +326,49 @@ impl<S: Subject> World<S> {
         for report in reports.drain(..) {
             let now = self.now;
             match report {
-                Reported::Proposed(command, payload) => {
+                OwnedReport::Proposed(command, payload) => {
                     self.node(id).commands = self.node(id).commands.max(command.number);
                     self.ledger.submit(command, payload);
                 }
-                Reported::Refused(command, reason) => {
+                OwnedReport::Refused(command, reason) => {
                     self.recorder.note(now, Some(id), || {
                         TraceKind::Client(format!("refuses {command:?}: {reason:?}"))
                     });
                     if let Err(broken) = self.ledger.refuse(command) {
-                        self.broken(broken);
+                        self.report_violation(broken);
                     }
                 }
-                Reported::Declined(reason) => {
+                OwnedReport::Declined(reason) => {
                     self.recorder
                         .note(now, Some(id), || TraceKind::Note(format!("declines: {reason:?}")));
                 }
-                Reported::Expiring(command, lease) => {
+                OwnedReport::Expiring(command, lease) => {
                     let text = || {
                         TraceKind::Note(format!("lease {lease} is over: {command:?} revokes it"))
                     };
                     self.recorder.note(now, Some(id), text);
                     self.subject.expiring(command, lease);
                 }
-                Reported::Configured(at, members) => {
-                    self.stir(at.0);
+                OwnedReport::Configured(at, members) => {
+                    self.mix_into_hash(at.0);
                     self.recorder.note(now, Some(id), || {
                         TraceKind::Note(format!("members at {at:?}: {members:?}"))
                     });
                     if let Err(broken) = self.ledger.configure(id, at, &members) {
-                        self.broken(broken);
+                        self.report_violation(broken);
                     }
                     self.judge_configuration(at, &members);
                     self.cue(Cue::Members, id);
-                    self.looked.1 = foresight::LOOKS_MAX;
+                    self.foresight_checks_left = foresight::LOOKS_MAX;
                 }
-                Reported::Latest(members) => self.start_added(&members),
-                Reported::Published => self.node(id).has_published = true,
+                OwnedReport::Latest(members) => self.start_added(&members),
+                OwnedReport::Published => self.node(id).has_published = true,
                 // The ledger is kept only while every committed entry has a copy.
-                Reported::LossAccepted => self
-                    .broken(("durability", format!("{id:?} accepts a loss, but nothing was lost"))),
-                Reported::Suspicion => self
+                OwnedReport::LossAccepted => self.report_violation((
+                    "durability",
+                    format!("{id:?} accepts a loss, but nothing was lost"),
+                )),
+                OwnedReport::Suspicion => self
                     .recorder
                     .note(now, Some(id), || TraceKind::Note("suspects its leader".to_owned())),
             }
@@ -338,8 +376,9 @@ impl<S: Subject> World<S> {
         self.effects.reports = reports;
     }
 
-    /// Executes the effects of a member.
-    fn let_out(&mut self, id: NodeId) {
+    /// Passes a flush's effects to the disk, the clients and the network. A planned crash may end
+    /// the process between two packets.
+    fn execute_effects(&mut self, id: NodeId) {
         let mut effects = std::mem::take(&mut self.effects);
         let queued_max = self.plan.unsynced_bytes_max / WRITE_BYTES_MIN + QUEUE_SLACK;
         if let Some(running) = &mut self.node(id).running {
@@ -351,7 +390,7 @@ impl<S: Subject> World<S> {
                 running.storage.note_applied(at, written);
             }
             if running.storage.log.queued().len() > queued_max {
-                self.broken((
+                self.report_violation((
                     "memory is bounded",
                     format!("{id:?} queues over {queued_max} writes for its disk"),
                 ));

@@ -12,12 +12,13 @@ pub(crate) struct Events<E> {
     heap: BinaryHeap<Reverse<(Time, u64, u32)>>,
     slots: Vec<Option<E>>,
     free: Vec<u32>,
-    asked: u64,
+    /// The number of events pushed so far, which orders events of equal time.
+    pushed: u64,
 }
 
 impl<E> Events<E> {
     pub(crate) fn new() -> Events<E> {
-        Events { heap: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), asked: 0 }
+        Events { heap: BinaryHeap::new(), slots: Vec::new(), free: Vec::new(), pushed: 0 }
     }
 
     /// Schedules `event` at `at`.
@@ -32,8 +33,8 @@ impl<E> Events<E> {
                 u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 events wait at once")
             }
         };
-        self.asked += 1;
-        self.heap.push(Reverse((at, self.asked, slot)));
+        self.pushed += 1;
+        self.heap.push(Reverse((at, self.pushed, slot)));
     }
 
     /// The events that wait, in no particular order.

@@ -1,7 +1,7 @@
 //! A [`World`] as a trait object, for experiments in other crates.
 //!
-//! A caller of `World<S>` compiles the whole member again. A caller of
-//! [`Experiment`] does not.
+//! `World<S>` is generic over the state machine, so a crate that calls it compiles the whole member
+//! again. A caller of [`Experiment`] does not.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ macro_rules! experiment {
         &self { $(fn $query:ident($($query_arg:ident: $query_type:ty),*) -> $answer:ty;)* }
         &mut self { $(fn $action:ident($($action_arg:ident: $action_type:ty),*) $(-> $result:ty)?;)* }
     ) => {
-        /// The manual controls of a [`World`] .
+/// The manual controls of a [`World`].
         pub trait Experiment<S: Subject> {
             $(
                 #[doc = concat!("See [`World::", stringify!($query), "`].")]

@@ -56,9 +56,11 @@ impl Candidacy {
         })
     }
 
-    /// The voters that would vote for it, if they are a majority.
+    /// Returns the number of `voters` that would vote for this log, if they are a majority.
     fn majority(&self, voters: &BTreeSet<NodeId>, candidacies: &[&Candidacy]) -> Option<usize> {
         let votes = candidacies.iter().filter(|voter| {
+            // A voter whose last durable entry is unknown does not count, which avoids false
+            // reports.
             let known = voter.id == self.id || voter.is_new || voter.last_durable().is_some();
             voters.contains(&voter.id) && known && voter.last_durable() <= self.last()
         });
@@ -68,22 +70,24 @@ impl Candidacy {
 
 impl<S: Subject> World<S> {
     /// Runs the check if this replica leads and has decided more since the last one.
-    pub(super) fn look_ahead(&mut self, leader: NodeId) {
-        let (seen, left) = self.looked;
+    pub(super) fn judge_electable_logs(&mut self, leader: NodeId) {
         let Some(running) = &self.nodes[leader.0 as usize - 1].running else { return };
         let decided = running.replica().applied();
         if !self.plan.family.elects_by_log()
-            || left == 0
+            || self.foresight_checks_left == 0
             || running.role != Role::Leader
-            || decided <= seen
+            || decided <= self.foresight_upto
         {
             return;
         }
-        self.looked = (decided, left - 1);
+        self.foresight_upto = decided;
+        self.foresight_checks_left -= 1;
+        // A corrupted or replaced directory may lack entries through no fault of the protocol.
         let sound = self.nodes.iter().filter(|node| {
             !node.harmed && node.has_own_volume() && !self.plan.liars.contains(&node.id)
         });
-        let up: Vec<Candidacy> = sound.clone().filter_map(|node| self.foreseen(node.id)).collect();
+        let up: Vec<Candidacy> =
+            sound.clone().filter_map(|node| self.candidacy_of(node.id)).collect();
         let candidacies: Vec<&Candidacy> =
             up.iter().chain(sound.filter_map(|node| node.left.as_ref())).collect();
         let own = candidacies.iter().find(|candidacy| candidacy.id == leader);
@@ -95,6 +99,7 @@ impl<S: Subject> World<S> {
         {
             let Members { voters, outgoing, .. } = &one.members;
             let Some(votes) = one.majority(voters, &candidacies) else { continue };
+            // A joint configuration needs a majority of the outgoing voters, too.
             if outgoing.is_empty() || one.majority(outgoing, &candidacies).is_some() {
                 let what = format!(
                     "{leader:?} has decided {decided:?} of term {}, and {:?} could be elected without it, by {votes} of {} voters",
@@ -102,17 +107,20 @@ impl<S: Subject> World<S> {
                     one.id,
                     voters.len()
                 );
-                return self.broken(("leader completeness", what));
+                self.report_violation(("leader completeness", what));
+                return;
             }
         }
     }
 
     /// The log with which a running replica could campaign and vote.
-    fn foreseen(&self, id: NodeId) -> Option<Candidacy> {
+    fn candidacy_of(&self, id: NodeId) -> Option<Candidacy> {
         let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
         // A replica in repair neither campaigns nor votes.
-        let protocol =
-            Some(running.replica()).filter(|replica| replica.repair_status().is_none())?.protocol();
+        if running.replica().repair_status().is_some() {
+            return None;
+        }
+        let protocol = running.replica().protocol();
         let mut log = Vec::new();
         self.plan.family.log(protocol, &mut log);
         let members = running.replica().status().members;
@@ -127,7 +135,7 @@ impl<S: Subject> World<S> {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         let durable = self.plan.family.durable(running.replica().protocol());
         self.node(id).left =
-            self.foreseen(id).zip(durable).map(|(mut candidacy, (durable, members))| {
+            self.candidacy_of(id).zip(durable).map(|(mut candidacy, (durable, members))| {
                 candidacy.log.retain(|entry| entry.at <= durable);
                 Candidacy { members, ..candidacy }
             });

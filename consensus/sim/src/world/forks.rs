@@ -1,8 +1,8 @@
-//! The last trial of a run with accidents: one that nobody present can see, so that a second
-//! history begins.
+//! The last trial of a run with accidents. It stages an accident that no running member can detect,
+//! so that a second history begins: a *fork*.
 //!
-//! The ledger ends there. When the two sides meet, the smaller one must stop, and the other must
-//! continue as one.
+//! The ledger holds one history, so its checks end there. Instead, when the two sides meet, the
+//! smaller one must stop, and the other must continue as one cluster.
 
 use std::time::Duration;
 
@@ -24,8 +24,10 @@ impl<S: Subject> World<S> {
         if kinds.is_empty() || self.violation.is_some() {
             return;
         }
-        self.byte_takes = Default::default();
-        self.nodes.iter().for_each(|node| node.disk.set_capacity(u64::MAX));
+        self.time_per_byte = Default::default();
+        for node in &self.nodes {
+            node.disk.set_capacity(u64::MAX);
+        }
         // Healing does not speed up the packets that a clog or a pause has held back.
         let drained = self.events.last_at(|event| matches!(event, super::Event::Arrive { .. }));
         if let Some(drained) = drained.filter(|at| *at > self.now + self.plan.answer / 2) {
@@ -70,23 +72,28 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Records the accident, and ends the comparison of members with the ledger.
     pub(super) fn begin_fork(&mut self, id: NodeId, kind: FaultKind, text: &str) {
         self.is_forked = true;
-        self.fault(Some(id), kind, FaultDuration::AMoment, || text.to_owned());
+        self.record_fault(Some(id), kind, FaultDuration::AMoment, || text.to_owned());
     }
 
     /// Runs with writes at one member until `is_done`, or for the time in which a cluster must
-    /// recover.
+    /// recover. Returns whether `is_done` was reached.
     pub(super) fn write_until(&mut self, at: NodeId, is_done: impl Fn(&mut Self) -> bool) -> bool {
-        (0..LIVENESS_ELECTIONS_MAX * 2).any(|_| {
+        for _ in 0..LIVENESS_ELECTIONS_MAX * 2 {
             self.submit(at);
             self.run_for(self.plan.answer / 2);
-            is_done(self)
-        })
+            if is_done(self) {
+                return true;
+            }
+        }
+        false
     }
 
-    /// Whether a member applies more commands than `count`, by a margin.
-    pub(super) fn passes(&mut self, at: NodeId, count: Option<u64>) -> bool {
+    /// Writes at a member until it has applied a few commands more than `count`. Returns whether it
+    /// does so in time.
+    pub(super) fn write_past(&mut self, at: NodeId, count: Option<u64>) -> bool {
         self.write_until(at, |world| world.stands_behind(at) > count.map(|count| count + 3))
     }
 
@@ -94,15 +101,17 @@ impl<S: Subject> World<S> {
     fn expect_exclusion(&mut self, odd: NodeId, voters: &[NodeId]) {
         let others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != odd).collect();
         if !self.write_until(others[0], |world| world.stopped(odd).is_some()) {
-            return self.broken((
+            self.report_violation((
                 "one history",
                 format!("{odd:?} is on another history than {others:?}, and runs"),
             ));
+            return;
         }
         if let Some((id, why)) =
             others.iter().find_map(|id| Some((id, self.stopped(*id)?.to_owned())))
         {
-            return self.broken(("no stop without a cause", format!("{id:?} stops: {why}")));
+            self.report_violation(("no stop without a cause", format!("{id:?} stops: {why}")));
+            return;
         }
         let is_redundant = |id: &NodeId| {
             let running = self.nodes[id.0 as usize - 1].running.as_ref();
@@ -110,29 +119,36 @@ impl<S: Subject> World<S> {
                 self.plan.family.copies_on_majority(running.replica().protocol())
             })
         };
+        // Progress is required only if the protocol can do without the stopped member.
         let tolerates_loss =
             self.plan.properties().losses_max(voters.len()) > 0 && others.iter().all(is_redundant);
-        if tolerates_loss && !self.passes(others[0], self.stands_behind(others[0])) {
-            self.broken((
+        if tolerates_loss && !self.write_past(others[0], self.stands_behind(others[0])) {
+            self.report_violation((
                 "termination",
                 format!("{others:?} commit nothing after {odd:?} has stopped"),
             ));
         }
     }
 
+    /// Checks that no peer admits a second process of a running member, which could vote a second
+    /// time.
     fn try_clone(&mut self, id: NodeId) {
         if let Some(peer) = self.start_clone(id).first() {
-            self.broken((
+            self.report_violation((
                 "a member has one process",
                 format!("{peer:?} admits a clone while {id:?} runs"),
             ));
         }
     }
 
-    /// After a power cut, the first founder starts first and without its volume.
+    /// After a power cut, the first founder starts first and without its volume. If it runs, it
+    /// must stop when the others return.
     fn start_alone_without_volume(&mut self, voters: &[NodeId]) {
-        let (first, empty) = (NodeId(1), self.empty_volume());
-        voters.iter().for_each(|id| self.take_down(*id));
+        let first = NodeId(1);
+        let empty = self.empty_volume();
+        for id in voters {
+            self.take_down(*id);
+        }
         self.begin_fork(first, FaultKind::LateMount, "starts alone, and without its volume");
         self.swap_volume(first, empty);
         self.bring_up(first);
@@ -142,56 +158,75 @@ impl<S: Subject> World<S> {
         }
         // With automatic replacement it waits for the other founders.
         if self.node(first).running.is_some() {
-            voters.iter().for_each(|id| self.bring_up(*id));
+            for id in voters {
+                self.bring_up(*id);
+            }
             self.expect_exclusion(first, voters);
         }
     }
 
     /// The first founder is restored as a cluster of one, while the others serve or are down.
+    ///
+    /// If they serve, the founder must stop. If they are down, they must stop when they return, and
+    /// work again once the founder has its old directory back.
     fn restore_founder_alone(&mut self, voters: &[NodeId]) {
-        let (first, empty, are_down) = (NodeId(1), self.empty_volume(), self.rng.chance(0.6));
+        let first = NodeId(1);
+        let empty = self.empty_volume();
+        let are_down = self.rng.chance(0.6);
         let others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != first).collect();
         if others.len() == voters.len() || !self.is_witnessed(first, |_| true) {
             return;
         }
         self.begin_fork(first, FaultKind::MissedRestore, "is restored as a cluster of one");
-        others.iter().filter(|_| are_down).for_each(|id| self.crash(*id, None, Duration::ZERO));
+        if are_down {
+            for id in &others {
+                self.crash(*id, None, Duration::ZERO);
+            }
+        }
         let own = self.swap_volume(first, empty);
         self.node(first).is_restored = true;
         if !are_down {
-            return self.expect_exclusion(first, voters);
+            self.expect_exclusion(first, voters);
+            return;
         }
-        self.passes(first, Some(0));
-        // The second time, nobody is there to stop them.
+        self.write_past(first, Some(0));
+        // The second time the founder is down, so the others must remember why they stopped.
         for _ in 0..2 {
-            others.iter().for_each(|id| self.start_again(*id));
+            for id in &others {
+                self.start_again(*id);
+            }
             if !self
                 .write_until(first, |world| others.iter().all(|id| world.stopped(*id).is_some()))
             {
-                return self.broken((
+                self.report_violation((
                     "one history",
                     format!("{others:?} run after {first:?} was restored without them"),
                 ));
+                return;
             }
             self.take_down(first);
         }
         self.swap_volume(first, own);
         self.node(first).is_restored = false;
-        voters.iter().for_each(|id| self.start_again(*id));
-        if !self.passes(others[0], Some(self.ledger.len() as u64)) {
-            self.broken((
+        for id in voters {
+            self.start_again(*id);
+        }
+        if !self.write_past(others[0], Some(self.ledger.len() as u64)) {
+            self.report_violation((
                 "termination",
                 format!("{others:?} commit nothing after {first:?} has its old directory back"),
             ));
         }
     }
 
+    /// Starts a member even if it had stopped permanently.
     fn start_again(&mut self, id: NodeId) {
         self.node(id).health = Health::Fine;
         self.bring_up(id);
     }
 
-    /// The backup is that of the empty state.
+    /// Restores a backup on all voters but the first, which must then stop. An empty directory
+    /// stands for the backup.
     fn restore_all_but_one(&mut self, voters: &[NodeId]) {
         if self.plan.properties().losses_max(voters.len()) == 0 {
             return;
@@ -210,12 +245,12 @@ impl<S: Subject> World<S> {
     }
 
     /// `old` and `back` commit while `late` is down. Then `back` is rolled back, and continues with
-    /// `late`.
+    /// `late`. When `old` returns with the commands that both lack, it must stop.
     fn roll_back_unseen(&mut self, old: NodeId, back: NodeId, late: NodeId) {
         let Some(copy) = self.copy_volume(back) else { return };
         let common = Some(self.ledger.len() as u64 + 3);
         self.take_down(late);
-        if !self.passes(old, common) {
+        if !self.write_past(old, common) {
             return;
         }
         self.run_for(self.plan.answer);
@@ -223,12 +258,14 @@ impl<S: Subject> World<S> {
         self.begin_fork(back, FaultKind::Rollback, "is rolled back while its only witness is down");
         self.swap_volume(back, copy.volume);
         self.bring_up(late);
-        if self.passes(late, common) {
+        if self.write_past(late, common) {
             self.bring_up(old);
             self.expect_exclusion(old, &[late, back]);
         }
     }
 
+    /// Checks that a member with an older copy of its directory stops if the protocol cannot repair
+    /// it.
     fn roll_back_without_repair(&mut self, voters: &[NodeId]) {
         let back = voters[0];
         let Some(copy) = self.copy_volume(back) else { return };
@@ -242,7 +279,7 @@ impl<S: Subject> World<S> {
     /// A repair after a rollback needs every voter, so with a dead one the member must be replaced.
     fn block_a_repair(&mut self, dead: NodeId, back: NodeId, writer: NodeId) {
         let Some(copy) = self.copy_volume(back) else { return };
-        self.passes(writer, self.stands_behind(writer));
+        self.write_past(writer, self.stands_behind(writer));
         if !self.put_back(back, copy) {
             return;
         }
@@ -252,7 +289,7 @@ impl<S: Subject> World<S> {
             |world: &mut Self| world.occupant(back) != back && world.is_open(world.occupant(back));
         // The successor may have to replay the whole log, entry by entry.
         if !(0..3).any(|_| self.write_until(writer, is_replaced)) {
-            self.broken((
+            self.report_violation((
                 "a blocked repair ends",
                 format!("{back:?} is not replaced while {dead:?} is down"),
             ));

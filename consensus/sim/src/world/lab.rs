@@ -41,7 +41,10 @@ impl<S: Subject> World<S> {
             .filter(|(_, running)| running.role == Role::Proposer)
             .map(|(id, _)| id)
             .collect();
-        (!proposers.is_empty()).then(|| proposers[(draw % proposers.len() as u64) as usize])
+        if proposers.is_empty() {
+            return None;
+        }
+        Some(proposers[(draw % proposers.len() as u64) as usize])
     }
 
     /// The time, the replica and the term of the last election.
@@ -126,7 +129,9 @@ impl<S: Subject> World<S> {
     pub fn fall_apart(&mut self, shape: Shape, draw: u64) -> Vec<(NodeId, NodeId)> {
         let ids: Vec<NodeId> = self.nodes.iter().map(|node| node.id).collect();
         let cuts = shape.cuts(&ids, self.leader(), &mut Rng::new(draw));
-        cuts.iter().for_each(|(from, to)| self.network.cut(*from, *to));
+        for (from, to) in &cuts {
+            self.network.cut(*from, *to);
+        }
         cuts
     }
 
@@ -185,7 +190,7 @@ impl<S: Subject> World<S> {
         Some(self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().count)
     }
 
-    /// Stops a replica until it is restarted.
+    /// Cuts a machine's power, and keeps it down until [`World::bring_up`].
     pub fn take_down(&mut self, id: NodeId) {
         self.crash(id, Some(Loss::Everything), Duration::ZERO);
         self.node(id).held_down = true;
@@ -193,7 +198,7 @@ impl<S: Subject> World<S> {
 
     /// Has a leader transfer its leadership, as before a planned stop.
     pub fn hand_over(&mut self, id: NodeId) {
-        self.with(id, |member, now| member.hand_over(now, None));
+        self.with_member(id, |member, now| member.hand_over(now, None));
     }
 
     /// Submits a command without a client.

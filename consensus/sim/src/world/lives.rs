@@ -1,5 +1,7 @@
-//! The lives of a replica: its starts from what its disk holds, its crashes, and its end
-//! permanently.
+//! The lives of a replica: it starts from what its disk holds, crashes, or stops permanently.
+//!
+//! Each start is also a check of durability. The simulator remembers what the previous process had
+//! synced and promised, and compares that with what recovery finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,9 +13,9 @@ use synod_node::{
 };
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
-use super::node::{End, Health, Member, Running};
+use super::node::{End, Health, Member, Process};
 use super::outside::Effects;
-use super::storage::{Noted, Storage};
+use super::storage::{AppliedNote, Storage};
 use super::{Event, FrozenOf, World, words};
 use crate::client::Ended;
 use crate::disk::Loss;
@@ -38,7 +40,8 @@ impl<S: Subject> World<S> {
     /// The server's settings, in proportion to the run's timing and with limits that runs often
     /// reach.
     fn settings(&self, id: NodeId) -> Settings {
-        let (plan, node) = (&self.plan, &self.nodes[id.0 as usize - 1]);
+        let plan = &self.plan;
+        let node = &self.nodes[id.0 as usize - 1];
         let (heartbeat, election_timeout) =
             plan.timing().unwrap_or((plan.election / 20, plan.election));
         let mut transfer = TransferLimits { patience: plan.election, ..TransferLimits::default() };
@@ -79,8 +82,11 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Starts a process from the machine's disk, unless one runs or the machine must stay down.
     pub(super) fn start(&mut self, id: NodeId) {
-        let (now, seed, judging) = (self.now, self.rng.next_u64(), self.ledger.judging());
+        let now = self.now;
+        let seed = self.rng.next_u64();
+        let judging = self.ledger.judging();
         let members = Members::of((1..=self.plan.nodes).map(NodeId));
         let config = Config { id, members, seed, options: self.plan.options.clone() };
         let mut settings = self.settings(id);
@@ -92,11 +98,19 @@ impl<S: Subject> World<S> {
         // A reverted process has ended before it noticed. Its peers may not recognize its directory
         // as an older copy, so the operator undoes the revert.
         if node.revert.is_some() {
-            return self.mount_own(id);
-        }
-        if !node.has_run && !node.is_restored && !self.is_judged(id) && !self.arrives(id) {
+            self.mount_own(id);
             return;
         }
+        // A founder that an accident has left without data first asks its peers, as the server
+        // does.
+        if !node.has_run
+            && !node.is_restored
+            && !self.is_judged(id)
+            && !self.empty_founder_starts(id)
+        {
+            return;
+        }
+
         let node = &mut self.nodes[id.0 as usize - 1];
         node.life += 1;
         // A wiped disk has lost the member's identity, too.
@@ -116,86 +130,93 @@ impl<S: Subject> World<S> {
             Ok(found) => found,
             Err(synod_wal::LogError::NoSpace { .. }) => {
                 let again = now + self.plan.election / 4;
-                return self.events.push(again, Event::Start { node: id });
+                self.events.push(again, Event::Start { node: id });
+                return;
             }
-            Err(error) => return self.disk_failed(id, &error),
+            Err(error) => {
+                self.disk_failed(id, &error);
+                return;
+            }
         };
         if found.fresh && node.has_run {
             // The server does the same if its directory is empty although the cluster knows the
             // member.
-            return self.stop(
+            self.stop(
                 id,
                 "the disk is empty, but this member has run before: it must be added again",
             );
+            return;
         }
         if node.disk.died_at().is_some() {
-            return self.disk_failed_with(id, "the power is off");
+            self.disk_failed_with(id, "the power is off");
+            return;
         }
+
         if self.compares_histories && node.level >= Level::HISTORIES {
-            let state = match () {
-                () if node.has_run => DirectoryState::Used,
-                () if node.is_restored => DirectoryState::Restored,
-                () => DirectoryState::New,
+            let state = if node.has_run {
+                DirectoryState::Used
+            } else if node.is_restored {
+                DirectoryState::Restored
+            } else {
+                DirectoryState::New
             };
             settings.run = match Run::begin(&node.disk, state, &found.recovered.condition, seed) {
                 Ok(run) => Some(run),
                 Err(RunError::Io { source, .. })
                     if source.kind() == std::io::ErrorKind::StorageFull =>
                 {
-                    return self
-                        .events
-                        .push(now + self.plan.election / 4, Event::Start { node: id });
+                    self.events.push(now + self.plan.election / 4, Event::Start { node: id });
+                    return;
                 }
-                Err(RunError::Excluded(Exclusion::Removed(_))) => return self.depart(id),
-                Err(RunError::Excluded(why)) => return self.stop_for_directory(id, &why.into()),
-                Err(error) => return self.disk_failed_with(id, &error.to_string()),
+                Err(RunError::Excluded(Exclusion::Removed(_))) => {
+                    self.depart(id);
+                    return;
+                }
+                Err(RunError::Excluded(why)) => {
+                    self.stop_for_directory(id, &why.into());
+                    return;
+                }
+                Err(error) => {
+                    self.disk_failed_with(id, &error.to_string());
+                    return;
+                }
             };
         }
-        // Other runs count their commands, which is easier to read.
+        // An older directory must not reuse command numbers, so runs with accidents choose them as
+        // the server does. Other runs count upwards, which makes traces easier to read.
         if self.plan.has_accidents() {
             node.first_number = first_command_number(
                 node.first_number,
                 now.since(Time::ZERO).as_millis() as u64 + 1,
                 seed,
             );
-            (node.commands, settings.first_number) = (node.first_number, node.first_number);
+            node.commands = node.first_number;
+            settings.first_number = node.first_number;
         }
         node.has_run = true;
+
         if found.storage.sequence < node.noted.sequence {
-            let (found, synced) = (found.storage.sequence, node.noted.sequence);
+            let found = found.storage.sequence;
+            let synced = node.noted.sequence;
             let what = format!(
                 "{id:?} starts from a log that ends before record {found}, and had synced up to {synced}"
             );
-            return self.broken(("durability", what));
+            self.report_violation(("durability", what));
+            return;
         }
-        let (kept, found_kept) = (node.kept, found.storage.kept());
+        let kept = node.kept;
+        let found_kept = found.storage.kept();
         let is_damaged =
             matches!(found.recovered.condition, synod_core::repair::Condition::Damaged(_));
+        // Synced records may be missing only if recovery reports damage. The counts are comparable
+        // only above the same snapshot.
         if !is_damaged && kept.snapshot == found_kept.snapshot && found_kept.records < kept.records
         {
-            let (fewer, confirmed) = (found_kept.records, kept.records);
-            // A sector may contain several small batches, including the last ones; a bit is in one.
-            let undecidable = match node.sectors_lost {
-                0 if node.harmed => kept.last,
-                0 => 0,
-                1 => kept.unmarked,
-                _ => confirmed,
-            };
-            if confirmed - fewer <= undecidable {
-                // Corruption of the very last batch looks like an unfinished write, and nothing on
-                // one disk tells them apart. The replica cannot know that it must stop; the
-                // simulator does, and treats it as lost.
-                return self.stop(
-                    id,
-                    "the last batch is damaged, and looks like a write that had not finished",
-                );
-            }
-            return self.broken((
-                "durability",
-                format!("{id:?} finds {fewer} records where its log had confirmed {confirmed}, and does not say so"),
-            ));
+            self.judge_missing_records(id, found_kept.records);
+            return;
         }
         node.kept = found_kept;
+
         // A monotonic clock has a meaning only within one incarnation.
         let now_own = node.clock.shows(now);
         let records = found.recovered.records.len();
@@ -208,7 +229,8 @@ impl<S: Subject> World<S> {
             Arc::new(node.disk.clone()),
             self.plan.properties().peers_are_honest,
         ) {
-            return self.disk_failed_with(id, &error.to_string());
+            self.disk_failed_with(id, &error.to_string());
+            return;
         }
         if let Some(name) = machine.inner.member_name() {
             settings.attributes =
@@ -216,7 +238,8 @@ impl<S: Subject> World<S> {
         }
         machine.ballast = ballast;
         machine.seen = (judging == Judging::Sets).then(BTreeSet::new);
-        let (peers, host) = (node.known.clone(), Effects::default());
+        let peers = node.known.clone();
+        let host = Effects::default();
         let member = match Member::<S>::open(
             self.plan.family.protocol(),
             config,
@@ -228,8 +251,12 @@ impl<S: Subject> World<S> {
             || now_own,
         ) {
             Ok(member) => member,
-            Err(halt) => return self.halted(id, &halt),
+            Err(halt) => {
+                self.halted(id, &halt);
+                return;
+            }
         };
+
         let replica = member.replica();
         let forgot = node
             .promised
@@ -237,12 +264,21 @@ impl<S: Subject> World<S> {
             .find_map(|promised| self.plan.family.forgot(promised, replica.protocol()));
         let is_repairing = replica.repair_status().is_some();
         node.is_decayed &= is_repairing;
-        if let Some(what) = forgot.filter(|_| !node.harmed && !is_repairing) {
-            return self.broken(("durability", format!("{id:?} has forgotten a promise: {what}")));
+        // Corruption can destroy a promise. A replica in repair is checked when the repair ends.
+        if !node.harmed
+            && !is_repairing
+            && let Some(what) = forgot
+        {
+            self.report_violation((
+                "durability",
+                format!("{id:?} has forgotten a promise: {what}"),
+            ));
+            return;
         }
+
         let (role, term) = self.plan.family.role_and_term(replica.protocol());
         node.left = None;
-        node.running = Some(Running {
+        node.running = Some(Process {
             member,
             connections: BTreeMap::new(),
             storage: found.storage,
@@ -266,28 +302,61 @@ impl<S: Subject> World<S> {
         });
         self.recorder.note(now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
         if self.plan.liars.contains(&id) && self.node(id).life == 1 {
-            let (kind, lasts) = (FaultKind::Byzantine, FaultDuration::Until(Time(u64::MAX)));
+            let kind = FaultKind::Byzantine;
+            let lasts = FaultDuration::Until(Time(u64::MAX));
             self.recorder.note(now, Some(id), || TraceKind::Injected {
                 kind,
                 lasts,
                 text: "lies".to_owned(),
             });
         }
-        self.judge_leadership(id);
+        self.judge_state(id);
         self.let_dial(id);
         self.flush(id);
         self.compare_with_before(id);
     }
 
-    /// A member's state machine cannot follow its log.
+    /// Judges a recovery that has found only `recovered` of the synced records and reports no
+    /// damage. That is a violation, unless the injected corruption cannot be detected.
+    fn judge_missing_records(&mut self, id: NodeId, recovered: usize) {
+        let node = self.node(id);
+        let kept = node.kept;
+        let confirmed = kept.records;
+        // A sector may contain several small batches, including the last ones; a bit is in one.
+        let undecidable = match node.sectors_lost {
+            0 if node.harmed => kept.last,
+            0 => 0,
+            1 => kept.unmarked,
+            _ => confirmed,
+        };
+        if confirmed - recovered <= undecidable {
+            // Corruption of the very last batch looks like an unfinished write, and nothing on
+            // one disk tells them apart. The replica cannot know that it must stop; the
+            // simulator does, and treats it as lost.
+            self.stop(
+                id,
+                "the last batch is damaged, and looks like a write that had not finished",
+            );
+            return;
+        }
+        self.report_violation((
+                "durability",
+                format!("{id:?} finds {recovered} records where its log had confirmed {confirmed}, and does not say so"),
+            ));
+    }
+
+    /// Handles a member whose state machine cannot follow its log: it is upgraded, restarted or
+    /// stopped, depending on the cause.
     pub(super) fn halted(&mut self, id: NodeId, halt: &Halt) {
         self.poll_subject();
-        let (node, error) = (self.node(id), halt.to_string());
+        let node = self.node(id);
+        let error = halt.to_string();
         let is_unknown = match halt {
             Halt::UnknownCommand { .. } => true,
             // The server reopens its directory.
             Halt::Unreadable { .. } if node.is_decayed && node.disk.died_at().is_none() => {
-                return self.crash(id, None, self.plan.election / 4);
+                self.crash(id, None, self.plan.election / 4);
+                return;
             }
             Halt::Unreadable { .. } => false,
             Halt::Restore { source, .. } => source.kind() == std::io::ErrorKind::Unsupported,
@@ -303,12 +372,14 @@ impl<S: Subject> World<S> {
     /// showed to a client.
     pub(super) fn compare_with_before(&mut self, id: NodeId) {
         let node = &self.nodes[id.0 as usize - 1];
-        let Some(vector) = self.vector_of(id).filter(|_| !node.harmed && self.is_judged(id)) else {
+        let Some(vector) = self.vector_of(id) else { return };
+        // Corruption or a wrong directory loses state through no fault of the replica.
+        if node.harmed || !self.is_judged(id) {
             return;
-        };
+        }
         if !vector.dominates(&node.shown) {
             let what = format!("{id:?} is back with {vector:?}, and had shown {:?}", node.shown);
-            self.broken(("durability", what));
+            self.report_violation(("durability", what));
         }
     }
 
@@ -343,7 +414,8 @@ impl<S: Subject> World<S> {
         self.stop(id, error);
     }
 
-    /// Stops a replica permanently, with a specific error.
+    /// Stops a replica permanently, with a specific error. That is a violation unless its disk was
+    /// corrupted.
     pub(super) fn stop(&mut self, id: NodeId, error: &str) {
         let harmed = self.node(id).harmed;
         self.counts.stopped += 1;
@@ -352,11 +424,12 @@ impl<S: Subject> World<S> {
         self.crash(id, Some(Loss::Nothing), Duration::ZERO);
         self.node(id).health = Health::Dead(error.to_owned());
         if !harmed {
-            self.broken(("no stop without a cause", format!("{id:?} stops: {error}")));
+            self.report_violation(("no stop without a cause", format!("{id:?} stops: {error}")));
         }
     }
 
-    /// Ends the process (`loss`: and cuts the machine's power); it restarts after `down`.
+    /// Ends a machine's process. With a `loss`, the machine also loses power. The process restarts
+    /// after `down`; if that is zero, no restart is scheduled.
     pub(super) fn crash(&mut self, id: NodeId, loss: Option<Loss>, down: Duration) {
         let now = self.now;
         self.examine_committed(id);
@@ -366,7 +439,7 @@ impl<S: Subject> World<S> {
         node.noted = match (&node.running, loss) {
             (Some(running), None) => running.storage.noted(),
             (None, None) => node.noted,
-            (_, Some(_)) => Noted::default(),
+            (_, Some(_)) => AppliedNote::default(),
         };
         let was_up = node.running.take().is_some();
         node.life += 1;
@@ -390,7 +463,7 @@ impl<S: Subject> World<S> {
             if self.clients.clients[client].node == id
                 && self.clients.clients[client].open.is_some()
             {
-                self.ended(client, Ended::Unknown);
+                self.end_operation(client, Ended::Unknown);
             }
         }
         if down > Duration::ZERO {

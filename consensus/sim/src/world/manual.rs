@@ -86,8 +86,10 @@ impl<S: Subject> World<S> {
         self.events.push(now + self.plan.patience, super::Event::GiveUp { client, turn });
         // A paused process does not reply, and a session read waits for its token: both are checked
         // again after each flush.
-        if self.paused(id).is_some() || sees == ReadLevel::Session && !self.has_come_to(id, client)
-        {
+        let is_paused = self.paused(id).is_some();
+        let awaits_token =
+            !is_paused && sees == ReadLevel::Session && !self.has_applied_session(id, client);
+        if is_paused || awaits_token {
             self.manual.following.push((id, client, turn));
         } else {
             self.serve(id, (client, turn));
@@ -96,7 +98,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Whether a replica has applied everything that a client has seen.
-    fn has_come_to(&self, id: NodeId, client: usize) -> bool {
+    fn has_applied_session(&self, id: NodeId, client: usize) -> bool {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return false };
         match running.replica().machine().inner.vector() {
             Some(vector) => vector.dominates(&self.clients.clients[client].token),
@@ -105,7 +107,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Replies to waiting reads once the replica has applied enough.
-    pub(super) fn serve_followers(&mut self, id: NodeId) {
+    pub(super) fn serve_waiting_reads(&mut self, id: NodeId) {
         if self.manual.following.is_empty() || self.paused(id).is_some() {
             return;
         }
@@ -114,7 +116,7 @@ impl<S: Subject> World<S> {
             if self.clients.waiting(client, turn).is_none() {
                 continue; // It has timed out.
             }
-            if node == id && self.has_come_to(id, client) {
+            if node == id && self.has_applied_session(id, client) {
                 self.serve(id, (client, turn));
             } else {
                 self.manual.following.push((node, client, turn));
@@ -141,8 +143,8 @@ impl<S: Subject> World<S> {
             let Some((at, event)) = self.events.pop(end) else { break };
             self.now = at.max(self.now);
             self.counts.events += 1;
-            self.stir(at.0);
-            self.happen(event);
+            self.mix_into_hash(at.0);
+            self.handle_event(event);
         }
         let heard = self.manual.heard.pop_front();
         if heard.is_none() {

@@ -7,7 +7,7 @@
 use synod_core::NodeId;
 
 use super::World;
-use super::node::Running;
+use super::node::Process;
 use crate::disk::SimDisk;
 use crate::family::Family;
 use crate::faults::FaultKind;
@@ -37,7 +37,7 @@ pub(super) struct Moment {
 
 /// A process, and the disk on which it has its files open.
 pub(super) struct ProcessCopy<S: Subject> {
-    pub(super) running: Running<S>,
+    pub(super) running: Process<S>,
     pub(super) disk: SimDisk,
 }
 
@@ -75,7 +75,7 @@ impl<S: Subject> World<S> {
         let disk = std::mem::replace(&mut node.disk, SimDisk::new(0));
         copier.taken = Some(ProcessCopy { running, disk });
         // A violation is what ends every phase and trial of a run.
-        self.broken(("the end of a repeated run", String::new()));
+        self.report_violation(("the end of a repeated run", String::new()));
         None
     }
 

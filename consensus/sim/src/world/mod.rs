@@ -6,7 +6,35 @@
 //! possible. The digest over all events ([`World::trace_hash`]) identifies a run.
 //!
 //! Node, replica, log, recovery and state machine are the production code; the machines around them
-//! are simulated.
+//! are simulated. The world is generic over the state machine only: it reaches the protocol through
+//! [`crate::any_family`].
+//!
+//! The order of random draws and of events is part of a run. One draw more or less, even one whose
+//! result is unused, changes what a seed means.
+//!
+//! # Terms
+//!
+//! - A *machine* has a disk and a clock. Each process on it is one *life*, and runs a member.
+//! - The *ledger* is the one history that all correct replicas must apply.
+//! - A *harmed* machine has corruption that may stop its member permanently. A *decayed* machine
+//!   has damage that the cluster must repair.
+//! - A *trial* is a scripted scenario with an expected outcome, run once the cluster has recovered.
+//!
+//! # Reading order
+//!
+//! 1. The loop: this file, `events`, and `node` for a machine. `phases` is a run from start to end.
+//! 2. A member: `lives` starts and crashes it, `outside` collects the effects of a flush, and
+//!    `effects` checks and executes them.
+//! 3. Its surroundings: `sending` and `connections` are the network, `disks` and `storage` the
+//!    disk, `callers` and `watchers` the clients.
+//! 4. Faults: `nemesis` injects them, and `words` describes them. `decay` and `read_errors` damage
+//!    files; `requests`, `applicants` and `releases` change members; `accidents`, `reverts` and
+//!    `memory_copies` bring old state back; `lies` is for Byzantine replicas.
+//! 5. Further checks: `foresight`, `showing` and `quorums`.
+//! 6. Trials: `trials`, `slow_trials` and `space_trials`; then `forks`, which also starts
+//!    `revert_trials`, `volume_snapshots` and `replaced_founder`.
+//! 7. Other uses: `lab`, `manual` and `experiment` for experiments, `operator` for long runs, and
+//!    `stills` for observers.
 
 mod accidents;
 mod applicants;
@@ -71,17 +99,20 @@ pub use decay::StoredBatch;
 use events::Events;
 pub use experiment::Experiment;
 pub use manual::ReadLevel;
-use node::{Clock, End, Health, Joined, Member, Node};
+use node::{Clock, End, Health, JoinMethod, Member, SimMachine};
 pub use operator::Operator;
 use outside::Effects;
 pub use phases::{LIVENESS_ELECTIONS_MAX, Outcome, Recovery};
 pub use stills::{Logs, MachineView, Observer, PacketInFlight};
 
 pub use storage::CLUSTER;
-use storage::{DurableLog, Noted};
+use storage::{AppliedNote, DurableLog};
 
 type FrozenOf<S> = <<S as Subject>::Machine as synod_core::Machine>::Frozen;
 
+/// Something that is scheduled for a simulated time. An event with a `life` is ignored if that
+/// process has ended, and `turn` identifies one operation of a client. Faults are named by their
+/// index in the plan.
 enum Event<S: Subject> {
     Arrive { flight: u64, from: NodeId, to: NodeId, body: Body },
     Wake { node: NodeId, life: u64 },
@@ -106,7 +137,9 @@ enum Event<S: Subject> {
     Heal(nemesis::PendingHeal),
 }
 
+/// A packet in flight.
 enum Body {
+    /// Passed without encoding.
     Value(Envelope),
     /// Encoded, with the CRC-32C of its frame.
     Frame(Bytes, u32),
@@ -160,10 +193,10 @@ pub struct World<S: Subject> {
     plan: Plan,
     now: Time,
     events: Events<Event<S>>,
-    nodes: Vec<Node<S>>,
+    nodes: Vec<SimMachine<S>>,
     network: Network,
     /// The time that a byte takes to leave, of messages and of snapshot chunks.
-    byte_takes: [Duration; 2],
+    time_per_byte: [Duration; 2],
     /// The number of attempts to connect.
     attempts: u64,
     membership: requests::Membership,
@@ -177,7 +210,8 @@ pub struct World<S: Subject> {
     /// Whether members compare their histories, as a server's do. Experiments count their own
     /// commands and messages.
     compares_histories: bool,
-    /// Whether a trial has begun a second history, so that the ledger has ended.
+    /// Whether a trial has begun a second history. Members are no longer compared with the ledger
+    /// then.
     is_forked: bool,
     /// Whether restored members have another cluster ID than the rest.
     restore_changes_id: bool,
@@ -187,9 +221,12 @@ pub struct World<S: Subject> {
     rng: Rng,
     disk_rng: Rng,
     byzantine_rng: Rng,
+    /// What each Byzantine replica remembers for later lies.
     memories: BTreeMap<NodeId, Memory>,
     heard_by_liars: SharedInbox,
+    /// The effects of the flush in progress.
     effects: Effects<S::Machine>,
+    /// The commands that the flush in progress has applied.
     trail: Vec<Applied>,
     recorder: Recorder,
     hash: u64,
@@ -199,28 +236,34 @@ pub struct World<S: Subject> {
     /// The replicas that clients use; all if empty.
     reachable: Vec<NodeId>,
     calling: Calling,
+    /// The number of the last packet sent.
     flights: u64,
-    /// The last election.
+    /// The time, the winner and the term of the last election.
     elected: Option<(Time, NodeId, u64)>,
     /// The previous leader.
     deposed: Option<NodeId>,
     /// The clients that become active after an election.
-    passers: callers::ElectionClients,
-    /// The decided position at the last check of electable logs, and the number of remaining
-    /// checks.
-    looked: (Index, u32),
-    /// Counts the times at which all faults were healed: earlier faults and repairs are void.
+    election_clients: callers::ElectionClients,
+    /// The decided position at the last check of electable logs.
+    foresight_upto: Index,
+    /// The number of such checks that remain until the next election or configuration change.
+    foresight_checks_left: u32,
+    /// How often all faults were healed: zero during the safety phase. Faults and heals of an
+    /// earlier epoch are ignored.
     epoch: u64,
+    /// In the liveness phase: the replica to which each probing client writes.
     probes: BTreeMap<usize, NodeId>,
+    /// The replicas that have answered their probe.
     probed: Vec<NodeId>,
     /// The operator of a long run.
     operator: Option<Operator>,
     /// The last request of an operator to a leader.
     asked_for: Option<FaultKind>,
     /// Faults of the plan that wait for their cue.
-    lurking: Vec<usize>,
-    /// Partitions that end some time after the next election: their fault, and the cut links.
-    fallen_apart: Vec<(usize, Duration, Links)>,
+    awaiting_cue: Vec<usize>,
+    /// Partitions that end some time after the next election: their fault, that time, and the cut
+    /// links.
+    partitions_until_election: Vec<(usize, Duration, Links)>,
     /// The number of packets sent of each kind.
     kinds_sent: sending::Kinds,
     manual: manual::ManualClients<S>,
@@ -251,6 +294,7 @@ impl<S: Subject> World<S> {
     pub fn with_config(config: &S::Config, seed: u64, plan: Plan, recorder: Recorder) -> Self {
         let mut rng = Rng::new(seed);
         let network = Network::new(plan.rates, rng.fork());
+        // Replicas can be compared position by position only if there is one order and it is final.
         let judging = match (plan.family.order(), plan.finality()) {
             (Order::Total, Finality::Certain) => Judging::Places,
             _ => Judging::Sets,
@@ -261,16 +305,17 @@ impl<S: Subject> World<S> {
         {
             clients.roaming = Roaming::AsSomebodyElse;
         }
-        let chunk_byte_takes = match plan.faults.has(FaultKind::Bandwidth) {
-            true => plan.election * trials::SNAPSHOT_ELECTIONS / lives::BALLAST_BYTES as u32,
-            false => Duration::ZERO,
+        let time_per_chunk_byte = if plan.faults.has(FaultKind::Bandwidth) {
+            plan.election * trials::SNAPSHOT_ELECTIONS / lives::BALLAST_BYTES as u32
+        } else {
+            Duration::ZERO
         };
         let mut world = World {
             now: Time::ZERO,
             events: Events::new(),
             nodes: Vec::new(),
             network,
-            byte_takes: [chunk_byte_takes / 64, chunk_byte_takes],
+            time_per_byte: [time_per_chunk_byte / 64, time_per_chunk_byte],
             attempts: 0,
             membership: requests::Membership::founded_by(plan.nodes),
             occupants: BTreeMap::new(),
@@ -300,46 +345,54 @@ impl<S: Subject> World<S> {
             flights: 0,
             elected: None,
             deposed: None,
-            passers: callers::ElectionClients::default(),
-            looked: (Index::ZERO, 0),
+            election_clients: callers::ElectionClients::default(),
+            foresight_upto: Index::ZERO,
+            foresight_checks_left: 0,
             epoch: 0,
             probes: BTreeMap::new(),
             probed: Vec::new(),
             operator: None,
             asked_for: None,
-            lurking: Vec::new(),
-            fallen_apart: Vec::new(),
+            awaiting_cue: Vec::new(),
+            partitions_until_election: Vec::new(),
             kinds_sent: sending::Kinds::default(),
             manual: manual::ManualClients::default(),
             observer: None,
             plan,
         };
-        for id in 1..=world.plan.nodes {
-            world.add_machine(NodeId(id), Joined::AtFirst);
-            world.events.push(Time(world.rng.below(1_000_000)), Event::Start { node: NodeId(id) });
+        world.schedule_first_events(judging);
+        world
+    }
+
+    /// Creates the founders, and schedules their starts, the clients, the watchers and the faults.
+    fn schedule_first_events(&mut self, judging: Judging) {
+        for id in 1..=self.plan.nodes {
+            self.add_machine(NodeId(id), JoinMethod::AtFirst);
+            self.events.push(Time(self.rng.below(1_000_000)), Event::Start { node: NodeId(id) });
         }
-        let founders = Members::of((1..=world.plan.nodes).map(NodeId));
-        founders.all().for_each(|id| world.introduce(id, &founders));
-        if world.has_requests() {
-            world.events.push(Time::ZERO + world.plan.election, Event::Pings);
+        let founders = Members::of((1..=self.plan.nodes).map(NodeId));
+        for id in founders.all() {
+            self.introduce(id, &founders);
         }
-        for client in 0..world.plan.clients {
-            let at = Time::ZERO + world.clients.think(world.plan.think);
-            world.events.push(at, Event::Call { client });
+        if self.has_requests() {
+            self.events.push(Time::ZERO + self.plan.election, Event::Pings);
         }
-        if judging == Judging::Places && world.plan.passers {
-            world.passers = callers::ElectionClients::hired(&mut world.clients);
+        for client in 0..self.plan.clients {
+            let at = Time::ZERO + self.clients.think(self.plan.think);
+            self.events.push(at, Event::Call { client });
         }
-        if judging == Judging::Places && world.subject.watchers().is_some() {
-            for watcher in 0..world.plan.watchers {
-                world.watchers.push(None);
-                world.events.push(Time(2_000_000), Event::Watch { watcher });
+        if judging == Judging::Places && self.plan.passers {
+            self.election_clients = callers::ElectionClients::hired(&mut self.clients);
+        }
+        if judging == Judging::Places && self.subject.watchers().is_some() {
+            for watcher in 0..self.plan.watchers {
+                self.watchers.push(None);
+                self.events.push(Time(2_000_000), Event::Watch { watcher });
             }
         }
-        for (number, planned) in world.plan.planned.iter().enumerate() {
-            world.events.push(planned.at, Event::Fault(number));
+        for (number, planned) in self.plan.planned.iter().enumerate() {
+            self.events.push(planned.at, Event::Fault(number));
         }
-        world
     }
 
     /// The digest over all events: equal for equal seeds, on every machine.
@@ -348,14 +401,15 @@ impl<S: Subject> World<S> {
         self.hash
     }
 
-    fn add_machine(&mut self, id: NodeId, joined: Joined) {
+    /// Adds a machine with an empty disk and a random clock, without starting its member.
+    fn add_machine(&mut self, id: NodeId, joined: JoinMethod) {
         assert_eq!(id.0, self.nodes.len() as u64 + 1, "machines are numbered without gaps");
         let ppm = match self.plan.drift_ppm {
             0 => 0,
             most => self.rng.below(u64::from(most) + 1) as u32,
         };
         let origin = Time(self.rng.below(self.plan.family.clocks_apart().as_nanos() as u64));
-        self.nodes.push(Node {
+        self.nodes.push(SimMachine {
             id,
             running: None,
             disk: SimDisk::new(self.disk_rng.next_u64()),
@@ -377,7 +431,7 @@ impl<S: Subject> World<S> {
             is_rolled_back: false,
             commands: 0,
             first_number: 0,
-            mounted: node::Mounted::Own,
+            mounted: node::Mount::Own,
             revert: None,
             is_restored: false,
             replaces_itself: false,
@@ -391,16 +445,17 @@ impl<S: Subject> World<S> {
             left: None,
             shown: Vector::default(),
             shown_upto: Index::ZERO,
-            noted: Noted::default(),
+            noted: AppliedNote::default(),
             promised: VecDeque::new(),
         });
     }
 
-    fn node(&mut self, id: NodeId) -> &mut Node<S> {
+    fn node(&mut self, id: NodeId) -> &mut SimMachine<S> {
         &mut self.nodes[id.0 as usize - 1]
     }
 
-    fn fault(
+    /// Counts an injected fault and adds it to the trace.
+    fn record_fault(
         &mut self,
         node: Option<NodeId>,
         kind: FaultKind,
@@ -411,7 +466,9 @@ impl<S: Subject> World<S> {
         self.recorder.note(self.now, node, || TraceKind::Injected { kind, lasts, text: text() });
     }
 
-    fn broken(&mut self, broken: Broken) {
+    /// Records a violated property, which ends the run. Only the first is kept, since later ones
+    /// may be its consequences.
+    fn report_violation(&mut self, broken: Broken) {
         let (property, what) = broken;
         if self.violation.is_none() {
             self.recorder.note(self.now, None, || {
@@ -421,7 +478,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    fn stir(&mut self, number: u64) {
+    /// Mixes a number into the trace hash.
+    fn mix_into_hash(&mut self, number: u64) {
         self.hash = mix(self.hash, number);
     }
 
@@ -432,17 +490,20 @@ impl<S: Subject> World<S> {
             debug_assert!(at >= self.now, "time does not run backwards");
             self.now = at.max(self.now);
             self.counts.events += 1;
-            self.stir(at.0);
-            self.happen(event);
-            self.be_observed();
+            self.mix_into_hash(at.0);
+            self.handle_event(event);
+            self.notify_observer();
             if self.events.is_flooded() {
-                self.broken(("termination", "messages multiply without a bound".to_owned()));
+                self.report_violation((
+                    "termination",
+                    "messages multiply without a bound".to_owned(),
+                ));
             }
         }
         self.now = self.now.max(end);
     }
 
-    fn happen(&mut self, event: Event<S>) {
+    fn handle_event(&mut self, event: Event<S>) {
         match event {
             Event::Arrive { flight, from, to, body } => self.arrive(flight, from, to, body),
             Event::Wake { node, life } => self.wake(node, life),
@@ -461,17 +522,17 @@ impl<S: Subject> World<S> {
                 self.reach(node, life, (client, turn), ask)
             }
             Event::Fault(number) => self.fault_is_due(number),
-            Event::Strike { number, node } => self.carry_out(number, Some(node)),
-            Event::Operator => self.look_in(),
+            Event::Strike { number, node } => self.inject_fault(number, Some(node)),
+            Event::Operator => self.run_operator_round(),
             Event::Applicant(step) => self.step_applicant(step),
             Event::Accident(step) => self.step_accident(step),
             Event::Revert(snapshot) => self.revert_among_faults(*snapshot),
-            Event::Heal(heal) => self.mend(heal),
+            Event::Heal(heal) => self.apply_heal(heal),
         }
     }
 
     /// Passes an input to a running member and flushes it.
-    fn with(&mut self, id: NodeId, input: impl FnOnce(&mut Member<S>, Time)) {
+    fn with_member(&mut self, id: NodeId, input: impl FnOnce(&mut Member<S>, Time)) {
         let now = self.now;
         let node = self.node(id);
         let own = node.clock.shows(now);
@@ -487,16 +548,20 @@ impl<S: Subject> World<S> {
         (node.running.is_some() && node.paused_until > now).then_some(node.paused_until)
     }
 
+    /// Handles a member's timer: ticks the member if it has work due, and otherwise sets the timer
+    /// again.
     fn wake(&mut self, id: NodeId, life: u64) {
         if let Some(until) = self.paused(id) {
-            return self
-                .events
-                .push(turn_after_pause(until, Waits::Timer), Event::Wake { node: id, life });
+            self.events.push(turn_after_pause(until, Waits::Timer), Event::Wake { node: id, life });
+            return;
         }
         let now = self.now;
         let node = self.node(id);
         let own = node.clock.shows(now);
-        let Some(running) = node.running.as_mut().filter(|_| node.life == life) else { return };
+        if node.life != life {
+            return;
+        }
+        let Some(running) = &mut node.running else { return };
         if running.wake_at.is_some_and(|at| at > now) {
             return; // Another wake-up has replaced this one.
         }
@@ -511,6 +576,7 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Sets a member's timer to its next deadline, unless an earlier wake-up is scheduled.
     fn ask_for_wake_up(&mut self, id: NodeId) {
         let now = self.now;
         let node = &mut self.nodes[id.0 as usize - 1];
@@ -528,7 +594,7 @@ impl<S: Subject> World<S> {
             running.spins = if due <= now { running.spins + 1 } else { 0 };
         }
         if running.spins == SPINS_MAX {
-            self.broken(("no busy loop", format!("{id:?} is always due at once")));
+            self.report_violation(("no busy loop", format!("{id:?} is always due at once")));
         }
     }
 }

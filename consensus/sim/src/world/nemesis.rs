@@ -1,4 +1,8 @@
 //! Injects the faults of the plan, and ends temporary ones.
+//!
+//! A fault starts at its planned time, or waits from then on for a [`Cue`] such as the next
+//! election, because a timer alone rarely hits the critical moments. A fault that does not fit the
+//! cluster's state, such as a kill of a stopped process, is skipped.
 
 use std::time::Duration;
 
@@ -6,7 +10,7 @@ use synod_core::{Change, Members, NodeId, Order, Time};
 
 use super::node::Sends;
 use super::words;
-use super::{Event, Health, Joined, Loss, World};
+use super::{Event, Health, JoinMethod, Loss, World};
 use crate::disk::Damage;
 use crate::family::Family;
 use crate::faults::{Cue, Fault, FaultKind, Target, Until};
@@ -22,11 +26,13 @@ pub(super) struct PendingHeal {
 }
 
 enum Heal {
+    /// Restores these links.
     Links(Links),
-    /// The cuts of this fault, unless a leader was elected since.
+    /// Restores the links that this fault has cut, unless an election has scheduled that already.
     Apart(usize),
-    /// Toggles the links, this many times more.
+    /// Toggles the links now, and this many times more at this interval.
     Flap(Links, Phase, u32, Duration),
+    /// Lifts the limit on this machine's disk space.
     Room(NodeId),
 }
 
@@ -49,6 +55,7 @@ const STRIKES_MAX: usize = 2;
 pub(super) const VOTERS_MAX: usize = 7;
 
 impl<S: Subject> World<S> {
+    /// Returns the machine that a target means at this moment.
     fn resolve(&self, target: Target) -> Option<NodeId> {
         let draw = match target {
             Target::Node(node) => return Some(self.occupant(node)),
@@ -60,10 +67,13 @@ impl<S: Subject> World<S> {
         };
         let up: Vec<NodeId> =
             self.nodes.iter().filter(|node| node.running.is_some()).map(|node| node.id).collect();
-        (!up.is_empty()).then(|| up[(draw % up.len() as u64) as usize])
+        if up.is_empty() {
+            return None;
+        }
+        Some(up[(draw % up.len() as u64) as usize])
     }
 
-    fn later(&mut self, after: Duration, what: Heal) {
+    fn schedule_heal(&mut self, after: Duration, what: Heal) {
         let epoch = self.epoch;
         self.events.push(self.now + after, Event::Heal(PendingHeal { epoch, what }));
     }
@@ -72,37 +82,38 @@ impl<S: Subject> World<S> {
     pub(super) fn fault_is_due(&mut self, number: usize) {
         let cue = self.plan.planned[number].cue;
         let waiting =
-            self.lurking.iter().filter(|other| self.plan.planned[**other].cue == cue).count();
+            self.awaiting_cue.iter().filter(|other| self.plan.planned[**other].cue == cue).count();
         if cue != Cue::Clock && waiting < LURKING_MAX {
-            self.lurking.push(number);
+            self.awaiting_cue.push(number);
         } else {
-            self.carry_out(number, None);
+            self.inject_fault(number, None);
         }
     }
 
-    /// An event that faults may wait for happened at a replica.
+    /// Schedules the faults and heals that wait for this cue, which has just occurred at `node`.
     pub(super) fn cue(&mut self, cue: Cue, node: NodeId) {
         if cue == Cue::Lead {
-            for (_, after, cuts) in std::mem::take(&mut self.fallen_apart) {
-                self.later(after, Heal::Links(cuts));
+            for (_, after, cuts) in std::mem::take(&mut self.partitions_until_election) {
+                self.schedule_heal(after, Heal::Links(cuts));
             }
         }
         for _ in 0..STRIKES_MAX {
             let waits = |number: &usize| self.plan.planned[*number].cue == cue;
-            let Some(place) = self.lurking.iter().position(waits) else { return };
-            let number = self.lurking.remove(place);
+            let Some(place) = self.awaiting_cue.iter().position(waits) else { return };
+            let number = self.awaiting_cue.remove(place);
             let at = self.now + self.plan.planned[number].after;
             self.events.push(at, Event::Strike { number, node });
         }
     }
 
     /// Starts a fault; `cued` is the replica that triggered it.
-    pub(super) fn carry_out(&mut self, number: usize, cued: Option<NodeId>) {
+    pub(super) fn inject_fault(&mut self, number: usize, cued: Option<NodeId>) {
         if self.epoch > 0 {
             return; // The safety phase is over.
         }
         let planned = self.plan.planned[number];
-        let (kind, now) = (planned.kind, self.now);
+        let kind = planned.kind;
+        let now = self.now;
         let ids: Vec<NodeId> = match self.operator {
             None => self.nodes.iter().map(|node| node.id).collect(),
             // In a long run most machines are retired.
@@ -121,7 +132,7 @@ impl<S: Subject> World<S> {
                 if cuts.is_empty() {
                     return;
                 }
-                self.fault(None, kind, FaultDuration::UntilMended(cuts.clone()), || {
+                self.record_fault(None, kind, FaultDuration::UntilMended(cuts.clone()), || {
                     format!(
                         "partition, {}: {} are cut for {lasts:.1?}",
                         shape.name(),
@@ -131,13 +142,13 @@ impl<S: Subject> World<S> {
                 self.cut_all(shape, &cuts);
                 match until {
                     _ if shape == Shape::Flapping => {
-                        self.later(lasts / 8, Heal::Flap(cuts, Phase::Cut, 7, lasts / 8));
+                        self.schedule_heal(lasts / 8, Heal::Flap(cuts, Phase::Cut, 7, lasts / 8));
                     }
                     Until::Lead => {
-                        self.fallen_apart.push((number, lasts / 8, cuts));
-                        self.later(lasts, Heal::Apart(number));
+                        self.partitions_until_election.push((number, lasts / 8, cuts));
+                        self.schedule_heal(lasts, Heal::Apart(number));
                     }
-                    Until::Clock => self.later(lasts, Heal::Links(cuts)),
+                    Until::Clock => self.schedule_heal(lasts, Heal::Links(cuts)),
                 }
             }
             Fault::LeaveOut { lasts } => match (planned.cue, cued) {
@@ -147,15 +158,17 @@ impl<S: Subject> World<S> {
             },
             Fault::Clog { draw, lasts } if count > 1 => {
                 let from = ids[(draw % count) as usize];
+                // An offset of 1 to `count - 1` from the sender selects any other machine.
                 let to = ids[((draw % count + 1 + (draw >> 32) % (count - 1)) % count) as usize];
-                self.fault(None, kind, FaultDuration::Until(now + lasts), || {
+                self.record_fault(None, kind, FaultDuration::Until(now + lasts), || {
                     format!("{from:?} -> {to:?} is clogged for {lasts:.1?}")
                 });
                 self.network.clog(from, to, now + lasts);
             }
             Fault::Clog { .. } => {}
+            // No replica keeps its memory, so all that was acknowledged must come from the disks.
             Fault::Blackout { loss, down } => {
-                self.fault(None, kind, FaultDuration::AMoment, || {
+                self.record_fault(None, kind, FaultDuration::AMoment, || {
                     format!("all lose their power, and {}", words::loss(loss))
                 });
                 for id in ids {
@@ -165,21 +178,22 @@ impl<S: Subject> World<S> {
                 }
             }
             Fault::Members { draw } => {
-                match self.has_requests() {
-                    _ if !self.plan.properties().changes_members
-                        || self.plan.family.order() != Order::Total =>
-                    {
-                        return;
-                    }
-                    true => self.request_changes(draw),
-                    false => self.change_members(draw),
+                if !self.plan.properties().changes_members
+                    || self.plan.family.order() != Order::Total
+                {
+                    return;
+                }
+                if self.has_requests() {
+                    self.request_changes(draw);
+                } else {
+                    self.change_members(draw);
                 }
                 if planned.cue != Cue::Lead && draw >> 63 == 0 {
                     // Every other operator asks the next leader for something else at once.
                     let planned = &mut self.plan.planned[number];
                     planned.cue = Cue::Lead;
                     planned.fault = Fault::Members { draw: crate::machine::mix(1, draw) };
-                    self.lurking.insert(0, number);
+                    self.awaiting_cue.insert(0, number);
                 }
             }
             Fault::Transfer { draw } => {
@@ -189,11 +203,11 @@ impl<S: Subject> World<S> {
                 };
                 let to = ids[(draw % count) as usize];
                 if to != leader {
-                    self.fault(Some(leader), kind, FaultDuration::AMoment, || {
+                    self.record_fault(Some(leader), kind, FaultDuration::AMoment, || {
                         format!("is asked to hand over to {to:?}")
                     });
-                    self.with(leader, |member, now| member.move_leader(now, to, None));
-                    self.asked(leader, kind);
+                    self.with_member(leader, |member, now| member.move_leader(now, to, None));
+                    self.note_operator_request(leader, kind);
                 }
             }
             Fault::Decay { draw, down } => self.decay(draw, down),
@@ -216,24 +230,34 @@ impl<S: Subject> World<S> {
             | Fault::FullDisk { target, .. }
             | Fault::DiskError { target, .. }
             | Fault::Harm { target, .. } => {
-                let costs_one =
-                    matches!(planned.fault, Fault::Harm { .. } | Fault::DiskError { .. });
-                let target = match (target, cued) {
-                    // Mostly it hits the replica that triggered it, otherwise a related one.
-                    (Target::Leader(_), Some(node)) => Target::Node(node),
-                    (Target::Any(draw), Some(node)) if draw >> 63 == 0 => Target::Node(node),
-                    (target, _) => target,
-                };
-                let target = match (target, self.operator.is_some() && costs_one) {
-                    (_, true) if !self.may_be_harmed() => return,
-                    // In a long run the drawn replica may be retired.
-                    (Target::Node(_), true) => Target::Any(number as u64),
-                    (target, _) => target,
-                };
-                if let Some(id) = self.resolve(target) {
-                    self.hit(id, kind, planned.fault);
-                }
+                self.hit_target(number, target, cued);
             }
+        }
+    }
+
+    /// Chooses the victim of a fault of one machine, and starts the fault there.
+    fn hit_target(&mut self, number: usize, target: Target, cued: Option<NodeId>) {
+        let planned = self.plan.planned[number];
+        let may_lose_disk = matches!(planned.fault, Fault::Harm { .. } | Fault::DiskError { .. });
+        let mut target = match (target, cued) {
+            // Mostly it hits the replica that triggered it, otherwise a related one.
+            (Target::Leader(_), Some(node)) => Target::Node(node),
+            (Target::Any(draw), Some(node)) if draw >> 63 == 0 => Target::Node(node),
+            (target, _) => target,
+        };
+        if self.operator.is_some() && may_lose_disk {
+            // A long run loses one disk at a time, so that a quorum survives.
+            let is_allowed = self.may_be_harmed();
+            if !is_allowed {
+                return;
+            }
+            // The planned victim may be retired by now.
+            if matches!(target, Target::Node(_)) {
+                target = Target::Any(number as u64);
+            }
+        }
+        if let Some(id) = self.resolve(target) {
+            self.hit(id, planned.kind, planned.fault);
         }
     }
 
@@ -241,68 +265,86 @@ impl<S: Subject> World<S> {
     fn hit(&mut self, id: NodeId, kind: FaultKind, fault: Fault) {
         let now = self.now;
         let is_up = self.node(id).running.is_some();
-        if self.node(id).health != Health::Fine || !is_up && !matches!(fault, Fault::Harm { .. }) {
+        // Only corruption can hit a machine that is down.
+        let can_be_hit = is_up || matches!(fault, Fault::Harm { .. });
+        if self.node(id).health != Health::Fine || !can_be_hit {
             return;
         }
         match fault {
+            // The page cache survives, so the next process reads data that is not durable yet.
             Fault::Kill { down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || "is killed".to_owned());
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || {
+                    "is killed".to_owned()
+                });
                 self.crash(id, None, down);
             }
+            // Tests that nothing was promised or acknowledged before its sync.
             Fault::Power { loss, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || "loses its power".to_owned());
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || {
+                    "loses its power".to_owned()
+                });
                 self.crash(id, Some(loss), down);
             }
+            // Tests recovery from the states between two disk operations.
             Fault::CrashAtDisk { trap, loss, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || words::trap(trap));
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || words::trap(trap));
                 let node = self.node(id);
                 node.end = super::End { loss, down };
                 node.disk.arm(trap);
             }
+            // Tests a broadcast that reaches only some peers, and a message that leaves before its
+            // record is durable.
             Fault::CrashAtSend { side, packets, skip, loss, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || {
                     words::last_packet(packets, skip)
                 });
                 let node = self.node(id);
                 node.end.down = down;
                 node.sends_left = Some(Sends { side, packets, skip, loss });
             }
+            // The process resumes with outdated beliefs, for example that it is the leader.
             Fault::Pause { lasts, .. } => {
-                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
+                self.record_fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("stands still for {lasts:.1?}")
                 });
                 self.node(id).paused_until = now + lasts;
             }
+            // The member's timers expire early.
             Fault::Jump { by, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || {
                     format!("its clock leaps ahead by {by:?}")
                 });
                 self.node(id).clock.leap(by);
                 self.ask_for_wake_up(id);
             }
+            // A slow or stuck disk widens the gap between written and durable, while messages keep
+            // arriving.
             Fault::SlowDisk { extra, lasts, .. } => {
-                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
+                self.record_fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("its disk takes {extra:?} longer for {lasts:.1?}")
                 });
                 let node = self.node(id);
-                (node.slow, node.slow_until) = (extra, now + lasts);
+                node.slow = extra;
+                node.slow_until = now + lasts;
             }
             Fault::StuckDisk { lasts, .. } => {
-                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
+                self.record_fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("its disk is stuck for {lasts:.1?}")
                 });
                 self.node(id).stuck_until = now + lasts;
             }
+            // The member must wait for space, and must not stop.
             Fault::FullDisk { lasts, .. } => {
-                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
+                self.record_fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     format!("its disk is full for {lasts:.1?}")
                 });
                 let node = self.node(id);
                 node.disk.set_capacity(node.disk.used());
-                self.later(lasts, Heal::Room(id));
+                self.schedule_heal(lasts, Heal::Room(id));
             }
+            // Small writes succeed while large ones, such as a snapshot, fail.
             Fault::NearlyFull { lasts, free, is_log_apart, .. } => {
-                self.fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
+                self.record_fault(Some(id), kind, FaultDuration::Until(now + lasts), || {
                     let volume = if is_log_apart { "data volume" } else { "disk" };
                     format!("its {volume} has {free} free bytes for {lasts:.1?}")
                 });
@@ -312,23 +354,25 @@ impl<S: Subject> World<S> {
                 } else {
                     disk.set_capacity(disk.used() + free)
                 }
-                self.later(lasts, Heal::Room(id));
+                self.schedule_heal(lasts, Heal::Room(id));
             }
+            // The member may stop, but must not treat the failed write as durable.
             Fault::DiskError { trap, down, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || words::trap(trap));
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || words::trap(trap));
                 let node = self.node(id);
                 node.failing = true;
                 node.end.down = down;
                 node.disk.arm(trap);
             }
             Fault::Reset { .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || {
                     "its connections are reset".to_owned()
                 });
                 self.reset_connections(id);
             }
+            // A closed connection is only a hint of a failure: safety must not depend on it.
             Fault::FalseHint { lasts, .. } => {
-                self.fault(Some(id), kind, FaultDuration::AMoment, || {
+                self.record_fault(Some(id), kind, FaultDuration::AMoment, || {
                     "is falsely reported as gone".to_owned()
                 });
                 self.report_as_gone(id, lasts);
@@ -364,7 +408,7 @@ impl<S: Subject> World<S> {
         let Some(what) = node.disk.harm(damage) else { return };
         node.harmed = true;
         node.sectors_lost += usize::from(damage != Damage::Rot);
-        self.fault(Some(id), kind, FaultDuration::AMoment, || what);
+        self.record_fault(Some(id), kind, FaultDuration::AMoment, || what);
     }
 
     /// Partitions a leader that was just asked for something from the result: after a transfer it
@@ -381,14 +425,14 @@ impl<S: Subject> World<S> {
             }
         };
         if !cuts.is_empty() {
-            self.fault(
+            self.record_fault(
                 Some(leader),
                 FaultKind::Partition,
                 FaultDuration::UntilMended(cuts.clone()),
                 || format!("is left out for {lasts:.1?}: {} are cut", words::links(&cuts)),
             );
             self.cut_all(shape, &cuts);
-            self.later(lasts, Heal::Links(cuts));
+            self.schedule_heal(lasts, Heal::Links(cuts));
         }
     }
 
@@ -407,31 +451,35 @@ impl<S: Subject> World<S> {
                     words::links(&cuts)
                 )
             };
-            self.fault(
+            self.record_fault(
                 Some(leader),
                 FaultKind::Partition,
                 FaultDuration::UntilMended(cuts.clone()),
                 text,
             );
             self.cut_all(Shape::Halves, &cuts);
-            self.fallen_apart.push((number, lasts / 8, cuts));
-            self.later(lasts, Heal::Apart(number));
+            self.partitions_until_election.push((number, lasts / 8, cuts));
+            self.schedule_heal(lasts, Heal::Apart(number));
         }
     }
 
     /// Cuts these links.
     fn cut_all(&mut self, shape: Shape, cuts: &Links) {
         *self.counts.partitions.entry((shape.name(), self.plan.nodes)).or_default() += 1;
-        cuts.iter().for_each(|(from, to)| self.network.cut(*from, *to));
+        for (from, to) in cuts {
+            self.network.cut(*from, *to);
+        }
         self.cue(Cue::Apart, self.leader().unwrap_or(cuts[0].0));
     }
 
     /// An operator has sent a request to a leader.
-    fn asked(&mut self, leader: NodeId, kind: FaultKind) {
+    fn note_operator_request(&mut self, leader: NodeId, kind: FaultKind) {
         self.asked_for = Some(kind);
         self.cue(Cue::Asked, leader);
     }
 
+    /// Asks the protocol directly for a random configuration change, bypassing the node's
+    /// membership requests.
     fn change_members(&mut self, draw: u64) {
         let asked = self.leader().or_else(|| self.proposer(draw >> 16));
         let Some(leader) = asked.filter(|leader| self.paused(*leader).is_none()) else { return };
@@ -443,14 +491,13 @@ impl<S: Subject> World<S> {
             return;
         }
         let pick = |from: &[NodeId]| from[(draw >> 8) as usize % from.len()];
-        let (is_kept, fewest, voters_max) = match self.operator {
-            Some(_) => (!self.may_be_harmed(), 3, 4),
-            None => (false, 2, VOTERS_MAX),
-        };
-        if is_kept {
+        let is_long_run = self.operator.is_some();
+        if is_long_run && !self.may_be_harmed() {
             return; // Lost members must be replaced first.
         }
-        let most = if self.operator.is_some() { NODES_MAX } else { MACHINES_MAX };
+        let fewest = if is_long_run { 3 } else { 2 };
+        let voters_max = if is_long_run { 4 } else { VOTERS_MAX };
+        let most = if is_long_run { NODES_MAX } else { MACHINES_MAX };
         let can_grow = self.nodes.len() + 2 < most || self.spare().is_some();
         let changes = match draw % 8 {
             0 | 1 if !learners.is_empty() => vec![Change::AddVoter(pick(&learners))],
@@ -465,17 +512,17 @@ impl<S: Subject> World<S> {
             _ if voters.len() > fewest => vec![Change::Remove(pick(&voters))],
             _ => return,
         };
-        if !self.may_have(leader, &members, &changes, draw) {
+        if !self.may_request_change(leader, &members, &changes, draw) {
             return;
         }
-        self.fault(Some(leader), FaultKind::Members, FaultDuration::AMoment, || {
+        self.record_fault(Some(leader), FaultKind::Members, FaultDuration::AMoment, || {
             format!("is asked to change the members: {changes:?}")
         });
         if let [Change::Remove(id), ..] = changes[..] {
             self.membership.dismissed.insert(id);
         }
-        self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));
-        self.asked(leader, FaultKind::Members);
+        self.with_member(leader, |member, now| member.reconfigure_unchecked(now, changes));
+        self.note_operator_request(leader, FaultKind::Members);
     }
 
     /// A machine that may join: one that an earlier, refused request was for, or a new one.
@@ -490,19 +537,22 @@ impl<S: Subject> World<S> {
     /// A new machine, with an empty disk and an unused ID.
     pub(super) fn newcomer(&mut self) -> NodeId {
         let id = NodeId(self.nodes.len() as u64 + 1);
-        self.add_machine(id, Joined::Directly);
+        self.add_machine(id, JoinMethod::Directly);
         self.introduce(id, &Members::of(self.voters()));
         self.events.push(self.now, Event::Start { node: id });
         id
     }
 
-    pub(super) fn mend(&mut self, heal: PendingHeal) {
+    /// Ends a temporary fault, or toggles flapping links.
+    pub(super) fn apply_heal(&mut self, heal: PendingHeal) {
         if heal.epoch != self.epoch {
             return;
         }
         match heal.what {
             Heal::Links(links) => {
-                links.iter().for_each(|(from, to)| self.network.mend(*from, *to));
+                for (from, to) in &links {
+                    self.network.mend(*from, *to);
+                }
                 self.recorder.note(self.now, None, || {
                     let text = format!("{} work again", words::links(&links));
                     TraceKind::Mended { links, text }
@@ -510,28 +560,32 @@ impl<S: Subject> World<S> {
             }
             Heal::Apart(number) => {
                 if let Some(place) =
-                    self.fallen_apart.iter().position(|(other, ..)| *other == number)
+                    self.partitions_until_election.iter().position(|(other, ..)| *other == number)
                 {
-                    let (_, _, cuts) = self.fallen_apart.remove(place);
-                    self.later(Duration::ZERO, Heal::Links(cuts));
+                    let (_, _, cuts) = self.partitions_until_election.remove(place);
+                    self.schedule_heal(Duration::ZERO, Heal::Links(cuts));
                 }
             }
             Heal::Flap(links, phase, left, every) => {
                 let next = match phase {
                     Phase::Cut => {
-                        links.iter().for_each(|(from, to)| self.network.mend(*from, *to));
+                        for (from, to) in &links {
+                            self.network.mend(*from, *to);
+                        }
                         Phase::Mended
                     }
                     Phase::Mended => {
-                        links.iter().for_each(|(from, to)| self.network.cut(*from, *to));
+                        for (from, to) in &links {
+                            self.network.cut(*from, *to);
+                        }
                         Phase::Cut
                     }
                 };
                 self.recorder
                     .note(self.now, None, || TraceKind::Fault("the links flap".to_owned()));
                 match (next, left) {
-                    (_, 1..) => self.later(every, Heal::Flap(links, next, left - 1, every)),
-                    (Phase::Cut, 0) => self.later(every, Heal::Links(links)),
+                    (_, 1..) => self.schedule_heal(every, Heal::Flap(links, next, left - 1, every)),
+                    (Phase::Cut, 0) => self.schedule_heal(every, Heal::Links(links)),
                     (Phase::Mended, 0) => {}
                 }
             }
@@ -548,10 +602,10 @@ impl<S: Subject> World<S> {
     pub(super) fn heal_everything(&mut self) {
         self.epoch += 1;
         self.network.heal_all();
-        self.byte_takes = [Duration::ZERO; 2];
+        self.time_per_byte = [Duration::ZERO; 2];
         self.upgrade_all();
 
-        self.fallen_apart.clear();
+        self.partitions_until_election.clear();
         let now = self.now;
         for node in &mut self.nodes {
             node.disk.disarm();

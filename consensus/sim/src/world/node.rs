@@ -11,17 +11,18 @@ use super::FrozenOf;
 use super::connections::Connection;
 use super::foresight::Candidacy;
 use super::outside::Effects;
-use super::storage::{DurableLog, Noted, Storage};
+use super::storage::{AppliedNote, DurableLog, Storage};
 use crate::disk::{Loss, SimDisk};
 use crate::family::Promise;
 use crate::faults::{Packets, Side};
 use crate::machine::Audited;
 use crate::subject::Subject;
 
-/// A simulated machine.
-pub(crate) struct Node<S: Subject> {
+/// A simulated machine. It outlives its processes, so it also holds what the oracles compare across
+/// restarts.
+pub(crate) struct SimMachine<S: Subject> {
     pub(crate) id: NodeId,
-    pub(crate) running: Option<Running<S>>,
+    pub(crate) running: Option<Process<S>>,
     pub(crate) disk: SimDisk,
     /// The incarnation: events of earlier ones are ignored.
     pub(crate) life: u64,
@@ -38,22 +39,24 @@ pub(crate) struct Node<S: Subject> {
     pub(crate) sectors_lost: usize,
     /// Whether its disk was made to fail: it may stop because of that.
     pub(crate) failing: bool,
-    pub(crate) joined: Joined,
+    pub(crate) joined: JoinMethod,
     /// The machine whose address it has: usually itself.
     pub(crate) address: NodeId,
     /// What its member remembers of the peers between runs.
     pub(crate) known: KnownPeers,
     /// Whether the cluster has ever had its member's attributes.
     pub(crate) has_published: bool,
-    /// The level of its release, and whether it has had a higher one.
+    /// The feature level of its release.
     pub(crate) level: Level,
+    /// Whether it ran a newer release before, whose commands may be on its disk.
     pub(crate) is_rolled_back: bool,
     /// The durable log: a restart must find it, or report corruption.
     pub(crate) kept: DurableLog,
+    /// The highest command number that its member has used.
     pub(crate) commands: u64,
     /// The number after which its last run began to number commands.
     pub(crate) first_number: u64,
-    pub(crate) mounted: Mounted,
+    pub(crate) mounted: Mount,
     /// Set while it runs a process that was reverted with its memory.
     pub(crate) revert: Option<Revert>,
     /// Whether a restore has created its directory.
@@ -69,24 +72,27 @@ pub(crate) struct Node<S: Subject> {
     pub(crate) end: End,
     /// The log with which it could campaign and vote after its last incarnation.
     pub(crate) left: Option<Candidacy>,
+    /// The extra duration of each disk job until `slow_until`.
     pub(crate) slow: Duration,
     pub(crate) slow_until: Time,
+    /// The disk completes no job before this time.
     pub(crate) stuck_until: Time,
     /// Whether it must stay down in spite of scheduled restarts.
     pub(crate) held_down: bool,
     /// The most recent state that it has shown to clients, without a total order.
     pub(crate) shown: synod_core::Vector,
-    /// The last position that clients could see, which the process has also noted while its machine
-    /// has power.
+    /// The last position that clients could see.
     pub(crate) shown_upto: Index,
-    pub(crate) noted: Noted,
+    /// The applied position that the last process noted without a sync. It survives a kill, but not
+    /// a power failure.
+    pub(crate) noted: AppliedNote,
     /// Its latest promises, which it must keep.
     pub(crate) promised: VecDeque<Promise>,
 }
 
-impl<S: Subject> Node<S> {
+impl<S: Subject> SimMachine<S> {
     pub(crate) fn has_own_volume(&self) -> bool {
-        matches!(self.mounted, Mounted::Own)
+        matches!(self.mounted, Mount::Own)
     }
 
     /// Its peer URLs.
@@ -97,7 +103,7 @@ impl<S: Subject> Node<S> {
 
 /// How a machine joins the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Joined {
+pub(crate) enum JoinMethod {
     AtFirst,
     /// By a direct change of the protocol's configuration.
     Directly,
@@ -112,7 +118,7 @@ pub(crate) type Member<S> =
     synod_node::Node<Audited<<S as Subject>::Machine>, Effects<<S as Subject>::Machine>>;
 
 /// A running member.
-pub(crate) struct Running<S: Subject> {
+pub(crate) struct Process<S: Subject> {
     pub(crate) member: Member<S>,
     pub(crate) connections: BTreeMap<NodeId, Connection>,
     pub(crate) storage: Storage<FrozenOf<S>>,
@@ -132,7 +138,7 @@ pub(crate) struct Running<S: Subject> {
     pub(crate) is_open: bool,
 }
 
-impl<S: Subject> Running<S> {
+impl<S: Subject> Process<S> {
     pub(crate) fn replica(&self) -> &Replica<Audited<S::Machine>> {
         self.member.replica()
     }
@@ -161,7 +167,7 @@ pub(crate) struct End {
 pub(crate) enum Health {
     /// It runs, or will restart.
     Fine,
-    /// It stopped for good with this error: an operator must replace it.
+    /// It stopped permanently with this error: an operator must replace it.
     Dead(String),
 }
 
@@ -215,7 +221,7 @@ impl Clock {
 pub(crate) struct Volume {
     pub(crate) disk: SimDisk,
     pub(crate) known: KnownPeers,
-    pub(crate) noted: Noted,
+    pub(crate) noted: AppliedNote,
     pub(crate) kept: DurableLog,
     pub(crate) has_run: bool,
     pub(crate) first_number: u64,
@@ -224,12 +230,13 @@ pub(crate) struct Volume {
 
 /// The directory that a machine has.
 #[derive(Default)]
-pub(crate) enum Mounted {
+pub(crate) enum Mount {
     #[default]
     Own,
-    /// An older copy that ends here, until it is repaired.
+    /// An older copy whose log ends at this index. A repair makes it the machine's own directory.
     OlderCopy(Index),
-    /// Another that ends here, until its own is back. Clients and the ledger ignore its member.
+    /// A wrong directory whose log ends at this index, and the machine's own, which is mounted
+    /// again later. Meanwhile clients and the ledger ignore the member.
     Stray(Index, Box<Volume>),
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use synod_core::{Change, NodeId, Time};
 
-use super::node::Running;
+use super::node::Process;
 use super::{Event, Health, Outcome, World};
 use crate::disk::SimDisk;
 use crate::family::Family;
@@ -71,17 +71,19 @@ impl<S: Subject> World<S> {
         let end = self.now + span;
         while self.now < end && self.violation.is_none() {
             self.run_until((self.now + Duration::from_secs(1)).min(end));
-            let (now, decided) = (self.now, self.ledger.len());
+            let now = self.now;
+            let decided = self.ledger.len();
             let Some(operator) = &mut self.operator else { continue };
             if decided > operator.decided {
-                (operator.decided, operator.decided_at) = (decided, now);
+                operator.decided = decided;
+                operator.decided_at = now;
             }
             operator.longest_pause = operator.longest_pause.max(now.since(operator.decided_at));
         }
     }
 
     /// The voters of the latest decided configuration that have failed.
-    fn out_of_order(&self) -> Vec<NodeId> {
+    fn failed_voters(&self) -> Vec<NodeId> {
         let lost = |id: &NodeId| {
             let node = &self.nodes[id.0 as usize - 1];
             node.health != Health::Fine || node.harmed || node.disk.is_failing()
@@ -91,30 +93,32 @@ impl<S: Subject> World<S> {
 
     /// Whether another disk may be lost: there are at least three voters, and every one is up,
     /// healthy and nearly up to date. A disk with a trap for a permanent failure counts as lost
-    /// already.
+    /// already. A refusal is counted in [`Operator::spared`].
     pub fn may_be_harmed(&mut self) -> bool {
         let decided = self.ledger.len() as u64;
         let is_whole = self.voters().len() >= 3
-            && self.out_of_order().is_empty()
+            && self.failed_voters().is_empty()
             && self.voters().iter().all(|id| {
                 let node = &self.nodes[id.0 as usize - 1];
                 let is_near =
-                    |running: &Running<S>| running.replica().machine().count + 100 > decided;
+                    |running: &Process<S>| running.replica().machine().count + 100 > decided;
                 !node.disk.is_to_fail() && node.running.as_ref().is_some_and(is_near)
             });
-        if let Some(operator) = self.operator.as_mut().filter(|_| !is_whole) {
+        if !is_whole && let Some(operator) = &mut self.operator {
             operator.spared += 1;
         }
         is_whole
     }
 
-    pub(super) fn look_in(&mut self) {
+    /// Runs one round of the operator: retires machines, and asks the leader to replace at most one
+    /// failed voter.
+    pub(super) fn run_operator_round(&mut self) {
         let Some(mut operator) = self.operator.take() else { return };
         let now = self.now;
         self.events.push(now + ROUND, Event::Operator);
         self.switch_off_the_dismissed(&mut operator);
         self.switch_off_what_fails(&mut operator);
-        let lost = self.out_of_order();
+        let lost = self.failed_voters();
         operator.since.retain(|(id, _)| lost.contains(id));
         for id in lost {
             if !operator.since.iter().any(|(known, _)| *known == id) {
@@ -125,7 +129,8 @@ impl<S: Subject> World<S> {
             let node = &self.nodes[id.0 as usize - 1];
             let is_useless = node.health != Health::Fine || node.disk.is_failing();
             let replaces_itself = self.occupant(*id) != *id;
-            is_useless && !replaces_itself || now.since(*since) >= REPLACED_AFTER
+            let is_urgent = is_useless && !replaces_itself;
+            is_urgent || now.since(*since) >= REPLACED_AFTER
         });
         let leader = self.leader().filter(|leader| self.paused(*leader).is_none());
         if let (Some((lost, _)), Some(leader)) = (due.copied(), leader)
@@ -138,7 +143,7 @@ impl<S: Subject> World<S> {
                 TraceKind::Note(format!("the operator replaces {lost:?} by {newcomer:?}"))
             });
             operator.replaced += 1;
-            self.with(leader, |member, now| member.reconfigure_unchecked(now, changes));
+            self.with_member(leader, |member, now| member.reconfigure_unchecked(now, changes));
         }
         self.operator = Some(operator);
     }
@@ -146,7 +151,8 @@ impl<S: Subject> World<S> {
     /// Switches off non-members with a failing disk, which would restart for ever.
     fn switch_off_what_fails(&mut self, operator: &mut Operator) {
         let voters = self.voters();
-        let fails = |node: &&super::Node<S>| node.health == Health::Fine && node.disk.is_failing();
+        let fails =
+            |node: &&super::SimMachine<S>| node.health == Health::Fine && node.disk.is_failing();
         let failing: Vec<NodeId> = self.nodes.iter().filter(fails).map(|node| node.id).collect();
         for id in failing.into_iter().filter(|id| !voters.contains(id)) {
             operator.retired += 1;
@@ -163,7 +169,7 @@ impl<S: Subject> World<S> {
             .iter()
             .find(|node| {
                 node.health == Health::Fine
-                    && node.joined == super::Joined::Directly
+                    && node.joined == super::JoinMethod::Directly
                     && !node.harmed
                     && !known(node.id)
             })

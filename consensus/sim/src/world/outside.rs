@@ -13,14 +13,14 @@ use crate::machine::{Auditable, Audited, FrozenAudited, digest};
 pub(crate) type Ticket = Option<(usize, u64)>;
 
 /// The outcome of a request.
-pub(crate) enum Answered<R> {
+pub(crate) enum Answer<R> {
     Written(Ticket, Option<CommandId>, Result<R, Failure>),
     Released(Ticket, Result<(), Failure>),
     Responded(Ticket, Result<MemberReply, Failure>),
 }
 
 /// A [`Report`] that owns its content.
-pub(crate) enum Reported {
+pub(crate) enum OwnedReport {
     /// With the digest of its payload.
     Proposed(CommandId, u64),
     Refused(CommandId, Refusal),
@@ -39,8 +39,8 @@ pub(crate) struct Effects<M: Auditable> {
     pub(crate) log: Vec<LogJob<AnyRecord>>,
     pub(crate) snapshots: Vec<SnapshotJob<FrozenAudited<M::Frozen>>>,
     pub(crate) envelopes: Vec<(NodeId, Envelope)>,
-    pub(crate) answers: Vec<Answered<M::Reply>>,
-    pub(crate) reports: Vec<Reported>,
+    pub(crate) answers: Vec<Answer<M::Reply>>,
+    pub(crate) reports: Vec<OwnedReport>,
     /// The peers and the barred ones among them, if they have changed.
     pub(crate) peers: Option<(KnownPeers, BTreeSet<NodeId>)>,
     pub(crate) notes: Vec<String>,
@@ -87,15 +87,17 @@ impl<M: Auditable> Host<Audited<M>> for Effects<M> {
 
     fn report(&mut self, report: Report<'_>) {
         self.reports.push(match report {
-            Report::Proposed(command) => Reported::Proposed(command.id, digest(&command.payload)),
-            Report::Refused(id, reason) => Reported::Refused(id, reason.clone()),
-            Report::Declined(reason) => Reported::Declined(reason.clone()),
-            Report::Expiring(id, lease) => Reported::Expiring(id, lease),
-            Report::Configured(at, members) => Reported::Configured(at, members.clone()),
-            Report::Members { latest, .. } => Reported::Latest(latest.clone()),
-            Report::Published => Reported::Published,
-            Report::LeaderSuspected => Reported::Suspicion,
-            Report::LossAccepted => Reported::LossAccepted,
+            Report::Proposed(command) => {
+                OwnedReport::Proposed(command.id, digest(&command.payload))
+            }
+            Report::Refused(id, reason) => OwnedReport::Refused(id, reason.clone()),
+            Report::Declined(reason) => OwnedReport::Declined(reason.clone()),
+            Report::Expiring(id, lease) => OwnedReport::Expiring(id, lease),
+            Report::Configured(at, members) => OwnedReport::Configured(at, members.clone()),
+            Report::Members { latest, .. } => OwnedReport::Latest(latest.clone()),
+            Report::Published => OwnedReport::Published,
+            Report::LeaderSuspected => OwnedReport::Suspicion,
+            Report::LossAccepted => OwnedReport::LossAccepted,
             Report::FalseSuspicion
             | Report::HandingOver
             | Report::HistoryConflict
@@ -118,15 +120,15 @@ impl<M: Auditable> Callers for Effects<M> {
         _: usize,
         outcome: Result<M::Reply, Failure>,
     ) {
-        self.answers.push(Answered::Written(ticket, id, outcome));
+        self.answers.push(Answer::Written(ticket, id, outcome));
     }
 
     fn released(&mut self, ticket: Ticket, outcome: Result<(), Failure>) {
-        self.answers.push(Answered::Released(ticket, outcome));
+        self.answers.push(Answer::Released(ticket, outcome));
     }
 
     fn answered(&mut self, ticket: Ticket, outcome: Result<MemberReply, Failure>) {
-        self.answers.push(Answered::Responded(ticket, outcome));
+        self.answers.push(Answer::Responded(ticket, outcome));
     }
 }
 

@@ -93,9 +93,12 @@ impl<S: Subject> World<S> {
 
     /// Runs the liveness phase, the checks of the history, and the trials.
     pub(super) fn run_last_phases(&mut self) -> (Recovery, Option<Judged>) {
-        (1..=self.nodes.len() as u64).for_each(|id| self.mount_own(NodeId(id)));
-        let core = self.violation.is_none().then(|| self.choose_core()).flatten();
-        let recovery = core.as_ref().map_or(Recovery::NotTried, |core| self.liveness(core));
+        for id in 1..=self.nodes.len() as u64 {
+            self.mount_own(NodeId(id));
+        }
+        let core = if self.violation.is_none() { self.choose_core() } else { None };
+        let recovery =
+            core.as_ref().map_or(Recovery::NotTried, |core| self.run_liveness_phase(core));
         self.judge_scrubs();
         let mut judged = None;
         // Without final decisions no read is wrong: the comparison of the idle replicas has covered
@@ -108,10 +111,12 @@ impl<S: Subject> World<S> {
                 &self.clients.records,
             ) {
                 Ok(verdict) => judged = Some(verdict),
-                Err(broken) => self.broken(broken),
+                Err(broken) => self.report_violation(broken),
             }
         }
-        if let Some(core) = core.filter(|_| self.violation.is_none()) {
+        if self.violation.is_none()
+            && let Some(core) = core
+        {
             self.run_trials(&core);
             self.run_fork_trial();
         }
@@ -120,13 +125,15 @@ impl<S: Subject> World<S> {
 
     /// See [`Outcome::progress`].
     fn progress(&self) -> f64 {
-        let (records, period) =
-            (&self.clients.records, self.plan.answer.max(self.plan.think * 2).as_nanos() as u64);
+        let records = &self.clients.records;
+        let period = self.plan.answer.max(self.plan.think * 2).as_nanos() as u64;
         let last = records.get(self.plan.operations_max - 1).map(|last| last.invoked);
         let periods = (Time::ZERO + self.plan.safety).min(last.unwrap_or(self.now)).0 / period;
         let replies = records.iter().filter(|record| matches!(record.ended, Ended::Said(_)));
-        let busy: BTreeSet<u64> =
-            replies.map(|record| record.completed.0 / period).filter(|it| *it < periods).collect();
+        let busy: BTreeSet<u64> = replies
+            .map(|record| record.completed.0 / period)
+            .filter(|number| *number < periods)
+            .collect();
         if periods == 0 { 1.0 } else { busy.len() as f64 / periods as f64 }
     }
 
@@ -161,7 +168,9 @@ impl<S: Subject> World<S> {
         }
     }
 
-    fn liveness(&mut self, core: &[NodeId]) -> Recovery {
+    /// Heals the core, sends a write to each of its voters, and waits until all have answered and
+    /// caught up.
+    fn run_liveness_phase(&mut self, core: &[NodeId]) -> Recovery {
         self.calling = Calling::No;
         self.heal_everything();
         self.close_abandoned();
@@ -188,12 +197,15 @@ impl<S: Subject> World<S> {
         // Healing does not speed up a sync that hangs already.
         let synced = self
             .events
-            .last_at(|it| matches!(it, Event::LogDone { node, .. } if core.contains(node)));
+            .last_at(|event| matches!(event, Event::LogDone { node, .. } if core.contains(node)));
         let began = synced.map_or(began, |at| at.max(began));
         let end = began + self.plan.answer * LIVENESS_ELECTIONS_MAX;
         while self.now < end && self.violation.is_none() {
             self.run_until((self.now + self.plan.answer / 8).min(end));
-            if self.is_recovered(core) && self.untold().is_empty() && self.unreplaced().is_empty() {
+            if self.is_recovered(core)
+                && self.removed_but_running().is_empty()
+                && self.unreplaced().is_empty()
+            {
                 let took = self.now.since(began);
                 self.calling = Calling::No;
                 self.run_until(self.now + self.plan.answer * 3);
@@ -202,14 +214,23 @@ impl<S: Subject> World<S> {
                 return Recovery::After(took);
             }
         }
+        self.report_missed_recovery(core);
+        Recovery::NotTried
+    }
+
+    /// Reports which condition of the liveness phase is still unmet at its deadline.
+    fn report_missed_recovery(&mut self, core: &[NodeId]) {
         if self.is_recovered(core) && !self.unreplaced().is_empty() {
-            self.broken((
+            self.report_violation((
                 "a wiped member is replaced",
                 format!("{:?} have no vote", self.unreplaced()),
             ));
         }
         if self.violation.is_none() && self.is_recovered(core) {
-            self.broken(("a removed member is told", format!("{:?} still run", self.untold())));
+            self.report_violation((
+                "a removed member is told",
+                format!("{:?} still run", self.removed_but_running()),
+            ));
         }
         if self.violation.is_none() {
             let silent: Vec<NodeId> =
@@ -223,11 +244,11 @@ impl<S: Subject> World<S> {
             let when = format!(
                 "{LIVENESS_ELECTIONS_MAX} election timeouts after the core {core:?} was healed"
             );
-            self.broken(("termination", format!("{when}, {}", symptoms.join(" and "))));
+            self.report_violation(("termination", format!("{when}, {}", symptoms.join(" and "))));
         }
-        Recovery::NotTried
     }
 
+    /// Returns the voters of the latest known configuration, or the founders if there is none.
     pub(super) fn voters(&self) -> Vec<NodeId> {
         match self.ledger.members().or(self.primary_members().as_ref()) {
             Some(members) => members.all().filter(|id| members.is_voter(*id)).collect(),
@@ -249,11 +270,12 @@ impl<S: Subject> World<S> {
     }
 
     /// Whether a machine can be part of the core: neither it nor its disk is lost.
-    pub(super) fn is_sound(&self, node: &super::Node<S>) -> bool {
+    pub(super) fn is_sound(&self, node: &super::SimMachine<S>) -> bool {
         node.health == Health::Fine && !node.harmed
     }
 
-    /// Enough replicas to decide, drawn from those that are not lost.
+    /// Draws enough replicas to decide from those that are neither lost nor Byzantine. Returns
+    /// `None` if more are lost than the protocol tolerates, since it promises no progress then.
     fn choose_core(&mut self) -> Option<Vec<NodeId>> {
         let mut healthy: Vec<NodeId> =
             self.nodes.iter().filter(|node| self.is_sound(node)).map(|node| node.id).collect();
@@ -346,6 +368,8 @@ impl<S: Subject> World<S> {
         acknowledged.filter(move |id| !by_core || core.contains(&id.origin))
     }
 
+    /// Whether a replica has caught up. Where decisions can be undone, a missing command proves
+    /// nothing yet: `compare_sets` judges it later.
     fn holds_everything(&self, id: NodeId, core: &[NodeId]) -> bool {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return false };
         let machine = running.replica().machine();
@@ -356,6 +380,8 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Whether each voter of the core has answered a write and caught up. Members that were removed
+    /// meanwhile are exempt.
     fn is_recovered(&self, core: &[NodeId]) -> bool {
         let voters = self.voters();
         self.probes.values().all(|id| self.probed.contains(id) || !voters.contains(id))
@@ -369,14 +395,15 @@ impl<S: Subject> World<S> {
     /// moment, so replicas with different numbers of commands get a little more time.
     fn compare(&mut self, core: &[NodeId]) {
         if self.ledger.judging() == Judging::Sets {
-            return self.compare_sets(core);
+            self.compare_sets(core);
+            return;
         }
         for _ in 0..QUIET_TRIES_MAX {
             let states = self.states(core);
             let Some((first, count, state)) = states.first().copied() else { return };
             if states.iter().all(|(_, other, _)| *other == count) {
                 if let Some((other, ..)) = states.iter().find(|(_, _, other)| *other != state) {
-                    self.broken((
+                    self.report_violation((
                         "convergence",
                         format!("{first:?} and {other:?} are in different states in the end"),
                     ));
@@ -398,7 +425,7 @@ impl<S: Subject> World<S> {
             let voters = self.voters();
             let has_primary = self.primary_members().is_some();
             let counts = |id: &NodeId| !has_primary || voters.contains(id);
-            let (core, estranged) = self.split(core);
+            let (core, estranged) = self.without_estranged(core);
             let machines: Vec<_> = core
                 .iter()
                 .filter(|id| counts(id))
@@ -425,21 +452,9 @@ impl<S: Subject> World<S> {
                 }
                 self.counts.revoked += lost.len() as u64;
                 self.counts.estranged += estranged;
-                let admits = |node: &super::Node<S>| {
-                    node.running.as_ref().is_some_and(|running| {
-                        self.plan.family.admits_loss(running.replica().protocol())
-                    })
-                };
-                let admitted = match finality {
-                    Finality::Certain => false,
-                    Finality::Revocable => self.nodes.iter().any(admits),
-                    Finality::Probable => {
-                        lost.iter().all(|id| admits(&self.nodes[id.origin.0 as usize - 1]))
-                    }
-                };
-                if !lost.is_empty() && !admitted {
+                if !lost.is_empty() && !self.is_loss_admitted(&lost) {
                     let lost = lost.len();
-                    self.broken((
+                    self.report_violation((
                         "durability",
                         format!("{first:?} lacks {lost} acknowledged commands in the end"),
                     ));
@@ -449,15 +464,32 @@ impl<S: Subject> World<S> {
             self.run_until(self.now + self.plan.answer / 2);
         }
         if let Some((one, other)) = differ {
-            self.broken((
+            self.report_violation((
                 "convergence",
                 format!("{one:?} and {other:?} hold different things in the end"),
             ));
         }
     }
 
+    /// Whether the loss of these acknowledged commands is allowed. A protocol that may undo
+    /// decisions must still report the loss.
+    fn is_loss_admitted(&self, lost: &[CommandId]) -> bool {
+        let admits = |node: &super::SimMachine<S>| {
+            node.running
+                .as_ref()
+                .is_some_and(|running| self.plan.family.admits_loss(running.replica().protocol()))
+        };
+        match self.plan.finality() {
+            Finality::Certain => false,
+            Finality::Revocable => self.nodes.iter().any(admits),
+            Finality::Probable => {
+                lost.iter().all(|id| admits(&self.nodes[id.origin.0 as usize - 1]))
+            }
+        }
+    }
+
     /// The replicas of the core that keep up, and the number of those that report that they cannot.
-    fn split(&self, core: &[NodeId]) -> (Vec<NodeId>, u64) {
+    fn without_estranged(&self, core: &[NodeId]) -> (Vec<NodeId>, u64) {
         let estranged = |id: &NodeId| {
             let running = self.nodes[id.0 as usize - 1].running.as_ref();
             running

@@ -1,6 +1,6 @@
 //! Checks that an accepted configuration change leaves a cluster that can decide.
 //!
-//! Every other operator asks as a user of the server does: the change begins only if it [keeps a
+//! Half of the operators ask as a user of the server does: the change begins only if it [keeps a
 //! quorum](may_change) of the members that are connected at that moment. The check here counts them
 //! independently of that rule. The other operators ask for any change, which the protocol must
 //! handle safely.
@@ -17,7 +17,7 @@ use crate::subject::Subject;
 
 impl<S: Subject> World<S> {
     /// Whether an operator may request these changes from this member.
-    pub(super) fn may_have(
+    pub(super) fn may_request_change(
         &mut self,
         at: NodeId,
         members: &Members,
@@ -44,7 +44,7 @@ impl<S: Subject> World<S> {
                 "{at:?} accepts {changes:?}, and of {:?} only {connected:?} are connected",
                 joint.voters
             );
-            self.broken(("an accepted change leaves a quorum", what));
+            self.report_violation(("an accepted change leaves a quorum", what));
         }
         true
     }
@@ -52,7 +52,7 @@ impl<S: Subject> World<S> {
     /// Whether two members can communicate.
     fn is_connected(&self, one: NodeId, other: NodeId) -> bool {
         let runs = self.nodes[other.0 as usize - 1].running.is_some();
-        runs && (one == other
-            || !self.network.is_cut(one, other) && !self.network.is_cut(other, one))
+        let is_reachable = one == other || !self.is_parted(one, other);
+        runs && is_reachable
     }
 }

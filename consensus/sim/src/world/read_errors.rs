@@ -30,8 +30,11 @@ enum Copies {
 }
 
 impl<S: Subject> World<S> {
+    /// Damages one member that its peers can repair, or else values that each voter's own log still
+    /// holds.
     pub(super) fn read_error(&mut self, draw: u64, down: Duration) {
-        let (mut rng, voters) = (Rng::new(draw), self.voters());
+        let mut rng = Rng::new(draw);
+        let voters = self.voters();
         let has_peers = self.plan.properties().is_repairable
             && voters.len() > 2
             && self.can_repair_from_peers(&voters);
@@ -43,16 +46,21 @@ impl<S: Subject> World<S> {
             1 if has_peers => self.unreadable_while_running(one, &mut rng),
             2 if has_peers && is_final => self.damage_values(one, Copies::OnPeers, &mut rng),
             _ => {
-                voters.into_iter().for_each(|id| self.damage_values(id, Copies::InOwnLog, &mut rng))
+                for id in voters {
+                    self.damage_values(id, Copies::InOwnLog, &mut rng);
+                }
             }
         }
     }
 
+    /// Restarts a member with unreadable sectors, which recovery must treat as damage to repair.
     fn unreadable_at_start(&mut self, id: NodeId, down: Duration, rng: &mut Rng) {
         self.stop_for_damage(id, down);
-        let (disk, share) = (self.disk(id).clone(), [0.2, 0.5, 1.0][rng.below(3) as usize]);
-        for (name, length) in
-            ["log-", "snapshot-", "values-", "outline"].iter().flat_map(|it| files(&disk, it))
+        let disk = self.disk(id).clone();
+        let share = [0.2, 0.5, 1.0][rng.below(3) as usize];
+        for (name, length) in ["log-", "snapshot-", "values-", "outline"]
+            .iter()
+            .flat_map(|prefix| files(&disk, prefix))
         {
             if rng.chance(share) {
                 disk.make_unreadable(&name, (rng.below(length as u64) >> rng.below(4)) as usize);
@@ -62,13 +70,17 @@ impl<S: Subject> World<S> {
         self.note_read_error(id, "sectors of its files are unreadable");
     }
 
+    /// Makes a sector of a running member's log or snapshot unreadable. The scrub must find it, and
+    /// the member then rewrites its files.
     fn unreadable_while_running(&mut self, id: NodeId, rng: &mut Rng) {
         let Some(snapshot) = self.snapshot_if_idle(id) else { return };
         let batches = self.stored_batches(id).into_iter().filter(|batch| !batch.entries.is_empty());
         let mut places: Vec<_> = batches.map(|batch| (batch.file, batch.range.start)).collect();
         if rng.chance(0.5) {
             places = files(self.disk(id), &format!("snapshot-{:016x}", snapshot.0));
-            places.iter_mut().for_each(|(_, length)| *length /= 2);
+            for (_, length) in &mut places {
+                *length /= 2;
+            }
         }
         let Some((name, offset)) = places.get(rng.below(places.len().max(1) as u64) as usize)
         else {
@@ -79,17 +91,20 @@ impl<S: Subject> World<S> {
         self.excuse_lost_end(id);
         self.note_read_error(id, &format!("a sector of {name} becomes unreadable"));
         match self.scrub(id) {
-            Some(_) => self.with(id, |member, _| member.rewrite_files()),
-            None => self.broken((
+            Some(_) => self.with_member(id, |member, _| member.rewrite_files()),
+            None => self.report_violation((
                 "the scrub is right",
                 format!("{id:?} does not find the damage in {name}"),
             )),
         }
     }
 
+    /// Damages blocks of the state machine's own files while its member runs, and starts their
+    /// repair.
     fn damage_values(&mut self, id: NodeId, copies: Copies, rng: &mut Rng) {
         let Some(snapshot) = self.snapshot_if_idle(id) else { return };
-        let (disk, share) = (self.disk(id).clone(), [0.1, 0.5, 1.0][rng.below(3) as usize]);
+        let disk = self.disk(id).clone();
+        let share = [0.1, 0.5, 1.0][rng.below(3) as usize];
         let Some(own) = self.own_files(id) else { return };
         let mut parts = own.parts((copies == Copies::InOwnLog).then_some(snapshot));
         parts.retain(|_| rng.chance(share));
@@ -113,22 +128,26 @@ impl<S: Subject> World<S> {
         // just after it.
         let moment = rng.below(3);
         if moment == 0 {
-            self.with(id, |member, _| member.rewrite_files());
+            self.with_member(id, |member, _| member.rewrite_files());
         }
-        if self.own_files(id).is_some_and(|own| !own.scrub()) && moment > 0 {
-            return self.broken((
+        let is_missed = self.own_files(id).is_some_and(|own| !own.scrub());
+        if is_missed && moment > 0 {
+            self.report_violation((
                 "the scrub is right",
                 format!("{id:?} does not find its damaged values"),
             ));
+            return;
         }
         if moment == 1 {
-            self.with(id, |member, _| member.rewrite_files());
+            self.with_member(id, |member, _| member.rewrite_files());
         }
     }
 
     fn note_read_error(&mut self, id: NodeId, text: &str) {
         self.node(id).is_decayed = true;
-        self.fault(Some(id), FaultKind::ReadError, FaultDuration::AMoment, || text.to_owned());
+        self.record_fault(Some(id), FaultKind::ReadError, FaultDuration::AMoment, || {
+            text.to_owned()
+        });
     }
 
     /// The snapshot that a sound member's log stands on, if that log holds all that was applied
@@ -137,8 +156,10 @@ impl<S: Subject> World<S> {
         let is_busy = self.paused(id).is_some() || self.repairs_own_files(id);
         let node = self.node(id);
         let is_sound = !(is_busy || node.is_decayed || node.harmed || node.failing);
-        let running =
-            node.running.as_ref().filter(|it| is_sound && it.is_open && it.storage.is_idle())?;
+        let running = node.running.as_ref()?;
+        if !is_sound || !running.is_open || !running.storage.is_idle() {
+            return None;
+        }
         Some(running.storage.kept().snapshot)
     }
 
@@ -150,6 +171,8 @@ impl<S: Subject> World<S> {
         self.own_files(id).is_some_and(|own| own.is_repairing())
     }
 
+    /// Delivers a peer's message about the repair of values. A member in repair has its next step
+    /// scheduled already.
     pub(super) fn on_repair_message(&mut self, from: NodeId, to: NodeId, message: Bytes) {
         if !self.repairs_own_files(to) {
             self.schedule_repair_step(to);
@@ -167,15 +190,17 @@ impl<S: Subject> World<S> {
         );
     }
 
+    /// Runs one step of the repair of a member's values, and executes its effects.
     pub(super) fn repair_step(&mut self, id: NodeId, life: u64) {
         if self.node(id).life != life {
             return;
         }
         if self.paused(id).is_some() {
-            return self.schedule_repair_step(id);
+            self.schedule_repair_step(id);
+            return;
         }
-        let (node, interval) =
-            (&self.nodes[id.0 as usize - 1], self.plan.election / STEPS_PER_ELECTION);
+        let node = &self.nodes[id.0 as usize - 1];
+        let interval = self.plan.election / STEPS_PER_ELECTION;
         let Some(members) = node.running.as_ref().map(|running| running.replica().status().members)
         else {
             return;
@@ -189,20 +214,24 @@ impl<S: Subject> World<S> {
             return;
         };
         if self.disk(id).died_at().is_some() {
-            return self.disk_failed_with(id, "the power is off");
+            self.disk_failed_with(id, "the power is off");
+            return;
         }
         if let Some(what) = effects.wrongly_lost {
-            return self.broken((NEVER_LOST, format!("{id:?} gives up {what}, which its log had")));
+            self.report_violation((
+                NEVER_LOST,
+                format!("{id:?} gives up {what}, which its log had"),
+            ));
+            return;
         }
         if self.repairs_own_files(id) {
             self.schedule_repair_step(id);
         }
-        effects
-            .messages
-            .into_iter()
-            .for_each(|(to, message)| self.send(id, to, Envelope::Service(message)));
+        for (to, message) in effects.messages {
+            self.send(id, to, Envelope::Service(message));
+        }
         if effects.rewrites_files {
-            self.with(id, |member, _| member.rewrite_files());
+            self.with_member(id, |member, _| member.rewrite_files());
         }
     }
 
@@ -216,10 +245,11 @@ impl<S: Subject> World<S> {
                 && self.own_files(*id).is_some_and(|own| own.scrub())
             {
                 if self.now >= end {
-                    return self.broken((
+                    self.report_violation((
                         NEVER_LOST,
                         format!("{id:?} still has damaged values in the end"),
                     ));
+                    return;
                 }
                 // This scrub may have found new damage, and a server looks for marked files by the
                 // clock.

@@ -20,14 +20,18 @@ impl<S: Subject> World<S> {
         let protocol = self.plan.properties();
         let node = self.node(id);
         let is_older = node.level < Level::CURRENT;
-        // Where members may lie, an unknown command cannot stop one.
-        if !(is_older || may_roll_back && protocol.peers_are_honest) {
+        // A rolled-back member must stop at an unknown command. Where members may lie, such a
+        // command cannot stop one, so there is no rollback.
+        let can_roll_back = may_roll_back && protocol.peers_are_honest;
+        if !is_older && !can_roll_back {
             return;
         }
         node.level = if is_older { Level::CURRENT } else { Level::UNANNOUNCED };
         node.is_rolled_back = !is_older;
         let text = if is_older { "is upgraded" } else { "is rolled back to an older release" };
-        self.fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || text.to_owned());
+        self.record_fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || {
+            text.to_owned()
+        });
         self.crash(id, None, down);
     }
 
@@ -37,10 +41,10 @@ impl<S: Subject> World<S> {
         if self.node(id).level == Level::CURRENT
             && let Some(payload) = S::new_command(draw)
         {
-            self.fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || {
+            self.record_fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || {
                 "gets a command of the current release".to_owned()
             });
-            self.with(id, |member, now| member.propose(now, payload, (None, None)));
+            self.with_member(id, |member, now| member.propose(now, payload, (None, None)));
         }
     }
 
@@ -48,10 +52,12 @@ impl<S: Subject> World<S> {
     /// upgraded.
     pub(super) fn stop_as_older(&mut self, id: NodeId, error: &str) {
         self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {error}")));
+        // A rolled-back member may have stored the command earlier, and the cluster does not wait
+        // for the upgrade of a non-member.
         if !self.node(id).is_rolled_back
             && self.ledger.members().is_none_or(|members| members.contains(id))
         {
-            self.broken((
+            self.report_violation((
                 "an older member is sent only what it knows",
                 format!("{id:?} stops: {error}"),
             ));

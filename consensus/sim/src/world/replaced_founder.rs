@@ -18,7 +18,7 @@ use synod_node::{
     Arrival, Caller, Edit, Guard, LoneFounder, MEMBERS_MAX, MemberChange, MemberRequest, Past,
 };
 
-use super::node::Joined;
+use super::node::JoinMethod;
 use super::{CLUSTER, World};
 use crate::family::Family;
 use crate::faults::FaultKind;
@@ -57,7 +57,7 @@ impl<S: Subject> World<S> {
         self.swap_volume(FOUNDER, empty);
         self.node(FOUNDER).is_restored = is_restored;
         self.bring_up(FOUNDER);
-        if self.passes(FOUNDER, Some(0)) {
+        if self.write_past(FOUNDER, Some(0)) {
             self.expect_report(&caller);
         }
     }
@@ -68,14 +68,14 @@ impl<S: Subject> World<S> {
         self.take_down(FOUNDER);
         let is_removed = self.write_until(peers[0], |world| {
             world.request_edit(Edit::Remove(FOUNDER));
-            peers.iter().all(|peer| !world.wants(*peer, FOUNDER))
+            peers.iter().all(|peer| !world.has_peer(*peer, FOUNDER))
         });
         if !is_removed {
             return None;
         }
 
         let successor = NodeId(self.nodes.len() as u64 + 1);
-        self.add_machine(successor, Joined::Applied);
+        self.add_machine(successor, JoinMethod::Applied);
         self.node(successor).address = self.node(FOUNDER).address;
         self.node(successor).held_down = true;
         let peer_urls = self.node(successor).urls();
@@ -85,7 +85,7 @@ impl<S: Subject> World<S> {
                 peer_urls: peer_urls.clone(),
                 is_learner: true,
             });
-            world.wants(peers[0], successor)
+            world.has_peer(peers[0], successor)
         });
         is_dialled.then_some(successor)
     }
@@ -104,17 +104,19 @@ impl<S: Subject> World<S> {
         has_history.then_some(Caller { cluster: !CLUSTER, to: successor, greeting })
     }
 
+    /// Checks that an empty founder refuses to create a cluster after this call.
     fn expect_no_founding(&mut self, caller: &Caller) {
         let founder = LoneFounder { id: FOUNDER, cluster: CLUSTER, founders_digest: 0, name: 0 };
         if Arrival::choose(Past::MustCreate, &[caller.report(founder)]) != Arrival::Refuse {
             let peer = caller.greeting.from;
-            self.broken((
+            self.report_violation((
                 "one history",
                 format!("{FOUNDER:?} founds a second cluster while {peer:?} dials it"),
             ));
         }
     }
 
+    /// Checks that the running founder reports a conflict or stops when it gets this call.
     fn expect_report(&mut self, caller: &Caller) {
         // An older release compares no histories.
         if self.greeting(FOUNDER, FOUNDER).credentials.is_none() {
@@ -122,13 +124,13 @@ impl<S: Subject> World<S> {
         }
         let peer = caller.greeting.from;
         let mut is_reported = false;
-        self.with(FOUNDER, |member, now| {
+        self.with_member(FOUNDER, |member, now| {
             // The caller is refused either way.
             _ = member.greeted_by_other_cluster(now, caller);
             is_reported = member.has_reported_conflict(peer);
         });
         if !is_reported && self.stopped(FOUNDER).is_none() {
-            self.broken((
+            self.report_violation((
                 "a member with other data is reported or stops",
                 format!("{FOUNDER:?} serves other data at the address that {peer:?} dials, and is silent"),
             ));

@@ -9,7 +9,7 @@ use synod_core::{Index, Level, Managed as _, Members, NodeId, Role};
 use synod_node::{Application as _, Edit, Guard, MemberChange, MemberRequest};
 
 use super::nemesis::{MACHINES_MAX, VOTERS_MAX};
-use super::node::Joined;
+use super::node::JoinMethod;
 use super::{Event, World};
 use crate::family::Family;
 use crate::faults::{Cue, FaultKind};
@@ -51,7 +51,8 @@ impl<S: Subject> World<S> {
         Some((id, self.node(id).running.as_ref()?.replica().status().members))
     }
 
-    /// One request, or two that contradict each other.
+    /// Sends one random membership request, or two that conflict: the removal and promotion of one
+    /// learner, or two additions at one address.
     pub(super) fn request_changes(&mut self, draw: u64) {
         let Some((_, members)) = self.any_open(draw >> 16) else { return };
         let pick = |from: &BTreeSet<NodeId>| {
@@ -68,7 +69,8 @@ impl<S: Subject> World<S> {
                 vec![first, twin]
             }
             (7, ..) if self.plan.is_automatic && members.voters.len() > 2 => {
-                return self.scale_down(&members, draw >> 8);
+                self.scale_down(&members, draw >> 8);
+                return;
             }
             (.., Some(voter)) if members.voters.len() > 2 => vec![Edit::Remove(voter)],
             _ => return,
@@ -85,9 +87,10 @@ impl<S: Subject> World<S> {
             _ if members.voters.len() >= voters => return,
             _ if self.plan.is_automatic && self.nodes.len() < voters => {
                 let id = self.new_applicant(std::time::Duration::ZERO);
-                return self.fault(Some(id), FaultKind::Growth, FaultDuration::AMoment, || {
+                self.record_fault(Some(id), FaultKind::Growth, FaultDuration::AMoment, || {
                     "applies".to_owned()
                 });
+                return;
             }
             Some(learner) => Edit::Promote(*learner),
             None if self.nodes.len() + 2 < MACHINES_MAX => self.addition(None, true, draw),
@@ -99,24 +102,28 @@ impl<S: Subject> World<S> {
     /// The addition of a new machine, which has the address of `twin` or one of its own.
     fn addition(&mut self, twin: Option<NodeId>, is_learner: bool, draw: u64) -> Edit {
         let id = NodeId(self.nodes.len() as u64 + 1);
-        self.add_machine(id, Joined::Requested);
+        self.add_machine(id, JoinMethod::Requested);
         let is_older =
             self.plan.faults.has(FaultKind::OlderRelease) && (draw >> 32).is_multiple_of(4);
         let node = self.node(id);
-        (node.address, node.held_down) = (twin.unwrap_or(id), true);
+        node.address = twin.unwrap_or(id);
+        node.held_down = true;
         if is_older {
             node.level = Level::UNANNOUNCED;
         }
         Edit::Add { id, peer_urls: node.urls(), is_learner }
     }
 
+    /// Sends an edit to a random serving member. One request in four waives the quorum guard.
     fn request(&mut self, kind: FaultKind, edit: Edit, draw: u64) {
         let Some((id, _)) = self.any_open(draw >> 24) else { return };
         let guard = if draw.is_multiple_of(4) { Guard::None } else { Guard::Quorum };
-        self.fault(Some(id), kind, FaultDuration::AMoment, || format!("is asked for {edit:?}"));
+        self.record_fault(Some(id), kind, FaultDuration::AMoment, || {
+            format!("is asked for {edit:?}")
+        });
         let request =
             MemberRequest::Change(MemberChange { edit, guard, learners_max: 2, is_repeat: false });
-        self.with(id, |member, now| member.request(now, request, None));
+        self.with_member(id, |member, now| member.request(now, request, None));
         self.asked_for = Some(FaultKind::Members);
         self.cue(Cue::Asked, self.leader().unwrap_or(id));
     }
@@ -124,7 +131,8 @@ impl<S: Subject> World<S> {
     /// Starts the requested machines that this configuration names for the first time.
     pub(super) fn start_added(&mut self, latest: &Members) {
         for id in latest.all() {
-            if self.node(id).joined == Joined::Requested && self.node(id).known.addresses.is_empty()
+            if self.node(id).joined == JoinMethod::Requested
+                && self.node(id).known.addresses.is_empty()
             {
                 self.introduce(id, latest);
                 self.node(id).held_down = false;
@@ -146,11 +154,12 @@ impl<S: Subject> World<S> {
             return;
         }
         let present: BTreeSet<NodeId> = members.all().collect();
-        // Changes at the protocol itself are not checked.
-        if let Some(back) =
-            present.intersection(&self.membership.removed).next().filter(|_| self.has_requests())
+        // The node enforces this rule, so changes that go directly to the protocol are exempt.
+        let returned = present.intersection(&self.membership.removed).next().copied();
+        if self.has_requests()
+            && let Some(back) = returned
         {
-            self.broken((
+            self.report_violation((
                 "a removed member never returns",
                 format!("{back:?} is a member again at {at:?}"),
             ));
@@ -159,7 +168,7 @@ impl<S: Subject> World<S> {
             present.iter().map(|id| self.nodes[id.0 as usize - 1].address).collect();
         if addresses.len() < present.len() {
             let what = format!("two of {present:?} have one address at {at:?}");
-            self.broken(("every member has an address of its own", what));
+            self.report_violation(("every member has an address of its own", what));
         }
         let Membership { present: before, mut removed, dismissed, .. } =
             std::mem::take(&mut self.membership);
@@ -182,24 +191,25 @@ impl<S: Subject> World<S> {
         let Some(running) = &mut self.node(id).running else { return };
         let stored = running.member.machine_mut().with_state(|state| state.shared_member_table());
         let lacks = |member: &NodeId| {
-            self.nodes[member.0 as usize - 1].joined == Joined::Requested
+            self.nodes[member.0 as usize - 1].joined == JoinMethod::Requested
                 && stored.get(&member.0).is_none_or(|attributes| attributes.peer_urls.is_empty())
         };
         if let Some(member) = members.all().find(lacks) {
-            self.broken((
+            self.report_violation((
                 "every member has an address of its own",
                 format!("{id:?} has none of {member:?}"),
             ));
         }
     }
 
-    /// A member stops because it was removed.
+    /// Takes down a member that stops as removed, and checks that the cluster has really removed
+    /// it.
     pub(super) fn depart(&mut self, id: NodeId) {
         if self.has_requests()
             && self.membership.present.contains(&id)
             && self.ledger.judging() == Judging::Places
         {
-            self.broken((
+            self.report_violation((
                 "no stop without a cause",
                 format!("{id:?} stops as removed, and is a member"),
             ));
@@ -207,18 +217,18 @@ impl<S: Subject> World<S> {
         self.counts.departed += 1;
         self.take_down(id);
         if self.plan.replaces_wiped() && !self.plan.faults.has(FaultKind::Members) {
-            self.succeed(id, self.plan.election / 4);
+            self.replace_by_applicant(id, self.plan.election / 4);
         }
     }
 
     /// Removed members that still run, although the cluster knows them and they know one of its
     /// voters.
-    pub(super) fn untold(&self) -> Vec<NodeId> {
+    pub(super) fn removed_but_running(&self) -> Vec<NodeId> {
         let voters = self.voters();
         let is_untold = |id: &NodeId| {
             let node = &self.nodes[id.0 as usize - 1];
-            (node.has_published || node.joined == Joined::AtFirst)
-                && voters.iter().any(|voter| self.wants(*id, *voter))
+            let is_known = node.has_published || node.joined == JoinMethod::AtFirst;
+            is_known && voters.iter().any(|voter| self.has_peer(*id, *voter))
         };
         self.membership.removed.iter().copied().filter(is_untold).collect()
     }

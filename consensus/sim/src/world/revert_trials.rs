@@ -25,8 +25,11 @@ impl<S: Subject> World<S> {
         let Some(snapshot) = self.snapshot_machine(id) else { return };
         // The member's own writes use the command numbers that it will use again.
         let is_outlived = self.write_until(id, |world| world.is_outlived(&snapshot));
-        if !is_outlived || !self.passes(id, self.stands_behind(id)) || !self.is_outlived(&snapshot)
-        {
+        if !is_outlived {
+            return;
+        }
+        let has_written = self.write_past(id, self.stands_behind(id));
+        if !has_written || !self.is_outlived(&snapshot) {
             return;
         }
         let others: Vec<NodeId> = voters.iter().copied().filter(|other| *other != id).collect();
@@ -41,10 +44,11 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// A clone has the same process ID as the original, and dials the peers from another address.
+    /// Checks that no peer admits a clone of a machine, although it has the same process ID as the
+    /// original.
     fn start_clone_of_machine(&mut self, snapshot: &MachineSnapshot, others: &[NodeId]) {
         let id = snapshot.id;
-        self.fault(Some(id), FaultKind::Revert, FaultDuration::AMoment, || {
+        self.record_fault(Some(id), FaultKind::Revert, FaultDuration::AMoment, || {
             "is cloned with its memory".to_owned()
         });
         let mut clone = self.copy_process(snapshot.moment).running.member;
@@ -52,18 +56,19 @@ impl<S: Subject> World<S> {
             let credentials = clone.credentials(self.now, peer);
             let greeting = Greeting { credentials, ..self.greeting(id, peer) };
             let mut is_admitted = false;
-            self.with(peer, |member, now| is_admitted = member.admit(now, greeting).is_ok());
+            self.with_member(peer, |member, now| is_admitted = member.admit(now, greeting).is_ok());
             if is_admitted {
-                return self.broken((
+                self.report_violation((
                     "a member has one process",
                     format!("{peer:?} admits a clone of {id:?}"),
                 ));
+                return;
             }
         }
     }
 
-    /// Only the replies are checked here. The peers may take commands of the reverted process, so
-    /// the ledger ends.
+    /// Checks that a reverted process stops without a handshake to warn it, and gives no false
+    /// answer. The peers may take its commands, so the ledger ends.
     fn revert_with_connections(&mut self, snapshot: MachineSnapshot, others: &[NodeId]) {
         let id = snapshot.id;
         self.is_forked = true;
@@ -71,7 +76,8 @@ impl<S: Subject> World<S> {
         self.expect_notice(id, others);
     }
 
-    /// Peers that have restarted know the member only from their files.
+    /// Checks that a revert is also detected by peers that have restarted, and so know the member
+    /// only from their files.
     fn revert_beside_restarted_peers(&mut self, snapshot: MachineSnapshot, others: &[NodeId]) {
         let id = snapshot.id;
         self.revert(snapshot, Connections::Broken);
@@ -85,7 +91,7 @@ impl<S: Subject> World<S> {
     fn expect_notice(&mut self, id: NodeId, others: &[NodeId]) -> bool {
         let has_stopped = self.write_until(others[0], |world| world.node(id).revert.is_none());
         if !has_stopped {
-            self.broken((
+            self.report_violation((
                 "a revert is noticed",
                 format!("{id:?} was reverted with its memory, and runs"),
             ));
@@ -102,8 +108,11 @@ impl<S: Subject> World<S> {
         // Under PBFT the others may have to change the view several times, each with a longer
         // timeout.
         let attempts = 1 + self.plan.properties().liars_max(others.len() + 1);
-        if !(0..attempts).any(|_| self.passes(id, applied)) {
-            self.broken(("termination", format!("{id:?} commits nothing after its revert")));
+        if !(0..attempts).any(|_| self.write_past(id, applied)) {
+            self.report_violation((
+                "termination",
+                format!("{id:?} commits nothing after its revert"),
+            ));
         }
     }
 }

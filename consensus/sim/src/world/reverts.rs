@@ -16,8 +16,8 @@ use synod_node::{Stop, Witnessed};
 
 use super::accidents::VolumeCopy;
 use super::memory_copies::Moment;
-use super::node::{Connections, Mounted, Revert};
-use super::outside::Answered;
+use super::node::{Connections, Mount, Revert};
+use super::outside::Answer;
 use super::{Event, World};
 use crate::family::{Clocks, Family, Reads};
 use crate::faults::FaultKind;
@@ -56,7 +56,7 @@ impl<S: Subject> World<S> {
 
     /// Reverts a machine while the other faults of the run continue.
     pub(super) fn revert_among_faults(&mut self, snapshot: MachineSnapshot) {
-        // Each revert repeats the run, including the earlier reverts.
+        // Only one revert is allowed, because each repeats the run, including the earlier reverts.
         let is_first = !self.counts.faults.contains_key(&FaultKind::Revert);
         let is_safety_phase = self.epoch == 0;
         if is_first && is_safety_phase && self.is_outlived(&snapshot) {
@@ -109,7 +109,7 @@ impl<S: Subject> World<S> {
     /// Replaces a machine's memory, disk and clock by those of its snapshot.
     pub(super) fn revert(&mut self, snapshot: MachineSnapshot, connections: Connections) {
         let MachineSnapshot { id, moment, mut files, clock, .. } = snapshot;
-        self.fault(Some(id), FaultKind::Revert, FaultDuration::AMoment, || {
+        self.record_fault(Some(id), FaultKind::Revert, FaultDuration::AMoment, || {
             format!("is reverted with its memory; its connections are {connections:?}")
                 .to_lowercase()
         });
@@ -127,7 +127,7 @@ impl<S: Subject> World<S> {
         let own_volume = self.swap_volume(id, files.volume);
         let now = self.now;
         let node = self.node(id);
-        node.mounted = Mounted::Stray(files.end.index, Box::new(own_volume));
+        node.mounted = Mount::Stray(files.end.index, Box::new(own_volume));
         node.revert =
             Some(Revert { connections, greeted_by: BTreeSet::new(), true_clock: node.clock });
         node.clock = node.clock.set_to(now, clock);
@@ -137,7 +137,7 @@ impl<S: Subject> World<S> {
             if connections == Connections::Broken {
                 let delay = self.rng.span(Duration::ZERO, self.plan.election / 4);
                 self.break_silently(id, peer, delay);
-            } else if self.wants(peer, id) {
+            } else if self.has_peer(peer, id) {
                 self.keep_open(id, peer);
                 self.keep_open(peer, id);
             }
@@ -152,10 +152,10 @@ impl<S: Subject> World<S> {
         for _ in 0..PROBES {
             if let Route::Command(payload) = S::route(&self.subject.probe(&mut self.clients.rng)) {
                 let ticket = Some((PROBE, digest(&payload)));
-                self.with(id, |member, now| member.propose(now, payload, (ticket, None)));
+                self.with_member(id, |member, now| member.propose(now, payload, (ticket, None)));
             }
             if self.plan.family.reads() == Reads::Fenced {
-                self.with(id, |member, _| member.read(Some((PROBE, 0))));
+                self.with_member(id, |member, _| member.read(Some((PROBE, 0))));
             }
         }
     }
@@ -180,20 +180,25 @@ impl<S: Subject> World<S> {
         let mut false_answer = None;
         for answer in &self.effects.answers {
             match answer {
-                Answered::Written(Some((PROBE, payload)), _, Ok(_)) => {
+                Answer::Written(Some((PROBE, payload)), _, Ok(_)) => {
+                    // The process reuses command numbers, so it could take an earlier command's
+                    // result for the probe's. Without connections it can commit nothing at all.
                     let is_applied = self.trail.iter().any(|applied| applied.payload == *payload);
                     if !is_applied || !has_connections {
                         false_answer = Some("acknowledges a write that the cluster does not have");
                     }
                 }
-                Answered::Released(Some((PROBE, _)), Ok(())) if checks_reads => {
+                Answer::Released(Some((PROBE, _)), Ok(())) if checks_reads => {
                     false_answer = Some("serves a linearizable read from its old state");
                 }
                 _ => {}
             }
         }
         if let Some(what) = false_answer {
-            self.broken(("a reverted member gives no false answer", format!("{id:?} {what}")));
+            self.report_violation((
+                "a reverted member gives no false answer",
+                format!("{id:?} {what}"),
+            ));
         }
     }
 
@@ -208,8 +213,10 @@ impl<S: Subject> World<S> {
         // trial, where the ledger may end.
         let is_final = self.ledger.judging() == Judging::Places;
         let is_trial = self.epoch > 0;
-        if !has_recorded_it || !is_final && !is_trial {
-            return self.mount_own(id);
+        let may_continue = is_final || is_trial;
+        if !has_recorded_it || !may_continue {
+            self.mount_own(id);
+            return;
         }
         self.is_forked |= !is_final;
         assert!(
@@ -220,8 +227,8 @@ impl<S: Subject> World<S> {
         self.end_revert(id);
         let is_forked = self.is_forked;
         let node = self.node(id);
-        if let Mounted::Stray(end, _) = node.mounted {
-            node.mounted = if is_forked { Mounted::Own } else { Mounted::OlderCopy(end) };
+        if let Mount::Stray(end, _) = node.mounted {
+            node.mounted = if is_forked { Mount::Own } else { Mount::OlderCopy(end) };
             node.shown_upto = Index::ZERO;
         }
     }

@@ -19,7 +19,8 @@ use crate::trace::TraceKind;
 /// The number of latest promises that are kept for each replica.
 const PROMISES_MAX: usize = 8;
 
-/// The number of packets sent of each kind.
+/// The number of packets sent of each kind. It lets a crash aim at rare messages, such as votes
+/// among heartbeats.
 #[derive(Default)]
 pub(super) struct Kinds {
     /// The first bytes of the kind's name, and the count.
@@ -85,10 +86,13 @@ impl Kinds {
 }
 
 impl<S: Subject> World<S> {
+    /// Delivers a packet, unless its link, connection or receiver is gone, or its checksum is
+    /// wrong.
     pub(super) fn arrive(&mut self, flight: u64, from: NodeId, to: NodeId, body: Body) {
         if let Some(until) = self.paused(to) {
             let turn = turn_after_pause(until, Waits::Packets);
-            return self.events.push(turn, Event::Arrive { flight, from, to, body });
+            self.events.push(turn, Event::Arrive { flight, from, to, body });
+            return;
         }
         let why = if self.network.is_cut(from, to) {
             Some("the link is cut")
@@ -97,7 +101,7 @@ impl<S: Subject> World<S> {
             Some("nobody is there")
         } else if flight <= self.node(from).flights_void {
             Some("the connection is closed")
-        } else if !self.wants(to, from)
+        } else if !self.has_peer(to, from)
             || self.is_orphaned(from, to)
             || self.is_broken_by_revert(from, to)
         {
@@ -127,15 +131,16 @@ impl<S: Subject> World<S> {
                 match Envelope::decode_all(bytes, self.plan.family.protocol().decode_message) {
                     Ok(packet) => packet,
                     Err(error) => {
-                        return self.broken((
+                        self.report_violation((
                             "messages survive encoding",
                             format!("{from:?} to {to:?}: {error}"),
                         ));
+                        return;
                     }
                 }
             }
         };
-        self.stir(from.0 << 32 | to.0);
+        self.mix_into_hash(from.0 << 32 | to.0);
         if self.recorder.is_on() {
             let text = show_envelope(&packet);
             self.recorder.note(self.now, Some(to), || TraceKind::Arrived { flight, from, text });
@@ -152,9 +157,10 @@ impl<S: Subject> World<S> {
             .is_some_and(|running| running.member.accepts(from, &packet))
             && let Envelope::Service(message) = packet
         {
-            return self.on_repair_message(from, to, message);
+            self.on_repair_message(from, to, message);
+            return;
         }
-        self.with(to, |member, now| member.receive(now, from, packet));
+        self.with_member(to, |member, now| member.receive(now, from, packet));
     }
 
     /// Whether the process ends at this packet, and whether before or after sending it.
@@ -181,11 +187,14 @@ impl<S: Subject> World<S> {
         Some(side)
     }
 
+    /// Sends a member's packet. The promise that it makes, such as a vote, is remembered for later
+    /// checks. A Byzantine replica sends lies instead.
     pub(super) fn send(&mut self, from: NodeId, to: NodeId, packet: Envelope) {
         let family = self.plan.family;
         let packet = match packet {
             Envelope::Packet(packet) if self.plan.liars.contains(&from) => {
-                return self.send_lies(from, to, packet);
+                self.send_lies(from, to, packet);
+                return;
             }
             other => other,
         };
@@ -207,8 +216,11 @@ impl<S: Subject> World<S> {
             if node.promised.len() > PROMISES_MAX {
                 node.promised.pop_front();
             }
-            if let Some(what) = forgot.filter(|_| !node.harmed) {
-                self.broken((
+            // Corruption can destroy a promise through no fault of the protocol.
+            if !node.harmed
+                && let Some(what) = forgot
+            {
+                self.report_violation((
                     "promises are kept",
                     format!("{from:?} has broken a promise: {what}"),
                 ));
@@ -217,6 +229,7 @@ impl<S: Subject> World<S> {
         self.post(from, to, packet);
     }
 
+    /// Hands a packet to the network, which may lose, delay, duplicate or corrupt it.
     pub(super) fn post(&mut self, from: NodeId, to: NodeId, packet: Envelope) {
         self.flights += 1;
         self.counts.packets += 1;
@@ -231,15 +244,11 @@ impl<S: Subject> World<S> {
         if !self.is_up(from, to) {
             self.tell_address(from, to);
             let why = "there is no connection";
-            return self.recorder.note(self.now, Some(from), || TraceKind::Lost {
-                flight,
-                from,
-                to,
-                why,
-            });
+            self.recorder.note(self.now, Some(from), || TraceKind::Lost { flight, from, to, why });
+            return;
         }
         let is_bulk = matches!(packet, Envelope::Packet(Packet::Chunk(_)));
-        let takes = match self.byte_takes[usize::from(is_bulk)] {
+        let takes = match self.time_per_byte[usize::from(is_bulk)] {
             Duration::ZERO => Duration::ZERO,
             each => each * packet.to_bytes().len() as u32,
         };
@@ -267,10 +276,12 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Encodes a packet with its checksum, and then flips up to three bits if it is to be
+    /// corrupted.
     pub(super) fn frame(&mut self, packet: &Envelope, form: Form) -> Body {
         let bytes = packet.to_bytes();
         let sum = crc32c::crc32c(&bytes);
-        self.stir(u64::from(sum));
+        self.mix_into_hash(u64::from(sum));
         if form != Form::Corrupt || bytes.is_empty() {
             return Body::Frame(bytes, sum);
         }

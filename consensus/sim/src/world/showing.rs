@@ -32,6 +32,7 @@ impl<S: Subject> World<S> {
         }
         running.is_open = true;
         let before = std::mem::replace(&mut node.shown_upto, applied);
+        // The replica has just opened. This is the position that it must have reached.
         let owed = match opening {
             // A restart may find a chain with more work and fewer blocks on its disk: the family
             // checks that.
@@ -44,11 +45,12 @@ impl<S: Subject> World<S> {
             Opening::UpToDate if finality == Finality::Certain => before,
             _ => running.known,
         };
+        // Corruption can lose shown state, and a Byzantine replica promises nothing.
         if applied < owed && !node.harmed && !self.plan.liars.contains(&id) {
             let what = format!(
                 "{id:?} shows its state at {applied:?} ({opening:?}), and had shown {owed:?} before it stopped"
             );
-            self.broken(("what is shown never goes back", what));
+            self.report_violation(("what is shown never goes back", what));
         }
     }
 

@@ -21,52 +21,62 @@ const KEYS: u64 = 120;
 const KEY_BYTES: u64 = 64;
 
 impl<S: Subject> World<S> {
-    /// Returns `None` at the first trial that fails, or that this run does not suit.
+    /// Runs the trials in order. Here and in all their steps, `None` ends the trials: one has
+    /// failed, or does not suit this run.
     pub(super) fn run_space_trials(&mut self) -> Option<()> {
-        let (mut voters, leader) = (self.voters(), self.leader());
+        let mut voters = self.voters();
+        let leader = self.leader();
         voters.sort_by_key(|id| Some(*id) == leader);
-        // Damaged files are kept.
+        // Damaged files are kept and take space, so choose a member without any.
         let is_intact = |id: &NodeId| !self.nodes[id.0 as usize - 1].harmed;
         let member =
             voters.iter().copied().filter(is_intact).find(|id| self.usage(*id).is_some())?;
         let writer = *voters.last()?;
         // A member that has restarted since it raised its alarm leaves it to the operator.
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
-            self.order(writer, SpaceCommand::Disarm(id))?;
+            self.propose_and_wait(writer, SpaceCommand::Disarm(id))?;
         }
-        self.order(writer, SpaceCommand::Compact)?;
+        self.propose_and_wait(writer, SpaceCommand::Compact)?;
         self.fill(writer, 0..KEYS)?;
         self.reclaim_with_little_room(member, writer)?;
         self.overfill(member, writer)?;
-        (member != writer && self.plan.properties().losses_max(voters.len()) > 0).then_some(())?;
+        // The last trial writes while the member is down.
+        if member == writer || self.plan.properties().losses_max(voters.len()) == 0 {
+            return None;
+        }
         self.catch_up_with_little_room(member, writer)
     }
 
+    /// Deletes two thirds of the keys, and checks that a compaction frees space with room to move
+    /// only a few values.
     fn reclaim_with_little_room(&mut self, member: NodeId, writer: NodeId) -> Option<()> {
         // From now on, only another snapshot frees a file.
-        self.with(member, |member, _| member.rewrite_files());
+        self.with_member(member, |member, _| member.rewrite_files());
         self.run_for(self.plan.election * 2);
-        let before = self.usage(member).filter(|it| it.stored >= KEYS * VALUE_BYTES)?.stored;
-        self.crowd(member, 4 * VALUE_BYTES)?;
+        let before = self.usage(member).filter(|usage| usage.stored >= KEYS * VALUE_BYTES)?.stored;
+        self.limit_free_space(member, 4 * VALUE_BYTES)?;
         for key in (0..KEYS).filter(|key| key % 3 > 0) {
-            self.order(writer, SpaceCommand::Delete(key))?;
+            self.propose_and_wait(writer, SpaceCommand::Delete(key))?;
         }
-        self.order(writer, SpaceCommand::Compact)?;
+        self.propose_and_wait(writer, SpaceCommand::Compact)?;
         let wanted = before - KEYS * VALUE_BYTES * 2 / 5;
         self.expect_soon(member, "a compaction frees space", |world| {
             let stored = world.usage(member)?.stored;
             // With enough room, files that are still half used stay as they are.
             let has_room = !world.node(member).running.as_ref()?.member.status().is_disk_full;
-            Some(stored <= wanted || has_room && stored <= before - KEYS * VALUE_BYTES / 4)
+            let has_freed_enough = has_room && stored <= before - KEYS * VALUE_BYTES / 4;
+            Some(stored <= wanted || has_freed_enough)
         })
     }
 
+    /// Checks that values for a full volume do not pile up in memory, and that writes resume when
+    /// there is room.
     fn overfill(&mut self, member: NodeId, writer: NodeId) -> Option<()> {
-        self.crowd(member, 0)?;
+        self.limit_free_space(member, 0)?;
         self.fill(writer, KEYS..2 * KEYS)?;
         let FileUsage { stored, waiting } = self.usage(member)?;
         if waiting > KEYS * VALUE_BYTES / 4 {
-            self.broken((
+            self.report_violation((
                 "memory is bounded",
                 format!("{member:?} holds {waiting} bytes for its full volume"),
             ));
@@ -79,9 +89,11 @@ impl<S: Subject> World<S> {
         })
     }
 
+    /// Checks that a member that has missed some writes catches up without room for a second copy
+    /// of all values.
     fn catch_up_with_little_room(&mut self, member: NodeId, writer: NodeId) -> Option<()> {
         self.fill(writer, 0..KEYS)?;
-        self.with(member, |member, _| member.rewrite_files());
+        self.with_member(member, |member, _| member.rewrite_files());
         self.run_for(self.plan.election * 2);
         self.take_down(member);
         self.run_for(self.plan.election * 4);
@@ -89,7 +101,7 @@ impl<S: Subject> World<S> {
         self.bring_up(member);
         self.run_for(Duration::from_micros(1));
         self.usage(member)?;
-        self.crowd(member, KEYS / 2 * VALUE_BYTES + 2 * KEYS * KEY_BYTES)?;
+        self.limit_free_space(member, KEYS / 2 * VALUE_BYTES + 2 * KEYS * KEY_BYTES)?;
         let decided = self.ledger.len() as u64;
         self.expect_soon(member, "a lagging member fits on its volume", |world| {
             world.submit(writer);
@@ -102,7 +114,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Leaves room for a snapshot, and for so many bytes more.
-    fn crowd(&mut self, id: NodeId, bytes: u64) -> Option<()> {
+    fn limit_free_space(&mut self, id: NodeId, bytes: u64) -> Option<()> {
         let free = self.node(id).running.as_ref()?.replica().snapshot()?.bytes * 5 / 4 + bytes;
         self.node(id).disk.limit_data_volume(free);
         self.recorder.note(self.now, Some(id), || {
@@ -112,11 +124,11 @@ impl<S: Subject> World<S> {
     }
 
     fn fill(&mut self, writer: NodeId, mut keys: Range<u64>) -> Option<()> {
-        keys.try_for_each(|key| self.order(writer, SpaceCommand::Put(key, VALUE_BYTES)))
+        keys.try_for_each(|key| self.propose_and_wait(writer, SpaceCommand::Put(key, VALUE_BYTES)))
     }
 
     /// Proposes a command, and waits for its outcome.
-    fn order(&mut self, writer: NodeId, command: SpaceCommand) -> Option<()> {
+    fn propose_and_wait(&mut self, writer: NodeId, command: SpaceCommand) -> Option<()> {
         let payload = S::space_command(
             &self.node(writer).running.as_ref()?.replica().machine().inner,
             command,
@@ -131,6 +143,7 @@ impl<S: Subject> World<S> {
         None
     }
 
+    /// Runs until `holds` is true, and reports `property` as violated if that takes too long.
     fn expect_soon(
         &mut self,
         id: NodeId,
@@ -139,14 +152,16 @@ impl<S: Subject> World<S> {
     ) -> Option<()> {
         for _ in 0..2 * LIVENESS_ELECTIONS_MAX {
             self.run_for(self.plan.election);
-            (self.violation.is_none() && self.voters().contains(&id)).then_some(())?;
+            if self.violation.is_some() || !self.voters().contains(&id) {
+                return None;
+            }
             // A server looks after its files by the clock.
             self.flush(id);
             if holds(self)? {
                 return Some(());
             }
         }
-        self.broken((property, format!("{id:?} is left with {:?}", self.usage(id)?)));
+        self.report_violation((property, format!("{id:?} is left with {:?}", self.usage(id)?)));
         None
     }
 }

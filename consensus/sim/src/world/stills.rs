@@ -1,5 +1,5 @@
 //! What can be seen of a running simulation from outside: replicas with the records of their logs,
-//! packets under way, and cut links. Looking changes nothing: logs are read from a copy of their
+//! packets in flight, and cut links. Looking changes nothing: logs are read from a copy of their
 //! disk.
 
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ pub struct MachineView<'a, S: Subject> {
 }
 
 /// The logs that were read, each with the life of its machine and the number of changes of its
-/// disk: a log is read again when one of these is another.
+/// disk: a log is read again when either has changed.
 pub type Logs = BTreeMap<NodeId, ((u64, u64), Vec<AnyRecord>)>;
 
 /// A packet in progress.
@@ -61,7 +61,7 @@ impl<S: Subject> World<S> {
         self.observer = Some(Box::new(observer));
     }
 
-    pub(super) fn be_observed(&mut self) {
+    pub(super) fn notify_observer(&mut self) {
         if let Some(mut observer) = self.observer.take() {
             observer(self);
             self.observer = Some(observer);

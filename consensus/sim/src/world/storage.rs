@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use synod_core::{AnyRecord, Index, Lsn, NodeId, Protocol, ProtocolType, Recovered, SnapshotRef};
 use synod_node::DiskEvent;
-pub(crate) use synod_node::workers::AppliedNote as Noted;
+pub(crate) use synod_node::workers::AppliedNote;
 use synod_node::workers::{
     AppliedTracker, LogHost, LogJob, LogProgress, LogWorker, SnapshotJob, SnapshotWorker, Step,
 };
@@ -64,9 +64,14 @@ impl LogHost for SimulatedLogHost {
                 kept.unmarked += records;
                 kept.records += records;
             }
-            LogProgress::Mark => (kept.unmarked, kept.last) = (0, 0),
+            LogProgress::Mark => {
+                kept.unmarked = 0;
+                kept.last = 0;
+            }
             LogProgress::Rotation => {
-                (kept.unmarked, kept.last, self.before_checkpoint) = (0, 0, kept.records)
+                kept.unmarked = 0;
+                kept.last = 0;
+                self.before_checkpoint = kept.records;
             }
             LogProgress::Truncation(snapshot, records) => {
                 kept.snapshot = snapshot;
@@ -109,7 +114,7 @@ impl<Z: synod_core::Frozen> Storage<Z> {
         disk: &SimDisk,
         node: NodeId,
         segment_bytes: u64,
-        noted: Noted,
+        noted: AppliedNote,
         on_damage: OnDamage,
     ) -> Result<DiskContents<Z>, LogError> {
         let identity = Identity { cluster: CLUSTER, node };
@@ -120,7 +125,8 @@ impl<Z: synod_core::Frozen> Storage<Z> {
             synced_before: noted.sequence,
         };
         let (log, recovery) = Log::open(Arc::new(disk.clone()), identity, options)?;
-        let (fresh, torn) = (recovery.fresh, recovery.torn.is_some());
+        let fresh = recovery.fresh;
+        let torn = recovery.torn.is_some();
         let recovered = recovery
             .decode(protocol, noted.at)
             .expect("the log's checksums hold, so what it gives back is what it was given");
@@ -168,7 +174,7 @@ impl<Z: synod_core::Frozen> Storage<Z> {
     }
 
     /// The applied position that survives a crash of the process.
-    pub(crate) fn noted(&self) -> Noted {
+    pub(crate) fn noted(&self) -> AppliedNote {
         self.host.applied.note()
     }
 
@@ -204,7 +210,8 @@ impl<Z: synod_core::Frozen> Storage<Z> {
         self.log.is_idle()
     }
 
-    /// Queues all of `jobs`.
+    /// Queues all of `jobs`. If the state machine converts received snapshots, the first piece of
+    /// one begins a conversion.
     pub(crate) fn queue_snapshots(
         &mut self,
         jobs: &mut Vec<SnapshotJob<FrozenAudited<Z>>>,
@@ -221,13 +228,19 @@ impl<Z: synod_core::Frozen> Storage<Z> {
 
     /// Starts the next snapshot job; false if there is none, or the worker is not free.
     pub(crate) fn start_snapshot(&mut self) -> bool {
-        !self.snapshot_jobs.is_empty() && !std::mem::replace(&mut self.snapshot_busy, true)
+        if self.snapshot_jobs.is_empty() || self.snapshot_busy {
+            return false;
+        }
+        self.snapshot_busy = true;
+        true
     }
 
     /// Completes the snapshot worker's job.
     pub(crate) fn finish_snapshot(&mut self) -> Result<(), LogError> {
         self.snapshot_busy = false;
         let job = self.snapshot_jobs.pop_front().expect("a job was started");
-        self.snapshots.run(job).map(|event| self.host.events.extend(event))
+        let event = self.snapshots.run(job)?;
+        self.host.events.extend(event);
+        Ok(())
     }
 }

@@ -45,12 +45,14 @@ impl<S: Subject> World<S> {
         // The state machine reserves no room for the ballast of a narrow link's snapshots.
         let has_volumes = self.plan.faults.has(FaultKind::NearlyFull)
             && !self.plan.faults.has(FaultKind::Bandwidth);
-        // They take ten times as long as the rest of a run.
+        // The space trials take ten times as long as the rest of a run, so only some runs have
+        // them.
         if has_volumes && self.rng.chance(0.2) {
             self.run_space_trials();
         }
     }
 
+    /// Checks that a steady leader is not deposed by a pause well below the election timeout.
     fn pause_the_leader(&mut self) {
         let (Some((heartbeat, timeout)), Some((since, leader, _))) =
             (self.plan.timing(), self.elected)
@@ -60,7 +62,8 @@ impl<S: Subject> World<S> {
         if self.leader() != Some(leader) || self.now.since(since) < self.plan.answer * 2 {
             return;
         }
-        // Events that an earlier fault has delayed may still be outstanding.
+        // Skip the trial if an earlier fault still delays a sync or a heartbeat: that delay would
+        // add to the pause.
         let Some(replica) = self.node(leader).running.as_ref().map(|running| running.replica())
         else {
             return;
@@ -72,7 +75,8 @@ impl<S: Subject> World<S> {
         {
             return;
         }
-        let (pause, voters) = ((timeout - heartbeat) / 2, self.voters());
+        let pause = (timeout - heartbeat) / 2;
+        let voters = self.voters();
         self.recorder.note(self.now, Some(leader), || {
             TraceKind::Fault(format!("stands still for {pause:?}"))
         });
@@ -82,16 +86,21 @@ impl<S: Subject> World<S> {
             let what = format!(
                 "{leader:?} is deposed after a pause of {pause:?}; the timeout is {timeout:?}"
             );
-            self.broken(("the election timeout is honoured", what));
+            self.report_violation(("the election timeout is honoured", what));
         }
     }
 
+    /// Checks that a lagging member catches up although a snapshot takes several election timeouts
+    /// to send. Writes continue, so newer snapshots may appear during the transfer.
     fn catch_up_under_load(&mut self) {
-        let (mut voters, leader) = (self.voters(), self.leader());
+        let mut voters = self.voters();
+        let leader = self.leader();
         voters.sort_by_key(|id| Some(*id) == leader);
         let [late, .., writer] = voters[..] else { return };
         self.take_down(late);
-        (0..SNAPSHOT_ELECTIONS).for_each(|_| self.write_for_an_election(writer));
+        for _ in 0..SNAPSHOT_ELECTIONS {
+            self.write_for_an_election(writer);
+        }
         let running =
             self.nodes.iter().filter_map(|node| node.running.as_ref()?.replica().snapshot());
         let bytes = running
@@ -99,7 +108,8 @@ impl<S: Subject> World<S> {
             .max()
             .unwrap_or_default()
             .max(super::lives::BALLAST_BYTES);
-        self.byte_takes = [Duration::ZERO, self.plan.election * SNAPSHOT_ELECTIONS / bytes as u32];
+        self.time_per_byte =
+            [Duration::ZERO, self.plan.election * SNAPSHOT_ELECTIONS / bytes as u32];
         self.recorder.note(self.now, Some(late), || {
             TraceKind::Fault("returns over a narrow link".to_owned())
         });
@@ -114,8 +124,9 @@ impl<S: Subject> World<S> {
                 return;
             }
         }
-        let (has, decided) = (self.stands_behind(late).unwrap_or_default(), self.ledger.len());
-        self.broken((
+        let has = self.stands_behind(late).unwrap_or_default();
+        let decided = self.ledger.len();
+        self.report_violation((
             "a connected member catches up",
             format!("{late:?} has {has} of {decided} commands"),
         ));

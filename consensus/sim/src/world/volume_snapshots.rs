@@ -9,7 +9,7 @@ use synod_node::Application;
 
 use super::World;
 use super::node::Volume;
-use super::storage::Noted;
+use super::storage::AppliedNote;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 
@@ -24,7 +24,8 @@ impl<S: Subject> World<S> {
             return;
         }
         if self.rng.chance(0.4) {
-            return self.put_close_copies_back(voters);
+            self.put_close_copies_back(voters);
+            return;
         }
         let mut copies = Vec::new();
         let mut newest = None;
@@ -75,7 +76,7 @@ impl<S: Subject> World<S> {
 
     /// Commits some writes, and waits until all members have told each other of them.
     fn write_and_wait_for_claims(&mut self, writer: NodeId) -> bool {
-        let has_written = self.passes(writer, self.stands_behind(writer));
+        let has_written = self.write_past(writer, self.stands_behind(writer));
         self.run_for(self.plan.answer * 2);
         has_written
     }
@@ -85,7 +86,7 @@ impl<S: Subject> World<S> {
         // A snapshot of the block device lacks the applied index that only the page cache had.
         if self.rng.chance(0.5) {
             for (_, volume) in copies.iter_mut() {
-                volume.noted = Noted::default();
+                volume.noted = AppliedNote::default();
             }
         }
         // A copy that is made file by file may have a later `peers` than log. Then even the newest
@@ -108,11 +109,15 @@ impl<S: Subject> World<S> {
         let all_serve =
             self.write_until(voters[0], |world| voters.iter().all(|id| has_passed(world, id)));
         if let Some(id) = voters.iter().find(|id| self.contradicts(**id, newest)) {
-            return self.broken(("durability", format!("{id:?} lacks writes of the newest copy")));
+            self.report_violation((
+                "durability",
+                format!("{id:?} lacks writes of the newest copy"),
+            ));
+            return;
         }
         self.expect_all_to_serve(voters, all_serve);
         if self.counts.accepted_losses == 0 {
-            self.broken((
+            self.report_violation((
                 "a loss is reported",
                 "writes are lost, and no member says so".to_owned(),
             ));
@@ -123,12 +128,13 @@ impl<S: Subject> World<S> {
         for &id in voters {
             if let Some(why) = self.stopped(id) {
                 let what = format!("{id:?} stops after all volumes were put back: {why}");
-                return self.broken(("no stop without a cause", what));
+                self.report_violation(("no stop without a cause", what));
+                return;
             }
         }
         if !all_serve {
             let what = "the cluster stays down after all volumes were put back";
-            self.broken(("termination", what.to_owned()));
+            self.report_violation(("termination", what.to_owned()));
         }
     }
 

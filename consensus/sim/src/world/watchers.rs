@@ -40,16 +40,17 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Lets a watcher read its responses. If its watch was cancelled, it soon connects again.
     fn poll_watcher(&mut self, id: NodeId, watcher: usize) {
         let now = self.now;
-        if self.with_watchers(id, |watchers, machine| watchers.poll(watcher, now, machine))
-            == Some(false)
-        {
+        let is_active =
+            self.with_watchers(id, |watchers, machine| watchers.poll(watcher, now, machine));
+        if is_active == Some(false) {
             self.watchers[watcher] = None;
             let timers = self
                 .events
                 .iter()
-                .filter(|it| matches!(it, Event::Watch { watcher: of } if *of == watcher));
+                .filter(|event| matches!(event, Event::Watch { watcher: of } if *of == watcher));
             if timers.count() < WATCHER_TIMERS {
                 self.events.push(now + Duration::from_millis(5), Event::Watch { watcher });
             }
@@ -90,12 +91,13 @@ impl<S: Subject> World<S> {
         } else {
             NodeId(1 + self.clients.rng.below(self.nodes.len() as u64))
         };
-        if !self.plan.liars.contains(&id)
-            && self.is_judged(id)
-            && self
-                .with_watchers(id, |watchers, machine| watchers.connect(watcher, machine))
-                .is_some()
-        {
+        // The events of a liar, or of a member on another history, need not match the others'.
+        if self.plan.liars.contains(&id) || !self.is_judged(id) {
+            return;
+        }
+        let connected =
+            self.with_watchers(id, |watchers, machine| watchers.connect(watcher, machine));
+        if connected.is_some() {
             self.watchers[watcher] = Some((id, self.node(id).life));
             self.poll_and_notify(id, watcher);
         }

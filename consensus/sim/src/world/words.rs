@@ -44,6 +44,7 @@ pub(super) fn last_packet(packets: Packets, skip: u64) -> String {
     format!("will crash at {}", coming(message, skip))
 }
 
+/// Names the occurrence of `event` that follows `skip` others.
 fn coming(event: &str, skip: u64) -> String {
     if skip == 0 {
         format!("its next {event}")
@@ -54,10 +55,13 @@ fn coming(event: &str, skip: u64) -> String {
 
 /// Directed links, with both directions as one.
 pub(super) fn links(links: &[(NodeId, NodeId)]) -> String {
-    let link = |&(from, to): &(NodeId, NodeId)| match links.contains(&(to, from)) {
-        true => (from < to).then(|| format!("between {from:?} and {to:?}")),
-        false => Some(format!("from {from:?} to {to:?}")),
-    };
-    let named: Vec<_> = links.iter().filter_map(link).collect();
+    let mut named = Vec::new();
+    for &(from, to) in links {
+        if !links.contains(&(to, from)) {
+            named.push(format!("from {from:?} to {to:?}"));
+        } else if from < to {
+            named.push(format!("between {from:?} and {to:?}"));
+        }
+    }
     if named.is_empty() { "no links".to_owned() } else { format!("the links {}", named.join(", ")) }
 }
