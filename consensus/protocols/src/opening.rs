@@ -10,7 +10,7 @@ pub(crate) struct Start<'a, P: Protocol> {
     pub(crate) records: Vec<P::Record>,
     /// The newest snapshot; the machine has its state.
     pub(crate) snapshot: Option<SnapshotRef>,
-    /// The position of that state.
+    /// The last position that the snapshot covers; zero without a snapshot.
     pub(crate) state: Index,
     /// Everything up to here is known to be decided.
     pub(crate) applied: Index,
@@ -36,13 +36,13 @@ impl<'a, P: Protocol> Start<'a, P> {
 #[derive(Clone, Copy, Hash)]
 pub(crate) struct Life {
     pub(crate) number: u64,
-    /// The record with the number.
+    /// The record with the number. Until it is durable, a restart would reuse the number.
     pub(crate) lsn: Lsn,
 }
 
 impl Life {
-    /// Begins the incarnation after number `last`, and records it. It has random numbers of its
-    /// own.
+    /// Begins and records the incarnation after number `last`. The returned generator differs for
+    /// each replica and incarnation, so that replicas with one seed do not draw the same timeouts.
     pub(crate) fn begin<P: Protocol>(
         last: u64,
         config: &Config<P::Options>,
@@ -62,7 +62,8 @@ pub(crate) struct Installed<M> {
     pub(crate) snapshot: SnapshotRef,
 }
 
-/// The types of a protocol, and its opening: `recover` continues from a [`Start`].
+/// Writes the associated types of [`Protocol`] and its `open`, which checks the options and calls
+/// the protocol's `recover` with a [`Start`].
 macro_rules! opens {
     ($message:ty) => {
         type Message = $message;
@@ -83,8 +84,8 @@ macro_rules! opens {
     };
 }
 
-/// One function for each input, `flush_inputs` for what follows from all of them, and
-/// `write_checkpoint`.
+/// Writes `step`, `flush` and `checkpoint` of [`Protocol`]. They pass each kind of input to a
+/// method of its own, and keep the replica's time from running backwards.
 macro_rules! steps {
     ($message:ty) => {
         fn step(

@@ -49,7 +49,7 @@ impl OptionValue for usize {
     }
 }
 
-/// Returns the first broken rule.
+/// Returns the first broken rule as an error. Each rule is whether it is broken, and its message.
 pub(crate) fn check(
     rules: impl IntoIterator<Item = (bool, &'static str)>,
 ) -> Result<(), OptionsError> {
@@ -112,9 +112,9 @@ macro_rules! options {
     };
 }
 
-/// Declares the options of a protocol with a leader: those that all of these have, and its own. The
-/// protocol adds `fn own_rules(&self)`; `timed` sets an option of its own to the election timeout,
-/// too.
+/// Declares the options of a protocol with a leader: the shared options below, and its own. The
+/// protocol adds `fn own_rules(&self)`. A trailing `timed NAME` makes `Options::timed` set the
+/// option `NAME` to the election timeout.
 macro_rules! leader_options {
     ($(#[$about:meta])* pub struct Options { $($own:tt)* } $(timed $likewise:ident)?) => {
         $crate::options::options! {
@@ -170,7 +170,8 @@ macro_rules! leader_options {
             }
 
             fn rules(&self) -> impl IntoIterator<Item = (bool, &'static str)> {
-                let (hour, election) = (Duration::from_secs(3600), self.election_timeout);
+                let hour = Duration::from_secs(3600);
+                let election = self.election_timeout;
                 let common = [
                     (self.heartbeat.is_zero(), "heartbeat must be longer than zero"),
                     (election < self.heartbeat * 2, "election_timeout must be at least two heartbeats"),
@@ -233,10 +234,7 @@ macro_rules! promises {
                 early: Mutant,
                 out: &mut synod_core::Output<Self>,
             ) {
-                match self.has(early) {
-                    true => out.send_early(to, message),
-                    false => out.send(to, message),
-                }
+                if self.has(early) { out.send_early(to, message) } else { out.send(to, message) }
             }
         }
     };

@@ -5,8 +5,8 @@ use synod_core::{NodeId, wire_struct};
 
 use crate::shown::shown;
 
-/// A ballot: totally ordered, and each belongs to one replica, which alone may propose in it (PMMC
-/// 2.2).
+/// The number of an attempt to decide. Ballots are totally ordered, and each belongs to the one
+/// replica that may propose in it, so a ballot never has two proposers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Ballot {
     /// The round, which is compared first.

@@ -1,15 +1,16 @@
 //! Client requests in protocols with a leader: a follower forwards batches and reads, and resends
 //! what may be lost; a leader confirms reads.
 //!
-//! A read must see everything decided before it began. The leader knows that position. It confirms
-//! that it still leads with a round of heartbeats that a quorum answers, or with a lease. All
-//! waiting reads share the next round.
+//! A linearizable read must see everything that was decided before it began. The leader's decided
+//! position, the *read index*, covers all of that, unless a newer leader exists that it has not
+//! heard of. So the leader notes the index, and then confirms that it still leads: with a round of
+//! heartbeats that a quorum answers, or with a lease (Ongaro's thesis, 6.4). The read is served
+//! once the state machine has reached the index.
 
-use synod_core::{Batch, Index, NodeId, Output, ReadId, Refusal, Time};
+use synod_core::{Batch, Index, NodeId, Output, ReadId, Refusal, Time, mutant};
 
-use super::TakesHints;
-use super::leader::Rule;
 use super::reads::{ReadOrigin, answer};
+use super::{Mutant, TakesHints};
 
 /// The requests of clients at a replica of a protocol with a leader.
 pub(crate) trait Requests: TakesHints {
@@ -22,59 +23,73 @@ pub(crate) trait Requests: TakesHints {
 
     /// Proposes a batch of this replica's clients.
     fn propose(&mut self, batch: Batch, out: &mut Output<Self>) {
-        match (self.leadership(), self.leader()) {
-            (Some(leadership), _) if leadership.transfer.is_some() => {
-                out.refuse(batch, Refusal::NoLeader)
+        let Some(leadership) = self.leadership() else {
+            match self.leader() {
+                Some((leader, _)) => self.forward(leader, batch, out),
+                None => out.refuse(batch, Refusal::NoLeader),
             }
-            (Some(_), _) if self.is_busy() => out.refuse(batch, Refusal::Busy),
-            (Some(_), _) => {
-                let (term, now) = (self.term(), self.now());
-                self.clients_mut().proposals.appended(term, batch.clone(), now);
-                self.order(batch, out);
-            }
-            (None, Some((leader, _))) => self.forward(leader, batch, out),
-            (None, None) => out.refuse(batch, Refusal::NoLeader),
+            return;
+        };
+        // During a transfer the log must stop growing, so that the receiver can catch up.
+        if leadership.transfer.is_some() {
+            out.refuse(batch, Refusal::NoLeader);
+            return;
         }
+        if self.is_busy() {
+            out.refuse(batch, Refusal::Busy);
+            return;
+        }
+        let term = self.term();
+        let now = self.now();
+        self.clients_mut().proposals.appended(term, batch.clone(), now);
+        self.order(batch, out);
     }
 
-    /// As leader, takes a batch of a follower's clients.
+    /// Orders a batch of a follower's clients, at most once. `sequence` is the follower's
+    /// incarnation and its number for the batch. A dropped batch gets no reply: the follower sends
+    /// it again, or learns from the log that it was lost.
     fn on_forward(
         &mut self,
         from: NodeId,
         term: Self::Term,
-        name: (u64, u64),
+        sequence: (u64, u64),
         batch: Batch,
         out: &mut Output<Self>,
     ) {
-        // Meant for another term's leader, which may have ordered it: it must not be taken twice.
-        if !self.leads_in(term) || self.is_busy() {
+        // The batch is meant for another term's leader, which may have ordered it already.
+        if !self.leads_in(term) {
             return;
         }
-        let takes_twice = self.leaves_out(Rule::ForwardTwice);
-        let Some((leadership, _)) = self.leadership_mut() else { return };
-        if leadership.transfer.is_some() {
+        let Some(leadership) = self.leadership() else { return };
+        if self.is_busy() || leadership.transfer.is_some() {
             return;
         }
-        let Some(peer) = leadership.peers.get_mut(&from) else { return };
-        // A duplicate, or older than one already taken: lost, as far as the follower can tell.
-        if name <= peer.forwarded && !takes_twice {
-            return;
+        let Some(peer) = leadership.peers.get(&from) else { return };
+        // Drop duplicates, and also batches that were overtaken: once the later batch is delivered,
+        // the follower reports the earlier one to its client as not decided.
+        let is_new = sequence > peer.forwarded;
+        mutant!(self, ForwardTwice => let is_new = true);
+        if is_new
+            && let Some((leadership, _)) = self.leadership_mut()
+            && let Some(peer) = leadership.peers.get_mut(&from)
+        {
+            peer.forwarded = sequence;
+            self.order(batch, out);
         }
-        peer.forwarded = name;
-        self.order(batch, out);
     }
 
-    /// Starts a linearizable read of this replica's client.
+    /// Queues a linearizable read of this replica's client for the next flush.
     fn read(&mut self, read: ReadId, out: &mut Output<Self>) {
         let now = self.now();
         let reads = &mut self.clients_mut().reads;
         if reads.is_full() {
-            return out.refuse_read(read, Refusal::Busy);
+            out.refuse_read(read, Refusal::Busy);
+            return;
         }
         reads.wait(ReadOrigin::Here(read), now);
     }
 
-    /// A follower requests a read index; it repeats the request after a timeout.
+    /// Queues a follower's request for a read index. If it is dropped, the follower repeats it.
     fn on_request_index(&mut self, node: NodeId, life: u64, number: u64) {
         let now = self.now();
         if self.leads() && !self.clients().reads.is_full() {
@@ -84,19 +99,26 @@ pub(crate) trait Requests: TakesHints {
 
     /// On the leader: starts a round for the waiting reads, or answers them at once.
     fn request_read_barrier(&mut self, out: &mut Output<Self>) {
-        let Some((_, leader)) = self.leader().filter(|_| self.leads()) else { return };
+        if !self.leads() {
+            return;
+        }
+        let Some((_, leader)) = self.leader() else { return };
+        // A new leader's decided position may lag behind writes that its predecessor acknowledged.
         if !self.clients().reads.is_waiting() || !self.knows_what_is_decided() {
             return;
         }
         let index = self.decided();
         if self.needs_no_round() {
             let askers = self.clients_mut().reads.take_waiting();
-            return self.answer_reads(askers, index, out);
+            self.answer_reads(askers, index, out);
+            return;
         }
         if !self.clients().reads.may_begin_round() {
             return;
         }
         let Some((leadership, _)) = self.leadership_mut() else { return };
+        // Use a new number: a reply to an earlier heartbeat shows only that this replica was the
+        // leader before the reads arrived.
         leadership.round += 1;
         let round = leadership.round;
         self.clients_mut().reads.begin_round(round, leader, index);
@@ -110,31 +132,36 @@ pub(crate) trait Requests: TakesHints {
         if !self.clients().reads.has_rounds() {
             return;
         }
-        let (Some((_, leader)), Some(confirmed)) = (self.leader(), self.confirmed_round()) else {
-            return;
-        };
+        let Some((_, leader)) = self.leader() else { return };
+        let Some(confirmed) = self.confirmed_round() else { return };
         while let Some((askers, index)) = self.clients_mut().reads.next_confirmed(confirmed, leader)
         {
             self.answer_reads(askers, index, out);
         }
     }
 
+    /// Gives the read index to this replica's clients and to the followers that asked.
     fn answer_reads(&self, askers: Vec<ReadOrigin>, index: Index, out: &mut Output<Self>) {
         let term = self.term();
         answer(askers, index, out, |life, number| Self::telling_index(term, life, number, index));
     }
 
-    /// The sender was confirmed as leader after the request, and so after the reads began.
+    /// Serves the reads of a request at the leader's index. It does not matter whether the sender
+    /// still leads: it was confirmed after the request, and so after the reads began.
     fn on_read_index(&mut self, life: u64, number: u64, index: Index, out: &mut Output<Self>) {
-        if life == self.clients().life.number {
-            let reads = self.clients_mut().reads.answered(number);
-            reads.into_iter().for_each(|read| out.serve(read, index));
+        // Numbers start over at a restart. An answer from before it would give a stale index.
+        if life != self.clients().life.number {
+            return;
+        }
+        for read in self.clients_mut().reads.answered(number) {
+            out.serve(read, index);
         }
     }
 
     /// Forwards a new batch to the leader.
     fn forward(&mut self, leader: NodeId, batch: Batch, out: &mut Output<Self>) {
-        let (term, now) = (self.term(), self.now());
+        let term = self.term();
+        let now = self.now();
         let clients = self.clients_mut();
         clients.forwarded += 1;
         let number = clients.forwarded;
@@ -142,7 +169,7 @@ pub(crate) trait Requests: TakesHints {
         self.send_proposal(leader, number, batch, out);
     }
 
-    /// The deadline has passed.
+    /// Does whatever is due. A replica has one timer, so each step checks its own deadline.
     fn on_timeout(&mut self, out: &mut Output<Self>) {
         if self.leads() {
             self.on_heartbeat_due(out);
@@ -172,22 +199,23 @@ pub(crate) trait Requests: TakesHints {
         [own, self.reads_deadline(), self.forward_deadline()].into_iter().flatten().min()
     }
 
-    /// Resends the oldest proposal after a timeout, and gives up hopeless ones.
+    /// Resends the oldest proposal after a timeout, and gives up those with an unknown outcome.
     fn forward_again(&mut self, out: &mut Output<Self>) {
-        let (term, now, patience) = (self.term(), self.now(), self.timing().forward_patience());
-        let leader = self.leader().filter(|_| self.follows());
+        let term = self.term();
+        let now = self.now();
+        let patience = self.timing().forward_patience();
+        let leader = if self.follows() { self.leader() } else { None };
         let proposals = &mut self.clients_mut().proposals;
         proposals.give_up(now, patience, out);
-        if let Some((leader, _)) = leader
-            && let Some((number, batch)) = proposals.late(term, now, patience)
-        {
+        let Some((leader, _)) = leader else { return };
+        if let Some((number, batch)) = proposals.late(term, now, patience) {
             self.send_proposal(leader, number, batch, out);
         }
     }
 
     /// When [`Requests::forward_again`] is due.
     fn forward_deadline(&self) -> Option<Time> {
-        let term = self.leader().map(|_| self.term());
+        let term = self.leader().is_some().then(|| self.term());
         self.clients().proposals.late_at(term, self.timing().forward_patience())
     }
 
@@ -210,7 +238,9 @@ pub(crate) trait Requests: TakesHints {
         if self.leads() {
             return;
         }
-        let (now, timing, leader) = (self.now(), self.timing(), self.leader());
+        let now = self.now();
+        let timing = self.timing();
+        let leader = self.leader();
         let reads = &mut self.clients_mut().reads;
         reads.give_up(now, timing.read_patience(), out);
         let Some((to, leader)) = leader else { return };
@@ -220,11 +250,12 @@ pub(crate) trait Requests: TakesHints {
 
     /// When [`Requests::reads_timeout`] is due.
     fn reads_deadline(&self) -> Option<Time> {
+        if self.leads() {
+            return None;
+        }
         let timing = self.timing();
         let has_leader = self.leader().is_some();
-        let due =
-            self.clients().reads.deadline(has_leader, timing.read_retry(), timing.read_patience());
-        due.filter(|_| !self.leads())
+        self.clients().reads.deadline(has_leader, timing.read_retry(), timing.read_patience())
     }
 
     fn ask_for_indices(&self, leader: NodeId, numbers: &[u64], out: &mut Output<Self>) {
@@ -241,20 +272,26 @@ pub(crate) trait Requests: TakesHints {
             // A request promises nothing, and a crash cannot bring back this incarnation's number.
             out.send_early(to, message);
         } else {
+            // After a crash now, the next incarnation would get the same number. Wait for the disk.
             out.send(to, message);
         }
     }
 }
 
-/// The messages of [`Requests`]: the field with the term, which some protocols' messages about
-/// reads have, too.
+/// Writes the methods of [`Requests`] that create messages. The arguments name the field with the
+/// term: in `Forward`, and in the messages about reads if they have one.
 macro_rules! request_messages {
     ($term:ident, reads { $($of_reads:ident)? }) => {
         fn telling_index(_term: Self::Term, life: u64, number: u64, index: Index) -> Message {
             Message::ReadIndex { $($of_reads: _term,)? life, number, index }
         }
 
-        fn forwarding($term: Self::Term, life: u64, number: u64, batch: synod_core::Batch) -> Message {
+        fn forwarding(
+            $term: Self::Term,
+            life: u64,
+            number: u64,
+            batch: synod_core::Batch,
+        ) -> Message {
             Message::Forward { $term, life, number, batch }
         }
 

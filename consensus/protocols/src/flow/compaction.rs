@@ -15,17 +15,20 @@ pub(crate) trait Compacting: Protocol {
     /// The end of a snapshot, with what the log needs to begin after it.
     type End: SnapshotEnd;
 
-    // The fields: see `compacts!`.
+    // Access to the replica's fields, written by `compacts!`.
 
     /// The last position known to be decided (Raft's commit index).
     fn decided(&self) -> Index;
+    /// The last position that the state machine has received.
     fn delivered(&self) -> Index;
     fn snapshots(&self) -> &Snapshots<Self::End>;
     fn snapshots_mut(&mut self) -> &mut Snapshots<Self::End>;
     /// The first position that is still kept.
     fn first(&self) -> Index;
-    /// The size of the entries in memory, and the largest allowed for delivered ones.
-    fn log_bytes(&self) -> (usize, usize);
+    /// The size of the entries in memory, in bytes.
+    fn log_bytes(&self) -> usize;
+    /// The size in bytes above which delivered entries are dropped from memory.
+    fn log_bytes_max(&self) -> usize;
     /// The last entry to drop, up to `limit`, for the rest to fit into `bytes_max`.
     fn surplus(&self, bytes_max: usize, limit: Index) -> Index;
     fn drop_through(&mut self, at: Index);
@@ -33,13 +36,13 @@ pub(crate) trait Compacting: Protocol {
     /// The end of a snapshot at `at`, if the log reaches it and it is known to be decided.
     fn covered(&self, at: Index) -> Option<Self::End>;
 
-    /// A snapshot of the state after `at` is being written.
+    /// Notes that a snapshot of the state after `at` is being written.
     fn freezing(&mut self, at: Index) {
         let end = self.covered(at);
         self.snapshots_mut().freeze(end);
     }
 
-    /// This replica's snapshot is saved.
+    /// Notes that this replica's own snapshot is saved.
     fn snapshot_saved(&mut self, snapshot: SnapshotRef, _: &mut Output<Self>) {
         self.snapshots_mut().save(snapshot.at);
         self.settle_snapshot();
@@ -53,7 +56,8 @@ pub(crate) trait Compacting: Protocol {
         }
     }
 
-    /// Whether the state is older than the beginning of the log.
+    /// Whether the state is older than the beginning of the log. The entries in between are gone,
+    /// so nothing can be delivered until a peer sends a snapshot.
     fn lacks_snapshot(&self) -> bool {
         self.delivered().next() < self.first()
     }
@@ -62,31 +66,36 @@ pub(crate) trait Compacting: Protocol {
     /// not count: they have their own limit, and would slow every decision for as long as the
     /// transfer lasts.
     fn is_crowded(&self, backlog_bytes_max: usize) -> bool {
-        let (bytes, budget) = self.log_bytes();
-        let retained =
-            self.snapshots().retention.map_or(0, |_| self.snapshots().retained_max(budget));
-        bytes.saturating_sub(retained) / 2 >= backlog_bytes_max
+        let snapshots = self.snapshots();
+        let retained = if snapshots.retention.is_some() {
+            snapshots.retained_max(self.log_bytes_max())
+        } else {
+            0
+        };
+        // A follower takes twice the backlog at which a leader refuses proposals.
+        self.log_bytes().saturating_sub(retained) / 2 >= backlog_bytes_max
     }
 
     /// Drops delivered entries from memory that are not needed any more.
     fn trim_memory(&mut self) {
-        let (bytes, budget) = self.log_bytes();
-        if bytes > budget {
-            let delivered = self.delivered().min(self.decided());
+        // After a restart the state may be ahead of what the log knows to be decided.
+        let delivered = self.delivered().min(self.decided());
+        let budget = self.log_bytes_max();
+        if self.log_bytes() > budget {
             let surplus = |bytes_max, limit| self.surplus(bytes_max, limit);
             let end = self.snapshots().droppable(budget, delivered, surplus);
             self.drop_through(end);
         }
         let obsolete = self.snapshots().obsolete;
-        if (self.first()..=self.delivered().min(self.decided())).contains(&obsolete) {
+        if (self.first()..=delivered).contains(&obsolete) {
             self.drop_through(obsolete);
         }
         self.snapshots_mut().checkpoint_taken();
     }
 }
 
-/// Where a replica has the fields of [`Compacting`]: its decided position, its log, and what begins
-/// where the log does.
+/// Writes the methods of [`Compacting`] that only pass on a field. The arguments name the fields
+/// with the decided position, the log, and optionally state that is trimmed together with the log.
 macro_rules! compacts {
     ($decided:ident, $log:ident $(, $other:ident)?) => {
         fn decided(&self) -> Index {
@@ -109,8 +118,12 @@ macro_rules! compacts {
             self.$log.first()
         }
 
-        fn log_bytes(&self) -> (usize, usize) {
-            (self.$log.bytes(), self.options.log_bytes_max)
+        fn log_bytes(&self) -> usize {
+            self.$log.bytes()
+        }
+
+        fn log_bytes_max(&self) -> usize {
+            self.options.log_bytes_max
         }
 
         fn surplus(&self, bytes_max: usize, limit: Index) -> Index {
@@ -131,7 +144,9 @@ pub(crate) use compacts;
 macro_rules! checkpoints_ahead {
     () => {
         fn checkpoint_ahead(&self, records: &mut Vec<Record>) -> bool {
-            self.snapshots.freezing().cloned().map(|end| self.write_above(end, records)).is_some()
+            let Some(end) = self.snapshots.freezing() else { return false };
+            self.write_above(end.clone(), records);
+            true
         }
 
         fn checkpoint_begun(&mut self) {

@@ -12,12 +12,12 @@ use synod_core::{Index, Members};
 pub(crate) struct Configurations(VecDeque<(Index, Arc<Members>)>);
 
 impl Configurations {
-    /// The one in force at the base.
+    /// Starts with the configuration that is in force at the log's base.
     pub(crate) fn new(base: Index, members: Arc<Members>) -> Configurations {
         Configurations(VecDeque::from([(base, members)]))
     }
 
-    /// Adds a later one.
+    /// Adds a configuration after all others.
     pub(crate) fn push(&mut self, at: Index, members: Arc<Members>) {
         assert!(at > self.newest_at(), "configurations come in order: {at:?}");
         self.0.push_back((at, members));
@@ -27,43 +27,43 @@ impl Configurations {
         self.0.back().expect("there is always a configuration")
     }
 
-    /// The latest one.
+    /// The latest configuration.
     pub(crate) fn newest(&self) -> &Arc<Members> {
         &self.last().1
     }
 
-    /// The position of the latest one.
+    /// The position of the latest configuration.
     pub(crate) fn newest_at(&self) -> Index {
         self.last().0
     }
 
-    /// The one in force at `index`, which must not lie before the base.
+    /// The configuration in force at `index`, which must not lie before the base.
     pub(crate) fn at(&self, index: Index) -> &Arc<Members> {
         let found = self.0.iter().rev().find(|(at, _)| *at <= index);
         &found.or(self.0.front()).expect("there is always a configuration").1
     }
 
-    /// The one in force at `index`, and all later ones.
+    /// The configuration in force at `index`, and all later ones.
     pub(crate) fn since(&self, index: Index) -> impl Iterator<Item = &Arc<Members>> {
         let later = self.0.iter().skip_while(move |(at, _)| *at <= index);
         std::iter::once(self.at(index)).chain(later.map(|(_, members)| members))
     }
 
-    /// Removes those at `from` and later, which are then no longer in force.
+    /// Removes the configurations at `from` and later, so the previous one is in force again.
     pub(crate) fn truncate(&mut self, from: Index) {
         while self.0.len() > 1 && self.newest_at() >= from {
             self.0.pop_back();
         }
     }
 
-    /// The log begins after `base` now.
+    /// Drops the configurations that were replaced at or before the log's new `base`.
     pub(crate) fn drop_through(&mut self, base: Index) {
         while self.0.get(1).is_some_and(|(at, _)| *at <= base) {
             self.0.pop_front();
         }
     }
 
-    /// The log begins after a snapshot at `base`, where `members` are in force.
+    /// Replaces the configurations up to `base` by the `members` of a snapshot that ends there.
     pub(crate) fn rebase(&mut self, base: Index, members: Arc<Members>) {
         while self.0.pop_front_if(|(at, _)| *at <= base).is_some() {}
         self.0.push_front((base, members));

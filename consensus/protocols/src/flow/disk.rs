@@ -1,4 +1,7 @@
 //! Tracks which part of the log is durable, and whether the disk still makes progress.
+//!
+//! The disk reports progress by log sequence number (LSN), which counts records and only grows. A
+//! protocol counts copies by log index, and an index can be written again with another entry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,13 +10,15 @@ use synod_core::{Index, Lsn, Time};
 
 /// Maps the durable records of one replica to log indices.
 ///
-/// Invariant: both halves of `waiting` ascend from front to back, and no index in it lies beyond
-/// the log.
+/// Invariant: the LSNs and the indices in `waiting` ascend from front to back, and no index lies
+/// beyond the log.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Disk {
+    /// The last record that was passed to the disk.
     written: Lsn,
+    /// The last record that the disk has synced.
     durable: Lsn,
-    /// Once this record is durable, the log is durable up to that index.
+    /// Marks for unsynced writes: once a mark's record is durable, so is the log up to its index.
     waiting: VecDeque<(Lsn, Index)>,
     durable_index: Index,
     /// Since when records are pending without progress.
@@ -42,30 +47,36 @@ impl Disk {
         lsn <= self.durable
     }
 
-    /// Records up to `written` were written, and contain the log up to `last`.
+    /// Notes that the records up to `written` were written, and contain the log up to `last`.
     pub(crate) fn wrote(&mut self, written: Lsn, last: Index, now: Time) {
         if written > self.written {
             self.written = written;
             self.behind_since.get_or_insert(now);
         }
-        let promised = self.waiting.back().map_or(self.durable_index, |(_, index)| *index);
-        if last > promised {
+        if last > self.written_index() {
             self.waiting.push_back((self.written, last));
             self.settle();
         }
     }
 
-    /// Records up to `lsn` are durable.
+    /// The index up to which the log will be durable once all written records are.
+    fn written_index(&self) -> Index {
+        self.waiting.back().map_or(self.durable_index, |(_, index)| *index)
+    }
+
+    /// Notes that the records up to `lsn` are durable.
     pub(crate) fn synced(&mut self, lsn: Lsn, now: Time) {
         let lsn = lsn.min(self.written);
         if lsn <= self.durable {
             return;
         }
         self.durable = lsn;
+        // Any progress restarts the clock: a busy disk is always behind, but it is not stuck.
         self.behind_since = (lsn < self.written).then_some(now);
         self.settle();
     }
 
+    /// Advances the durable index over the marks whose records are durable.
     fn settle(&mut self) {
         while let Some((_, index)) = self.waiting.pop_front_if(|(mark, _)| *mark <= self.durable) {
             self.durable_index = self.durable_index.max(index);
@@ -82,17 +93,15 @@ impl Disk {
             cut = Some(mark);
         }
         // Records before the truncation still count: the first mark beyond it covers them.
-        let promised = self.waiting.back().map_or(self.durable_index, |(_, index)| *index);
         if let Some(mark) = cut
-            && end > promised
+            && end > self.written_index()
         {
             self.waiting.push_back((mark, end));
         }
     }
 
-    /// What was written counts only up to `index`: a snapshot has replaced the log, or a new ballot
-    /// begins, for which values accepted in earlier ones do not count, even if they become durable
-    /// only now.
+    /// Sets the durable index, and lets no write in progress advance it. Those writes no longer
+    /// count when a snapshot has replaced the log, or when a new ballot begins.
     pub(crate) fn reset_to(&mut self, index: Index) {
         self.waiting.clear();
         self.durable_index = index;

@@ -9,7 +9,7 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
     /// The message that goes with a snapshot.
     fn installing(term: Self::Term, end: &Self::End) -> Self::Message;
 
-    /// The transfer of a snapshot failed.
+    /// Returns a peer to normal replication after the transfer of its snapshot failed.
     fn snapshot_failed(&mut self, peer: NodeId) {
         if let Some((leadership, _)) = self.leadership_mut()
             && let Some(peer) = leadership.peers.get_mut(&peer)
@@ -21,12 +21,14 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
         }
     }
 
-    /// Resends a snapshot without an effect: the peer may have crashed right after the transfer. If
-    /// the first transfer is still in progress, the second is dropped.
+    /// Gives up snapshots that have had no effect for four election timeouts, so that they are sent
+    /// again: the peer may have crashed right after the transfer. If the first transfer is still in
+    /// progress, the second is dropped.
     fn resend_snapshots(&mut self) {
-        let (now, patience) = (self.now(), self.timing().election_timeout * 4);
+        let now = self.now();
+        let patience = self.timing().election_timeout * 4;
         let Some((leadership, snapshots)) = self.leadership_mut() else { return };
-        // Requests a snapshot again that never came.
+        // If a requested snapshot was never saved, this lets the request be repeated.
         snapshots.is_wanted = false;
         for peer in leadership.peers.values_mut() {
             if peer.snapshot.is_some_and(|since| now.since(since) >= patience) {
@@ -35,7 +37,8 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
         }
     }
 
-    /// A peer's state is older than its log, because it has lost its own snapshot.
+    /// Sends a snapshot to a peer that has lost its own. The peer's log begins after `reach`, so
+    /// the snapshot must cover that position.
     fn on_need_snapshot(
         &mut self,
         from: NodeId,
@@ -43,10 +46,13 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
         reach: Index,
         out: &mut Output<Self>,
     ) {
-        if self.heard_in(from, term).is_none() || reach > self.decided() {
+        let is_from_peer = self.heard_in(from, term).is_some();
+        // A new leader may know of fewer decisions than the peer, which will ask again.
+        if !is_from_peer || reach > self.decided() {
             return;
         }
-        let (now, term) = (self.now(), self.term());
+        let now = self.now();
+        let term = self.term();
         if let Some((leadership, snapshots)) = self.leadership_mut()
             && let Some(peer) = leadership.peers.get_mut(&from)
             && peer.snapshot.is_none()

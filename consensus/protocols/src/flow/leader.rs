@@ -11,24 +11,25 @@ use std::time::Duration;
 use synod_core::quorum;
 use synod_core::{
     Batch, Delivery, Index, Lsn, Members, NodeId, Output, Peer as PeerStatus, Role, Status, Time,
+    mutant,
 };
 
 use super::hints::GRACE_ELECTIONS;
-use super::leadership::Presence;
+use super::mutants::skip_one;
 use super::reads::Reads;
-use super::{Compacting, Leadership, Peer, Proposals, Snapshots, Suspicions};
+use super::{Compacting, Leadership, Mutant, Peer, Proposals, Snapshots, Suspicions};
 use crate::opening::Life;
 
 /// A replica of a protocol with a leader.
 pub(crate) trait LeaderBased: Compacting {
     /// A leader's epoch: a term, a ballot, a view.
     type Term: Copy + Ord;
-    /// The identity of a leader for reads: a request to one is void at another.
+    /// The identity of a leader for reads. When it changes, pending requests are sent again.
     type Leader: Copy + PartialEq;
     /// A leader's replication state for one peer.
     type Peer: Peer;
 
-    // The fields: see `leader_based!`.
+    // Access to the replica's fields and handlers, written by `leader_based!`.
 
     fn id(&self) -> NodeId;
     fn now(&self) -> Time;
@@ -36,7 +37,7 @@ pub(crate) trait LeaderBased: Compacting {
     fn clients_mut(&mut self) -> &mut Clients<Self::Term, Self::Leader>;
     /// The state of this replica as leader, if it leads.
     fn leadership(&self) -> Option<&Leadership<Self::Peer>>;
-    /// The same, with the snapshots that it sends to peers.
+    /// The state of this replica as leader, with the snapshots that it sends to peers.
     fn leadership_mut(&mut self) -> Option<LeaderParts<'_, Self::Peer, Self::End>>;
     /// Whether it is a follower: neither leader nor candidate.
     fn follows(&self) -> bool;
@@ -49,12 +50,12 @@ pub(crate) trait LeaderBased: Compacting {
     fn holds(&self, lsn: Lsn) -> bool;
     fn set_delivered(&mut self, at: Index);
     /// Whether this replica runs with that mutant.
-    fn leaves_out(&self, rule: Rule) -> bool;
+    fn has(&self, mutant: Mutant) -> bool;
     /// Sends the heartbeats of the latest round.
     fn send_round(&mut self, out: &mut Output<Self>);
-    /// A leader's periodic work.
+    /// Does a leader's periodic work.
     fn on_heartbeat_due(&mut self, out: &mut Output<Self>);
-    /// There was no message from a leader for an election timeout.
+    /// Seeks an election, because the leader seems to be gone.
     fn on_election_due(&mut self, out: &mut Output<Self>);
 
     // What each protocol defines.
@@ -87,12 +88,12 @@ pub(crate) trait LeaderBased: Compacting {
     /// Whether too much is undecided to accept more.
     fn is_busy(&self) -> bool;
 
-    /// As leader, orders a batch.
+    /// Gives a batch its place in the log. Only a leader calls this.
     fn order(&mut self, batch: Batch, out: &mut Output<Self>);
     /// What else a protocol does when a deadline has passed.
     fn other_timeouts(&mut self, _: &mut Output<Self>) {}
 
-    // What follows.
+    // The shared logic.
 
     fn leads(&self) -> bool {
         self.leadership().is_some()
@@ -105,18 +106,24 @@ pub(crate) trait LeaderBased: Compacting {
             .map_or(0, |peer| peer.forwarded.0)
     }
 
-    /// The sending peer, if this replica leads in the message's term.
+    /// Notes that a peer was heard from, and returns its state. Returns `None`, so that the message
+    /// is ignored, unless this replica is the leader of the message's term.
     fn heard_in(&mut self, from: NodeId, term: Self::Term) -> Option<&mut Self::Peer> {
-        let (now, leads) = (self.now(), self.leads_in(term));
-        let (leadership, _) = self.leadership_mut().filter(|_| leads)?;
+        if !self.leads_in(term) {
+            return None;
+        }
+        let now = self.now();
+        let (leadership, _) = self.leadership_mut()?;
         let peer = leadership.peers.get_mut(&from)?;
-        (peer.presence.heard, peer.presence.is_awake) = (now, true);
+        peer.presence.heard = now;
+        peer.presence.is_awake = true;
         Some(peer)
     }
 
     /// The latest round of heartbeats that a quorum has answered.
     fn confirmed_round(&self) -> Option<u64> {
         let leadership = self.leadership()?;
+        // The one member that is not among the peers is the leader, which confirms itself.
         let answered =
             |node| leadership.peers.get(&node).map_or(leadership.round, |peer| peer.presence.round);
         quorum::joint_reached(self.configuration(), answered)
@@ -124,39 +131,37 @@ pub(crate) trait LeaderBased: Compacting {
 
     /// Whether no other leader can exist now, if clocks keep their bound.
     fn has_lease(&self) -> bool {
-        let Some(leadership) = self.leadership().filter(|leadership| !leadership.lease_is_void)
-        else {
+        let Some(leadership) = self.leadership() else { return false };
+        if leadership.lease_is_void {
+            return false;
+        }
+        // The lease starts when the heartbeat was sent, not when it was answered: each follower's
+        // timeout started at some unknown time in between.
+        let now = self.now();
+        let confirmed =
+            |node| leadership.peers.get(&node).map_or(Some(now), |peer| peer.presence.confirmed);
+        let Some(start) = quorum::joint_reached(self.configuration(), confirmed).flatten() else {
             return false;
         };
-        let confirmed = |node| {
-            leadership.peers.get(&node).map_or(Some(self.now()), |peer| peer.presence.confirmed)
-        };
-        let quorum = quorum::joint_reached(self.configuration(), confirmed).flatten();
-        quorum.is_some_and(|confirmed| self.lease_clock().since(confirmed) < self.timing().lease())
+        let timing = self.timing();
+        mutant!(self, LeaseByOldClock => let now = leadership.heartbeat_due - timing.heartbeat);
+        now.since(start) < timing.lease()
     }
 
-    /// The time at which the lease is checked: now.
-    fn lease_clock(&self) -> Time {
-        match self.leadership() {
-            Some(leadership) if self.leaves_out(Rule::LeaseByOldClock) => {
-                leadership.heartbeat_due - self.timing().heartbeat
-            }
-            _ => self.now(),
-        }
-    }
-
-    /// Whether a quorum was heard from within the last election timeout.
+    /// Whether this leader has heard from a quorum within the last election timeout.
     fn quorum_is_near(&self) -> bool {
         let Some(leadership) = self.leadership() else { return false };
-        let grace = self.timing().election_timeout * GRACE_ELECTIONS + self.suspicions().slack();
+        let now = self.now();
+        // The leader itself was paused, so the silence of its peers means nothing yet.
+        if now < leadership.excused_until {
+            return true;
+        }
+        let timeout = self.timing().election_timeout;
+        let grace = timeout * GRACE_ELECTIONS + self.suspicions().slack();
         let last_sign =
-            |Presence { heard, alive, .. }: &Presence| (*alive).clamp(*heard, *heard + grace);
-        let heard =
-            |node| leadership.peers.get(&node).map_or(self.now(), |peer| last_sign(&peer.presence));
-        let contact: Option<Time> = quorum::joint_reached(self.configuration(), heard);
-        self.now() < leadership.excused_until
-            || contact
-                .is_none_or(|contact| self.now().since(contact) < self.timing().election_timeout)
+            |node| leadership.peers.get(&node).map_or(now, |peer| peer.presence.last_sign(grace));
+        let contact = quorum::joint_reached(self.configuration(), last_sign);
+        contact.is_none_or(|contact| now.since(contact) < timeout)
     }
 
     /// Delivers everything decided since the last flush.
@@ -165,14 +170,14 @@ pub(crate) trait LeaderBased: Compacting {
         if self.delivered() < end {
             self.settle_snapshot();
         }
-        if self.leaves_out(Rule::DeliverySkips) && end.0 > self.delivered().0 + 3 {
-            self.set_delivered(self.delivered().next());
-        }
+        mutant!(self, DeliverySkips => self.set_delivered(skip_one(self.delivered(), end)));
         while self.delivered() < end {
             let at = self.delivered().next();
             // The state machine is older than the log: a snapshot must come first.
             let Some((decision, term)) = self.decision(at) else { break };
-            let (id, proposals) = (self.id(), &mut self.clients_mut().proposals);
+            // Each decision may also settle the outcome of this replica's pending proposals.
+            let id = self.id();
+            let proposals = &mut self.clients_mut().proposals;
             if let Some(term) = term {
                 proposals.outlived(term, out);
             }
@@ -258,23 +263,8 @@ impl Timing {
     }
 }
 
-/// The rules of this module that a mutant can leave out; a protocol's mutants have the same names.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Rule {
-    /// A lease is checked by the present time.
-    LeaseByOldClock,
-    /// A lease ends once another replica was asked to lead.
-    LeaseSurvivesTransfer,
-    /// A follower waits out its leader's lease, whatever the hints say.
-    HintEndsLease,
-    /// Every entry is delivered.
-    DeliverySkips,
-    /// A forwarded batch is taken once.
-    ForwardTwice,
-}
-
-/// Where a replica has the fields of [`LeaderBased`]: its roles as leader and follower, and those
-/// of its mutants that are about rules of this module.
+/// Writes the methods of [`LeaderBased`] that only pass on a field or a call. The arguments are the
+/// protocol's variants of `Part` for leader and follower, and each shared [`Mutant`] that it has.
 macro_rules! leader_based {
     ($leader:ident, $follower:ident, $($rule:ident)+) => {
         fn id(&self) -> NodeId {
@@ -340,8 +330,8 @@ macro_rules! leader_based {
             self.delivered = at;
         }
 
-        fn leaves_out(&self, rule: $crate::flow::Rule) -> bool {
-            $(rule == $crate::flow::Rule::$rule && self.has(super::Mutant::$rule))||+
+        fn has(&self, mutant: $crate::flow::Mutant) -> bool {
+            $((mutant == $crate::flow::Mutant::$rule && self.options.has(super::Mutant::$rule)))||+
         }
 
         fn send_round(&mut self, out: &mut Output<Self>) {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::DerefMut;
+use std::time::Duration;
 
 use synod_core::{Index, NodeId, Time};
 
@@ -11,8 +12,8 @@ use synod_core::{Index, NodeId, Time};
 pub(crate) struct Leadership<P> {
     /// All other members, including learners.
     pub(crate) peers: BTreeMap<NodeId, P>,
-    /// The first position of its own: until that is decided, the leader does not know everything
-    /// that is.
+    /// The first position that this leader fills itself. Earlier positions may have been decided
+    /// without its knowledge.
     pub(crate) begins_at: Index,
     pub(crate) heartbeat_due: Time,
     /// The latest round of reads.
@@ -29,13 +30,14 @@ pub(crate) struct Leadership<P> {
 pub(crate) struct Transfer {
     /// The receiver; `None` for any that is able to lead.
     pub(crate) to: Option<NodeId>,
+    /// When the transfer began.
     pub(crate) since: Time,
-    /// When it was last asked.
+    /// When the receiver was last asked to take over.
     pub(crate) asked: Option<Time>,
 }
 
 impl<P> Leadership<P> {
-    /// Of a leader without peers yet.
+    /// Creates the state of a new leader, without peers yet.
     pub(crate) fn new(begins_at: Index, heartbeat_due: Time) -> Leadership<P> {
         Leadership {
             peers: BTreeMap::new(),
@@ -51,7 +53,7 @@ impl<P> Leadership<P> {
 
 /// The replication state of a peer: a [`Contact`], and what the protocol adds.
 pub(crate) trait Peer: DerefMut<Target = Contact> {
-    /// A snapshot is being sent to it.
+    /// Notes that a snapshot is being sent to the peer.
     fn begin_snapshot(&mut self, now: Time);
 
     /// The snapshot had no effect: the peer gets the missing entries, or another one.
@@ -63,10 +65,11 @@ pub(crate) trait Peer: DerefMut<Target = Contact> {
 pub(crate) struct Contact {
     /// The peer durably has everything up to here (Raft's match index).
     pub(crate) matched: Index,
-    /// The highest decided position that was sent to it.
+    /// The highest decided position that was announced to the peer.
     pub(crate) told: Index,
     pub(crate) presence: Presence,
-    /// The latest message that it forwarded: incarnation and number.
+    /// The incarnation and number of the last batch that was taken from the peer. A batch that does
+    /// not compare higher is dropped, so none is ordered twice.
     pub(crate) forwarded: (u64, u64),
     /// Since when a snapshot is being sent to it.
     pub(crate) snapshot: Option<Time>,
@@ -79,7 +82,7 @@ pub(crate) struct Presence {
     pub(crate) heard: Time,
     /// The time of the last hint that it is alive.
     pub(crate) alive: Time,
-    /// Whether it has sent any message in this term.
+    /// Whether it has sent a message in this term, and since its last snapshot transfer failed.
     pub(crate) is_awake: bool,
     /// The latest round of reads that it confirmed.
     pub(crate) round: u64,
@@ -88,7 +91,7 @@ pub(crate) struct Presence {
 }
 
 impl Contact {
-    /// With a peer that has not answered yet.
+    /// Creates the state for a peer that has not answered yet.
     pub(crate) fn new(now: Time) -> Contact {
         Contact {
             matched: Index::ZERO,
@@ -107,7 +110,14 @@ impl Contact {
 }
 
 impl Presence {
-    /// The peer has confirmed a heartbeat of `round`, sent at `sent`.
+    /// The time of the peer's last sign of life. A hint of the failure detector counts for at most
+    /// `grace` after the last protocol message.
+    pub(super) fn last_sign(&self, grace: Duration) -> Time {
+        self.alive.clamp(self.heard, self.heard + grace)
+    }
+
+    /// Notes the reply to a heartbeat of `round` that was sent at `sent`. Replies can be reordered,
+    /// so neither value decreases. A time in the future would lengthen the lease, and is cut off.
     pub(crate) fn confirm(&mut self, round: u64, sent: Time, now: Time) {
         self.round = self.round.max(round);
         self.confirmed = self.confirmed.max(Some(sent.min(now)));
@@ -125,7 +135,7 @@ pub(crate) struct Heartbeat {
     pub(crate) sent: Time,
 }
 
-/// Lets a struct be read as the part of it that other protocols have, too.
+/// Implements `Deref` from a protocol's struct to the field with the state that protocols share.
 macro_rules! reads_as {
     ($whole:ty, $field:ident: $part:ty) => {
         impl std::ops::Deref for $whole {
@@ -138,7 +148,7 @@ macro_rules! reads_as {
     };
 }
 
-/// The same, and lets it be changed as such.
+/// Like `reads_as!`, and also implements `DerefMut`.
 macro_rules! extends {
     ($whole:ty, $field:ident: $part:ty) => {
         $crate::flow::reads_as!($whole, $field: $part);

@@ -24,7 +24,7 @@ pub(crate) trait LogEntry: Clone {
 
 /// A position in a log. By the Log Matching property, it identifies an entry and all before it.
 pub(crate) trait LogPosition: Copy + Debug {
-    /// The number of a leader's reign.
+    /// The number of a leader's epoch: a term or a view.
     type Term: Copy + Ord + Debug;
 
     /// The position of an entry.
@@ -39,6 +39,7 @@ pub(crate) trait LogPosition: Copy + Debug {
 
 type Term<E> = <<E as LogEntry>::Position as LogPosition>::Term;
 
+/// An entry with its size in bytes, which is computed once.
 #[derive(Clone, Hash)]
 struct StoredEntry<E> {
     entry: E,
@@ -76,7 +77,7 @@ impl<E: LogEntry> Log<E> {
         self.position(self.entries.len())
     }
 
-    /// The position of the entry with so many before it and itself; the base for none.
+    /// The position at which the first `count` kept entries end; the base if `count` is zero.
     fn position(&self, count: usize) -> E::Position {
         match count.checked_sub(1) {
             Some(place) => E::Position::new(
@@ -171,18 +172,22 @@ impl<E: LogEntry> Log<E> {
     pub(crate) fn last_of_term(&self, index: Index, term: Term<E>) -> E::Position {
         let length = index.0.saturating_sub(self.base.index().0);
         let length = usize::try_from(length).unwrap_or(usize::MAX);
+        // Terms never decrease along the log, so a binary search finds the end of `term`.
         self.position(self.entries.partition_point(|kept| kept.entry.term() <= term).min(length))
     }
 
-    /// The last index at which this log may match one that has another entry at `probe`, or none,
-    /// and may match up to `hint`. If the terms at the hint differ, the logs differ from this one's
-    /// first entry of a later term on.
+    /// The last index at which this log may match the log of a peer, which has rejected `probe` and
+    /// can match at most up to `hint`.
     pub(crate) fn agreement(&self, probe: Index, hint: E::Position) -> Index {
-        self.last_of_term(hint.index(), hint.term()).index().min(hint.index()).min(probe.previous())
+        // Up to the hint the peer has no later term, so this log's entries of later terms differ.
+        let candidate = self.last_of_term(hint.index(), hint.term()).index();
+        // The hint may lie before this log's base: the peer then needs a snapshot. And each
+        // rejection must move the search back, or it would never end.
+        candidate.min(hint.index()).min(probe.previous())
     }
 
-    /// The next entries to send to a peer, and the position before them; `None` if it has been sent
-    /// everything.
+    /// Returns the next entries for a peer and the position before them, and counts them as sent.
+    /// Returns `None` if the peer has been sent everything.
     pub(crate) fn next_append(
         &self,
         peer: &mut Progress,
@@ -192,6 +197,7 @@ impl<E: LogEntry> Log<E> {
         let index = peer.next.previous();
         let term = self.term_at(index).expect("a peer is never sent more than there is");
         let entries = self.entries_from(peer.next, bytes_max);
+        // A probe is useful even without entries, because it checks the position.
         if entries.is_empty() && peer.flow == Flow::Replicate {
             return None;
         }
@@ -207,7 +213,8 @@ impl<E: LogEntry> Log<E> {
         if offset >= self.entries.len() {
             return Vec::new();
         }
-        let (mut bytes, mut count) = (0, 0);
+        let mut bytes = 0;
+        let mut count = 0;
         for kept in self.entries.range(offset..) {
             if count > 0 && bytes + kept.bytes > bytes_max {
                 break;
@@ -220,7 +227,8 @@ impl<E: LogEntry> Log<E> {
 
     /// The last entry to drop, up to `limit`, for the rest to fit into `bytes_max`.
     pub(crate) fn surplus(&self, bytes_max: usize, limit: Index) -> Index {
-        let (mut bytes, mut index) = (self.bytes, self.base.index());
+        let mut bytes = self.bytes;
+        let mut index = self.base.index();
         for kept in &self.entries {
             if bytes <= bytes_max || index >= limit {
                 break;
@@ -232,7 +240,7 @@ impl<E: LogEntry> Log<E> {
     }
 }
 
-/// What a leader sends of its log.
+/// The contents of a leader's append message.
 pub(crate) struct Sent<E: LogEntry> {
     /// The position before the entries.
     pub(crate) previous: E::Position,
@@ -245,16 +253,16 @@ impl<E: LogEntry> Sent<E> {
     /// Whether the leader of `term` could have sent it: the terms ascend, and all numbers are
     /// within bounds.
     pub(crate) fn could_be_of(&self, term: Term<E>) -> bool {
-        let (previous, entries) = (self.previous, &self.entries);
-        let mut last = previous.term();
-        let ascending = entries.iter().all(|entry| {
-            let fits = entry.term() >= last && entry.term() <= term;
-            last = entry.term();
-            fits
-        });
-        let sound = entries.iter().all(|entry| entry.value().is_sound());
-        let bounded = previous.index().0 <= NUMBER_MAX && entries.len() as u64 <= NUMBER_MAX;
-        ascending && sound && bounded && previous.term() <= term
+        let mut last_term = self.previous.term();
+        for entry in &self.entries {
+            if entry.term() < last_term || !entry.value().is_sound() {
+                return false;
+            }
+            last_term = entry.term();
+        }
+        let is_bounded =
+            self.previous.index().0 <= NUMBER_MAX && self.entries.len() as u64 <= NUMBER_MAX;
+        last_term <= term && is_bounded
     }
 
     /// The index of the last entry.

@@ -1,8 +1,11 @@
 //! The table of a protocol's messages.
 
 /// Declares a protocol's messages, each with its number on the wire, which is never used again for
-/// another one. Adds those for requests of clients: their numbers, the field with the leader's
-/// epoch, and the same for reads if they have it, too.
+/// another message.
+///
+/// The last line adds `Forward`, `RequestIndex` and `ReadIndex`. For example,
+/// `requests { 11, 12, 13 } of term: Term` gives their numbers, and the field of `Forward` with the
+/// leader's epoch. With `, reads of view`, the other two carry the epoch as well.
 macro_rules! messages {
     (
         $(#[$about:meta])*

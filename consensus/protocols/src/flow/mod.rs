@@ -3,6 +3,26 @@
 //!
 //! This module is independent of how agreement works. Raft uses it with terms, Multi-Paxos with
 //! ballots, primary-backup with views.
+//!
+//! A protocol implements a few required methods of each trait below, and gets the provided methods,
+//! which hold the shared logic. Macros write the methods that only return a field.
+//!
+//! | read in this order | trait | state |
+//! |---|---|---|
+//! | what a replica stores | | `log` or `slots`, `configurations`, `disk` |
+//! | leases, contact with a quorum, delivery | `leader` | `leadership`, `progress` |
+//! | proposals and linearizable reads | `clients` | `proposals`, `reads` |
+//! | snapshots | `compaction`, `install` | `snapshots` |
+//! | changing the leader without a timeout | `transfer`, `hints` | |
+//!
+//! Words used throughout:
+//!
+//! - A *term* is any protocol's period of one leader: a term, a ballot or a view.
+//! - An entry is *decided* (in Raft, committed) when it can no longer change, and *delivered* when
+//!   it has been passed to the state machine.
+//! - A *life* is an incarnation of a replica, from one start to the next.
+//! - A *snapshot* holds the state machine's state. Its *checkpoint* is the set of records that
+//!   rebuild the protocol's state above it, and replace all earlier records.
 
 mod ballot;
 mod clients;
@@ -16,6 +36,7 @@ mod leader;
 mod leadership;
 mod log;
 mod messages;
+mod mutants;
 mod progress;
 mod proposals;
 mod reads;
@@ -31,10 +52,11 @@ pub(crate) use contradictions::Contradictions;
 pub(crate) use disk::Disk;
 pub(crate) use hints::{Suspicions, TakesHints};
 pub(crate) use install::InstallsSnapshots;
-pub(crate) use leader::{Clients, LeaderBased, LeaderParts, Rule, Timing, leader_based};
+pub(crate) use leader::{Clients, LeaderBased, LeaderParts, Timing, leader_based};
 pub(crate) use leadership::{Contact, Heartbeat, Leadership, Peer, Transfer, extends, reads_as};
 pub(crate) use log::{Log, LogEntry, LogPosition, Sent, epoch, log_entries};
 pub(crate) use messages::messages;
+pub(crate) use mutants::Mutant;
 pub(crate) use progress::{Flow, Progress};
 pub(crate) use proposals::Proposals;
 pub(crate) use slots::{Slot, Slots};

@@ -1,4 +1,8 @@
 //! A leader's replication state for one peer, with flow control.
+//!
+//! A new leader does not know where a peer's log matches its own, so it *probes* with one append at
+//! a time, and moves back after each rejection. From the first match on it *replicates*: it sends a
+//! window of appends without waiting. A rejection or a loss returns it to probing.
 
 use std::collections::VecDeque;
 
@@ -62,33 +66,36 @@ impl Progress {
         self.snapshot.is_none() && self.inflight.len() < window
     }
 
-    /// An append was sent whose last entry is `last`; for an empty one, the position that it
-    /// checks.
+    /// Notes that an append was sent. `last` is its last entry, or the position that it checks if
+    /// it is empty.
     pub(crate) fn sent(&mut self, last: Index, now: Time) {
         self.inflight.push_back(last);
         self.last_sent = now;
+        // A pipelined append is assumed to arrive. A probe may have to be repeated.
         if self.flow == Flow::Replicate {
             self.next = last.next();
         }
     }
 
-    /// The peer's durable log matches up to `matched`. `first` is the first entry that the leader
-    /// still keeps.
+    /// Notes that the peer's durable log matches up to `matched`. `first` is the first entry that
+    /// the leader still keeps.
     pub(crate) fn matches(&mut self, matched: Index, first: Index) {
         self.matched = self.matched.max(matched);
-        while self.inflight.pop_front_if(|last| *last <= matched).is_some() {}
-        match self.flow {
-            // Once the rest can come from the log, it does, even before the end of the snapshot.
-            _ if self.snapshot.is_some() => {
-                if self.matched.next() >= first {
-                    self.replicate_after(self.matched);
-                }
+        self.free_window(matched);
+        if self.snapshot.is_some() {
+            // Resume appends once the log has all that the peer lacks, even before the snapshot
+            // ends.
+            if self.matched.next() >= first {
+                self.replicate_after(self.matched);
             }
+            return;
+        }
+        match self.flow {
             Flow::Probe if self.matched >= self.next.previous() => {
                 self.replicate_after(self.matched)
             }
-            // It has not answered the check yet: a restarted peer confirms only what it knows to be
-            // committed, and has more.
+            // This is not the answer to the probe. A restarted peer confirms only what it knows to
+            // be committed, so replicating from there would resend entries that it has.
             Flow::Probe => {}
             Flow::Replicate => self.next = self.next.max(self.matched.next()),
         }
@@ -96,7 +103,8 @@ impl Progress {
 
     /// Returns to probing for the matching position, beginning with the entry before `next`.
     pub(crate) fn probe(&mut self, next: Index) {
-        (self.flow, self.snapshot) = (Flow::Probe, None);
+        self.flow = Flow::Probe;
+        self.snapshot = None;
         self.next = next.max(Index(1));
         self.inflight.clear();
     }
@@ -111,8 +119,8 @@ impl Progress {
         self.snapshot.is_some() || !is_checked
     }
 
-    /// The logs agree up to `agreed` and differ after it. A peer that lost its disk has less than
-    /// it once confirmed, and counts for less.
+    /// Probes at `agreed` next, because the logs differ after it. Unlike in Raft's paper, the match
+    /// index can decrease: a peer that lost its disk has less than it once confirmed.
     pub(crate) fn disagrees_after(&mut self, agreed: Index) {
         self.matched = self.matched.min(agreed);
         self.probe(agreed.next());
@@ -124,12 +132,14 @@ impl Progress {
     /// An append that was sent before the heartbeat and has not arrived is lost, or was overtaken:
     /// in both cases resending costs one message.
     pub(crate) fn heartbeat_answered(&mut self, sent: Time, received: Index) {
+        if self.snapshot.is_some() {
+            return;
+        }
         let awaited = match self.flow {
-            _ if self.snapshot.is_some() => return,
             Flow::Probe => self.inflight.back().copied().unwrap_or(self.next.previous()),
             Flow::Replicate => self.next.previous(),
         };
-        while self.inflight.pop_front_if(|last| *last <= received).is_some() {}
+        self.free_window(received);
         if received >= awaited {
             // The entries are there and wait only for the disk.
             if self.flow == Flow::Probe {
@@ -137,16 +147,26 @@ impl Progress {
             }
         } else if sent > self.last_sent {
             match self.flow {
+                // With an empty window, the next flush repeats the probe.
                 Flow::Probe => self.inflight.clear(),
                 // A restarted peer does not know whether its log matches, but has what it once
                 // confirmed: one probe restores replication.
-                _ => self.probe(received.max(self.matched).next()),
+                Flow::Replicate => self.probe(received.max(self.matched).next()),
             }
         }
     }
 
+    /// Removes the appends that end at or before `arrived` from the window.
+    fn free_window(&mut self, arrived: Index) {
+        while self.inflight.front().is_some_and(|last| *last <= arrived) {
+            self.inflight.pop_front();
+        }
+    }
+
+    /// Starts to pipeline appends, because the logs are known to match up to `index`.
     fn replicate_after(&mut self, index: Index) {
-        (self.flow, self.snapshot) = (Flow::Replicate, None);
+        self.flow = Flow::Replicate;
+        self.snapshot = None;
         // Confirmed entries are not sent again: no reply would remove them from the window.
         self.next = index.max(self.matched).next();
         self.inflight.clear();

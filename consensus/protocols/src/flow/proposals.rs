@@ -1,12 +1,15 @@
 //! The proposals of a replica's clients, until they are delivered or certain never to be.
 //!
 //! A batch in flight to a failed leader may be in the next leader's log, so it cannot simply be
-//! proposed again. The log eventually tells. A leader takes only proposals for its own term, and a
-//! replica's batches in the order of their numbers: a delivered one proves that no earlier one
-//! follows. If the terms of entries never decrease, as in Raft, a delivered entry of a later term
-//! proves that none of an earlier term follows. Batches that are proven lost are refused, and may
-//! be proposed again. If there is no proof, the client is told that the outcome is unknown, once
-//! the next leader has had time to deliver what it found.
+//! proposed again: it could be applied twice. Only the log can prove that a batch is lost:
+//!
+//! - A leader takes only proposals for its own term, and a replica's batches in the order of their
+//!   numbers. So a delivered batch proves that no earlier batch follows.
+//! - If the terms of entries never decrease, as in Raft, a delivered entry proves that no batch for
+//!   an earlier term follows.
+//!
+//! A batch that is proven lost is *refused*, and may be proposed again. Without a proof, its
+//! outcome is reported as *unknown*, once the next leader has had time to deliver what it found.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,11 +26,12 @@ pub(crate) struct Proposals<T> {
 
 #[derive(Clone, Hash)]
 struct PendingProposal<T> {
+    /// The term of the leader that the batch was given to.
     term: T,
     /// Its number, if it was forwarded to another replica.
     forwarded: Option<u64>,
     batch: Batch,
-    /// When it was last sent.
+    /// When it was last sent, or its leader was replaced. Timeouts count from here.
     sent: Time,
     /// Whether it may have been decided without being seen here, or may still be decided by another
     /// leader.
@@ -43,7 +47,7 @@ impl<T> Default for Proposals<T> {
 }
 
 impl<T: Copy + Ord> Proposals<T> {
-    /// This replica, as leader of `term`, has appended a batch.
+    /// Tracks a batch that this replica has appended as the leader of `term`.
     pub(crate) fn appended(&mut self, term: T, batch: Batch, now: Time) {
         self.waiting.push_back(PendingProposal {
             term,
@@ -55,7 +59,7 @@ impl<T: Copy + Ord> Proposals<T> {
         });
     }
 
-    /// A batch was forwarded to the leader of `term`.
+    /// Tracks a batch that was forwarded to the leader of `term`.
     pub(crate) fn forwarded(&mut self, term: T, number: u64, batch: Batch, now: Time) {
         let forwarded = Some(number);
         self.waiting.push_back(PendingProposal {
@@ -73,17 +77,21 @@ impl<T: Copy + Ord> Proposals<T> {
         self.waiting.retain(|proposed| !proposed.is(batch));
     }
 
-    /// An entry of `term` is delivered, and none of an earlier one follows.
+    /// Ends the proposals for terms before `term`, because no entry of those terms can follow.
     pub(crate) fn outlived<P: Protocol>(&mut self, term: T, out: &mut Output<P>) {
-        while let Some(void) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
-            match void.may_be_covered {
-                true => out.report_unknown(void.batch),
-                false => out.refuse(void.batch, Refusal::LeaderChanged),
+        while let Some(lost) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
+            // A refusal says that the batch had no effect. This replica knows that only if it has
+            // seen every entry, and skipped none with a snapshot.
+            if lost.may_be_covered {
+                out.report_unknown(lost.batch);
+            } else {
+                out.refuse(lost.batch, Refusal::LeaderChanged);
             }
         }
     }
 
-    /// Commands are delivered to replica `me`.
+    /// Removes the proposal with these delivered commands, if replica `me` made it, and ends the
+    /// proposals that it has overtaken.
     pub(crate) fn delivered<P: Protocol>(
         &mut self,
         commands: &[Command],
@@ -96,20 +104,21 @@ impl<T: Copy + Ord> Proposals<T> {
         if commands.first().is_none_or(|command| command.id.origin != me) {
             return;
         }
-        // Nearly always the oldest. A missing one was proposed before a restart.
+        // The match is nearly always the oldest. There is none for a batch from before a restart.
         let Some(place) = self.waiting.iter().position(|proposed| proposed.is(commands)) else {
             return;
         };
-        // Those for an earlier leader wait for their own proof, after which they can be proposed
-        // again.
+        // Unsettled proposals for an earlier leader stay. Ending them now would report an unknown
+        // outcome, while `outlived` may yet prove that they can be proposed again.
         let term = self.waiting[place].term;
         let older = self
             .waiting
             .iter()
             .take_while(|proposed| proposed.is_unsettled && proposed.term < term)
             .count();
-        for void in self.waiting.drain(older..=place).take(place - older) {
-            void.end(out);
+        // The last of the drained proposals is the delivered one, which needs no answer.
+        for overtaken in self.waiting.drain(older..=place).take(place - older) {
+            overtaken.end(out);
         }
     }
 
@@ -120,15 +129,18 @@ impl<T: Copy + Ord> Proposals<T> {
             out.report_unknown(lost.batch);
         }
         for proposed in self.waiting.iter_mut().filter(|proposed| proposed.term == term) {
-            (proposed.is_unsettled, proposed.may_be_covered) = (true, true);
+            proposed.is_unsettled = true;
+            proposed.may_be_covered = true;
         }
     }
 
-    /// A leader was elected in `term`; it may or may not have the proposals for earlier ones.
+    /// Notes that `term` has a leader, which may or may not have found the proposals for earlier
+    /// terms. Their timeouts restart, to give that leader time to deliver them.
     pub(crate) fn succeeded(&mut self, term: T, now: Time) {
         let settled = self.waiting.iter_mut().skip_while(|proposed| proposed.is_unsettled);
         for proposed in settled.take_while(|proposed| proposed.term < term) {
-            (proposed.is_unsettled, proposed.sent) = (true, now);
+            proposed.is_unsettled = true;
+            proposed.sent = now;
         }
     }
 
@@ -152,14 +164,16 @@ impl<T: Copy + Ord> Proposals<T> {
         }
     }
 
-    /// The oldest batch for the leader of `term`, if it has not been delivered for `patience`: it,
-    /// or all after it, may be lost. The leader detects duplicates by the number.
+    /// Returns the oldest forwarded batch and its number for resending, if it has not been
+    /// delivered for `patience`, and restarts its timeout.
     pub(crate) fn late(&mut self, term: T, now: Time, patience: Duration) -> Option<(u64, Batch)> {
-        let oldest = self
-            .waiting
-            .front_mut()
-            .filter(|proposed| proposed.term >= term && !proposed.is_unsettled)?;
-        let number = oldest.forwarded.filter(|_| now.since(oldest.sent) >= patience)?;
+        let oldest = self.waiting.front_mut()?;
+        let number = oldest.forwarded?;
+        // Only the leader that got the batch first can recognize a duplicate by its number.
+        let may_resend = oldest.term >= term && !oldest.is_unsettled;
+        if !may_resend || now.since(oldest.sent) < patience {
+            return None;
+        }
         oldest.sent = now;
         Some((number, oldest.batch.clone()))
     }
@@ -168,24 +182,25 @@ impl<T: Copy + Ord> Proposals<T> {
     /// leader.
     pub(crate) fn late_at(&self, term: Option<T>, patience: Duration) -> Option<Time> {
         let oldest = self.waiting.front()?;
-        let is_sent = oldest.forwarded.is_some() && term.is_some_and(|term| oldest.term >= term);
-        let is_late = oldest.is_unsettled || is_sent;
-        is_late.then(|| oldest.sent + patience)
+        let may_resend = oldest.forwarded.is_some() && term.is_some_and(|term| oldest.term >= term);
+        let has_timeout = oldest.is_unsettled || may_resend;
+        has_timeout.then(|| oldest.sent + patience)
     }
 }
 
 impl<T> PendingProposal<T> {
-    /// Whether these are its commands.
+    /// Whether these are the proposal's commands. The first command's ID identifies a batch.
     fn is(&self, commands: &[Command]) -> bool {
         let first = |commands: &[Command]| commands.first().map(|command| command.id);
         first(&self.batch) == first(commands)
     }
 
-    /// It is certain that it will not be delivered any more.
+    /// Answers the client of a proposal that will not be delivered here any more.
     fn end<P: Protocol>(self, out: &mut Output<P>) {
-        match self.is_unsettled {
-            true => out.report_unknown(self.batch),
-            false => out.refuse(self.batch, Refusal::LeaderChanged),
+        if self.is_unsettled {
+            out.report_unknown(self.batch);
+        } else {
+            out.refuse(self.batch, Refusal::LeaderChanged);
         }
     }
 }

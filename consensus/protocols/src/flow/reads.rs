@@ -17,13 +17,15 @@ const ROUNDS_MAX: usize = 2;
 /// Reads that may wait for a round or a request; more are refused as busy, or left to ask again.
 const WAITING_MAX: usize = 1 << 18;
 
-/// The reads that wait for a read barrier. `L` identifies a leader: a request to one is void at
-/// another.
+/// The reads that wait for a read barrier. `L` identifies a leader.
+///
+/// Invariant: a read never joins a round or request that has already begun. That round's index may
+/// be older than a write that completed before the read arrived.
 #[derive(Clone, Hash)]
 pub(crate) struct Reads<L> {
-    /// Not in a round or a request yet.
+    /// The reads that are not in a round or a request yet.
     waiting: Vec<ReadOrigin>,
-    /// Since when reads have waited without a leader.
+    /// When the oldest read in `waiting` arrived, or this replica stepped down.
     waiting_since: Time,
     /// A leader's rounds, oldest first.
     rounds: VecDeque<Round<L>>,
@@ -57,6 +59,7 @@ struct Round<L> {
 struct Request<L> {
     number: u64,
     reads: Vec<ReadId>,
+    /// When the request was first sent.
     since: Time,
     /// The leader that was last asked, and when.
     leader: L,
@@ -118,6 +121,7 @@ impl<L: Copy + PartialEq> Reads<L> {
 
     /// Removes all reads of this replica's clients.
     pub(crate) fn take_own(&mut self) -> Vec<ReadId> {
+        // Between them, these two calls move every request and round back to `waiting`.
         self.lead();
         self.stop_leading(Time::ZERO);
         self.take_waiting().into_iter().filter_map(ReadOrigin::here).collect()
@@ -139,8 +143,8 @@ impl<L: Copy + PartialEq> Reads<L> {
         !self.rounds.is_empty()
     }
 
-    /// Returns the oldest round, if `confirmed`, the latest that a quorum has answered, covers it.
-    /// A round of another leader (the same replica in an earlier view) is started again instead.
+    /// Removes the oldest round if it is confirmed, and returns its reads and their read index.
+    /// `confirmed` is the latest round that a quorum has answered; it confirms earlier rounds too.
     pub(crate) fn next_confirmed(
         &mut self,
         confirmed: u64,
@@ -151,6 +155,7 @@ impl<L: Copy + PartialEq> Reads<L> {
             if round.leader == leader {
                 return Some((round.askers, round.index));
             }
+            // This replica began the round in an earlier view, so its reads need a new round.
             self.waiting.extend(round.askers);
         }
         None
@@ -180,24 +185,32 @@ impl<L: Copy + PartialEq> Reads<L> {
         self.ask_again(leader, now, |request| now.since(request.sent) >= retry)
     }
 
-    fn ask_again(&mut self, leader: L, now: Time, which: impl Fn(&Request<L>) -> bool) -> Vec<u64> {
-        let again = self.requests.iter_mut().filter(|request| which(request));
-        again
-            .map(|request| {
-                (request.leader, request.sent) = (leader, now);
-                request.number
-            })
-            .collect()
+    /// Marks the requests that `is_due` selects as sent to `leader`, and returns their numbers.
+    fn ask_again(
+        &mut self,
+        leader: L,
+        now: Time,
+        is_due: impl Fn(&Request<L>) -> bool,
+    ) -> Vec<u64> {
+        let mut numbers = Vec::new();
+        for request in &mut self.requests {
+            if is_due(request) {
+                request.leader = leader;
+                request.sent = now;
+                numbers.push(request.number);
+            }
+        }
+        numbers
     }
 
-    /// A request was answered: returns its reads, if it is still pending.
+    /// Removes an answered request and returns its reads; none for a duplicate or late answer.
     pub(crate) fn answered(&mut self, number: u64) -> Vec<ReadId> {
         let place = self.requests.iter().position(|request| request.number == number);
         let request = place.and_then(|place| self.requests.remove(place));
         request.map_or_else(Vec::new, |request| request.reads)
     }
 
-    /// Refuses a follower's reads that had no leader for `patience`.
+    /// Refuses a follower's reads that have had no answer for `patience`.
     pub(crate) fn give_up<P: Protocol>(
         &mut self,
         now: Time,
@@ -207,11 +220,14 @@ impl<L: Copy + PartialEq> Reads<L> {
         while let Some(request) =
             self.requests.pop_front_if(|request| now.since(request.since) >= patience)
         {
-            request.reads.into_iter().for_each(|read| out.refuse_read(read, Refusal::NoLeader));
+            for read in request.reads {
+                out.refuse_read(read, Refusal::NoLeader);
+            }
         }
         if !self.waiting.is_empty() && now.since(self.waiting_since) >= patience {
-            let reads = self.waiting.drain(..).filter_map(ReadOrigin::here);
-            reads.for_each(|read| out.refuse_read(read, Refusal::NoLeader));
+            for read in self.waiting.drain(..).filter_map(ReadOrigin::here) {
+                out.refuse_read(read, Refusal::NoLeader);
+            }
         }
     }
 
@@ -222,14 +238,19 @@ impl<L: Copy + PartialEq> Reads<L> {
         retry: Duration,
         patience: Duration,
     ) -> Option<Time> {
-        let given_up = self.requests.front().map(|request| request.since + patience);
-        let retried = self.requests.iter().map(|request| request.sent + retry).min();
-        let waiting = (!self.waiting.is_empty()).then(|| self.waiting_since + patience);
-        [given_up, retried.filter(|_| has_leader), waiting].into_iter().flatten().min()
+        let request_expires = self.requests.front().map(|request| request.since + patience);
+        let retry_due = if has_leader {
+            self.requests.iter().map(|request| request.sent + retry).min()
+        } else {
+            None
+        };
+        let waiting_expires = self.is_waiting().then(|| self.waiting_since + patience);
+        [request_expires, retry_due, waiting_expires].into_iter().flatten().min()
     }
 }
 
 impl ReadOrigin {
+    /// The read's ID, if it comes from a client of this replica.
     fn here(self) -> Option<ReadId> {
         match self {
             ReadOrigin::Here(read) => Some(read),

@@ -8,7 +8,7 @@ use synod_core::Index;
 
 /// The state of one slot.
 pub(crate) trait Slot {
-    /// Its rough size.
+    /// The slot's approximate size in memory, in bytes.
     fn bytes(&self) -> usize;
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct Slots<S> {
 }
 
 impl<S: Slot> Slots<S> {
-    /// No slots after `base`.
+    /// Creates an empty set of slots above `base`.
     pub(crate) fn new(base: Index) -> Slots<S> {
         Slots { base, slots: BTreeMap::new(), bytes: 0 }
     }
@@ -96,7 +96,8 @@ impl<S: Slot> Slots<S> {
 
     /// The last slot to drop, up to `limit`, for the rest to fit into `bytes_max`.
     pub(crate) fn surplus(&self, bytes_max: usize, limit: Index) -> Index {
-        let (mut bytes, mut end) = (self.bytes, self.base);
+        let mut bytes = self.bytes;
+        let mut end = self.base;
         for (at, slot) in &self.slots {
             if bytes <= bytes_max || *at > limit {
                 break;

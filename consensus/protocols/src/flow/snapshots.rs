@@ -1,5 +1,10 @@
 //! A protocol's view of its replica's snapshots: the end of the newest one, and the entries that
 //! memory must keep for it.
+//!
+//! A snapshot takes three steps. The state is *frozen* at an index and written in the background.
+//! Then the snapshot is *saved*. Last, the protocol writes a *checkpoint*: records with all entries
+//! after the snapshot, which replace the older records. Those entries must stay in memory until
+//! then, unless the checkpoint was taken *in advance*, when the state was frozen.
 
 use synod_core::{Index, NodeId, Output, Protocol, Retention, Time};
 
@@ -19,17 +24,17 @@ pub(crate) trait SnapshotEnd {
 /// The snapshots of a replica, as its protocol sees them.
 #[derive(Clone, Hash)]
 pub(crate) struct Snapshots<E> {
-    /// The position of the newest saved one.
+    /// The position of the newest saved snapshot.
     newest: Index,
-    /// Its end; `None` while the log has not reached it.
+    /// The end of the newest saved snapshot; `None` while the log has not reached it.
     saved: Option<E>,
-    /// The one that is being written.
+    /// The end of the snapshot that is being written.
     freezing: Option<E>,
-    /// Whether the checkpoint above that one was taken in advance, and so needs no entries.
+    /// Whether the checkpoint above `freezing` was taken in advance, and so needs no entries.
     is_ahead: bool,
-    /// Set while a fresh one was requested and has not been saved.
+    /// Whether a fresh snapshot was requested for a peer, and has not been saved yet.
     pub(crate) is_wanted: bool,
-    /// Set until the checkpoint above the newest has been taken, which needs all later entries.
+    /// Whether the checkpoint above `newest` is still to be taken.
     checkpoint_due: bool,
     /// Set only by a mutant: see [`SnapshotEnd::is_complete`].
     pub(crate) sends_incomplete: bool,
@@ -40,7 +45,7 @@ pub(crate) struct Snapshots<E> {
 }
 
 impl<E: SnapshotEnd> Snapshots<E> {
-    /// Of a replica whose newest snapshot ends at `newest`.
+    /// Creates the state of a replica whose newest snapshot ends at `newest`.
     pub(crate) fn new(newest: Index) -> Snapshots<E> {
         Snapshots {
             newest,
@@ -70,11 +75,14 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.freezing.as_ref()
     }
 
-    /// A snapshot with this end is being written.
+    /// Notes that a snapshot is being written. `end` is `None` if the log does not know its end.
     pub(crate) fn freeze(&mut self, end: Option<E>) {
-        // After a checkpoint in advance, the entries above an earlier end may be gone.
-        let was_ahead = std::mem::take(&mut self.is_ahead);
-        self.freezing = end.or(self.freezing.take().filter(|_| !was_ahead));
+        // Without a new end, the earlier end keeps protecting the entries above it. But after a
+        // checkpoint in advance, those entries may be gone already.
+        if end.is_some() || self.is_ahead {
+            self.freezing = end;
+        }
+        self.is_ahead = false;
     }
 
     /// The checkpoint above the snapshot that is being written was taken in advance.
@@ -82,10 +90,11 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.is_ahead = true;
     }
 
-    /// This replica's snapshot at `at` is saved.
+    /// Notes that this replica's own snapshot at `at` is saved.
     pub(crate) fn save(&mut self, at: Index) {
         self.is_wanted = false;
         let frozen = self.freezing.take_if(|frozen| frozen.at() <= at);
+        // A later snapshot from a peer may have been installed while this one was written.
         if at > self.newest {
             self.newest = at;
             self.checkpoint_due = true;
@@ -93,27 +102,27 @@ impl<E: SnapshotEnd> Snapshots<E> {
         }
     }
 
-    /// The newest snapshot, while its end is not known.
+    /// The position of the newest snapshot, if its end still has to be looked up in the log.
     pub(crate) fn unsettled(&self) -> Option<Index> {
         (self.saved.is_none() && self.newest > Index::ZERO).then_some(self.newest)
     }
 
-    /// The log has reached the end of the newest snapshot.
+    /// Stores the end of the newest snapshot; `None` if the log still has not reached it.
     pub(crate) fn settle(&mut self, end: Option<E>) {
         self.saved = end;
     }
 
-    /// The log begins after another replica's snapshot at `at`.
+    /// Forgets the snapshot that is being written, if another replica's snapshot at `at` covers it.
     pub(crate) fn rebase(&mut self, at: Index) {
         self.freezing.take_if(|frozen| frozen.at() <= at);
     }
 
-    /// The snapshot that is being written belongs to a history that was replaced.
+    /// Forgets the snapshot that is being written, because its history was replaced.
     pub(crate) fn forget_frozen(&mut self) {
         self.freezing = None;
     }
 
-    /// Another replica's snapshot has become the state.
+    /// Makes a snapshot that was received from another replica the newest.
     pub(crate) fn install(&mut self, at: Index, end: Option<E>) {
         self.newest = at;
         self.checkpoint_due = true;
@@ -134,16 +143,16 @@ impl<E: SnapshotEnd> Snapshots<E> {
         if !peer.presence.is_awake {
             return;
         }
-        match &self.saved {
-            Some(end) if end.at() >= needed && (end.is_complete() || self.sends_incomplete) => {
-                peer.begin_snapshot(now);
-                out.send_snapshot(to, install(end));
-            }
-            _ if !self.is_wanted => {
-                self.is_wanted = true;
-                out.want_snapshot();
-            }
-            _ => {}
+        let is_usable = |end: &E| end.is_complete() || self.sends_incomplete;
+        if let Some(end) = &self.saved
+            && end.at() >= needed
+            && is_usable(end)
+        {
+            peer.begin_snapshot(now);
+            out.send_snapshot(to, install(end));
+        } else if !self.is_wanted {
+            self.is_wanted = true;
+            out.want_snapshot();
         }
     }
 
@@ -153,15 +162,14 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.retention.map_or(0, |retention| retention.bytes)
     }
 
-    /// The size up to which delivered entries stay in memory for such peers.
+    /// The bytes of delivered entries that may stay in memory for peers that receive a snapshot.
     pub(crate) fn retained_max(&self, budget: usize) -> usize {
         budget.saturating_mul(4).max(self.reserve())
     }
 
-    /// The position up to which entries may be dropped from memory, if everything up to `delivered`
-    /// was delivered. `surplus` returns the oldest entries that exceed a size, up to a limit.
-    /// Entries that a peer needs after a snapshot, sent or still being written, stay up to the
-    /// reserve or four times the budget.
+    /// The position up to which to drop entries from memory, so that the rest fits into `budget`
+    /// bytes if possible. `surplus(bytes, limit)` returns the last entry to drop, up to `limit`,
+    /// for the rest to fit into `bytes`.
     pub(crate) fn droppable(
         &self,
         budget: usize,
@@ -169,23 +177,30 @@ impl<E: SnapshotEnd> Snapshots<E> {
         surplus: impl Fn(usize, Index) -> Index,
     ) -> Index {
         let mut limit = delivered;
+        // A checkpoint that lacks an entry above its snapshot would lose that entry from the disk.
         if self.checkpoint_due {
             limit = limit.min(self.newest);
         }
         let frozen = self.freezing.as_ref().map(E::at);
-        if let Some(at) = frozen.filter(|_| !self.is_ahead) {
+        if !self.is_ahead
+            && let Some(at) = frozen
+        {
             limit = limit.min(at);
         }
-        let for_peers =
-            [frozen.filter(|_| self.is_wanted), self.retention.map(|retention| retention.after)];
-        if let Some(at) = for_peers.into_iter().flatten().min() {
-            limit = limit.min(at.max(surplus(self.retained_max(budget), limit)));
+        // A peer that gets a snapshot needs the entries after it next. Without them it would need
+        // another snapshot, and might never catch up. They get a larger budget, but still a bounded
+        // one, because the peer may never finish.
+        let written_for_peer = if self.is_wanted { frozen } else { None };
+        let sent_to_peer = self.retention.map(|retention| retention.after);
+        if let Some(at) = [written_for_peer, sent_to_peer].into_iter().flatten().min() {
+            let must_drop = surplus(self.retained_max(budget), limit);
+            limit = limit.min(at.max(must_drop));
         }
         surplus(budget, limit)
     }
 
-    /// The checkpoint above the newest snapshot is taken right after the flush that follows the
-    /// save.
+    /// Releases the entries above the newest snapshot for the next flush. The checkpoint is taken
+    /// before that, right after the flush that follows the save.
     pub(crate) fn checkpoint_taken(&mut self) {
         self.checkpoint_due = false;
     }
