@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
-use synod_core::{Index, Members, Output};
+use synod_core::{Index, Members, Output, mutant};
 
 use super::message::Position;
-use super::{Message, Raft, Record};
+use super::{Message, Mutant, Raft, Record, mutants};
 use crate::flow::{Compacting, SnapshotEnd, compacts};
 use crate::opening::Installed;
 
-/// The end of a snapshot.
+/// What a log needs in order to begin after a snapshot: the position for the next consistency
+/// check, and the configuration, whose entry is gone.
 #[derive(Clone, Hash)]
 pub(crate) struct SnapshotBoundary {
     /// The last entry that it covers.
@@ -40,37 +41,56 @@ impl Compacting for Raft {
     compacts!(commit, log);
 
     fn covered(&self, at: Index) -> Option<SnapshotBoundary> {
-        let term = self.log.term_at(at).filter(|_| at <= self.commit)?;
-        Some(SnapshotBoundary {
-            last: Position { index: at, term },
-            members: self.members_for_snapshot(at),
-        })
+        // An uncommitted entry may still be replaced by an entry of another term.
+        if at > self.commit {
+            return None;
+        }
+        let term = self.log.term_at(at)?;
+        // Keep both halves of a joint configuration, or a replica that starts from the snapshot
+        // would count the wrong quorum.
+        let members = self.log.configurations().at(at).clone();
+        mutant!(self, SnapshotForgetsJoint => let members = mutants::outgoing_half(members));
+        Some(SnapshotBoundary { last: Position { index: at, term }, members })
     }
 }
 
 impl Raft {
-    /// The leader's snapshot is here, complete and verified.
+    /// Continues from the leader's snapshot, which has arrived complete and verified (figure 13).
     pub(super) fn on_installed(&mut self, installed: Installed<Message>, out: &mut Output<Self>) {
         let Installed { from, message, snapshot } = installed;
         let Message::InstallSnapshot { term, last, members } = message else { return };
-        let sound = snapshot.at == last.index && last.term <= term && members.is_sound();
-        if !sound || members.voters.is_empty() || !self.follow(from, term, out) {
+        let is_well_formed = snapshot.at == last.index
+            && last.term <= term
+            && members.is_sound()
+            && !members.voters.is_empty();
+        if !is_well_formed {
             return;
         }
+        let is_from_leader = self.follow(from, term, out);
+        if !is_from_leader {
+            return;
+        }
+        // Reply even if the snapshot is of no use: the leader has paused its appends for it.
         self.owes_appended = true;
+        // A replica that lost its state needs a snapshot that connects to its log. Any other
+        // replica gains only from a snapshot beyond its commit index.
         let needed = if self.lacks_snapshot() { self.log.base().index } else { self.commit.next() };
         if last.index < needed {
-            return; // The log has all of it, or more.
-        }
-        if last.index <= self.commit && self.log.term_at(last.index) != Some(last.term) {
-            return self.contradictions.report(from, last.index, out);
+            return;
         }
 
         if self.log.term_at(last.index) != Some(last.term) {
+            // Committed entries are never replaced: this leader is on another history.
+            if last.index <= self.commit {
+                self.contradictions.report(from, last.index, out);
+                return;
+            }
+            // `rebase` discards the whole log, so nothing is durable until the record below is.
             self.disk.reset_to(Index::ZERO);
         }
         self.log.rebase(last, members.clone());
         out.record(Record::SnapshotBase { last, members: members.clone() });
+        // A snapshot holds only committed entries.
         self.commit = self.commit.max(last.index);
         self.verified = self.verified.min(self.log.last().index).max(self.commit);
         self.snapshots.rebase(last.index);
@@ -86,12 +106,10 @@ impl Raft {
     /// Appends the smallest set of records that rebuilds this replica above its saved snapshot.
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         self.snapshots.check_base(self.log.base().index);
-        // While the log does not reach the snapshot's end, its own base serves: more records, the
-        // same replica.
-        self.write_above(
-            self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()),
-            records,
-        );
+        // If the log does not reach the snapshot's end yet, start at the log's own base. That takes
+        // more records, but rebuilds the same replica.
+        let boundary = self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base());
+        self.write_above(boundary, records);
     }
 
     /// The position before the first entry in memory.
@@ -100,7 +118,8 @@ impl Raft {
         SnapshotBoundary { last, members: self.log.configurations().at(last.index).clone() }
     }
 
-    /// Appends the records that rebuild this replica above that position.
+    /// Appends the records that rebuild this replica above a boundary. They replace all earlier
+    /// records, so they must repeat the incarnation, the term and the vote.
     pub(super) fn write_above(
         &self,
         SnapshotBoundary { last, members }: SnapshotBoundary,

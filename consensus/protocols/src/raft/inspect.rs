@@ -1,4 +1,4 @@
-//! Read access for oracles with a global view, never for decisions.
+//! Read access for tests and simulations, which check invariants across all replicas.
 
 use std::hash::{Hash as _, Hasher};
 
@@ -9,7 +9,7 @@ use crate::ElectionTimer;
 use crate::flow::Requests as _;
 
 impl Raft {
-    /// Role and term. A learner counts as a follower, which avoids a look at the members.
+    /// The replica's role and term. A learner is reported as a follower.
     #[must_use]
     pub fn role_and_term(&self) -> (Role, Term) {
         let role = match &self.part {

@@ -7,11 +7,11 @@
 //! confirms that it still *is* the leader. A follower asks its leader for the index, and serves the
 //! read itself.
 
-use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
+use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time, mutant};
 
 use super::compaction::SnapshotBoundary;
 use super::message::Body;
-use super::{Message, Options, Part, Raft, Term};
+use super::{Message, Mutant, Options, Part, Raft, Term};
 use crate::flow::{
     Compacting as _, InstallsSnapshots, LeaderBased, Progress, Requests, TakesHints,
     TransfersLeadership, leader_based, request_messages,
@@ -40,21 +40,25 @@ impl LeaderBased for Raft {
         self.log.last().index
     }
 
-    /// Terms never decrease along a log.
+    /// Terms never decrease along a log, so each entry proves that none of an earlier term follows.
     fn decision(&self, at: Index) -> Option<(Delivery, Option<Term>)> {
         self.log.entry(at).map(|entry| (entry.body.decided(at), Some(entry.term)))
     }
 
-    /// It needs a state, and a vote in the present configuration or in the one before an
-    /// uncommitted change. In the latter case it may have the only log that can win, and must lead
+    /// A candidate needs an intact state, and must be a voter. A voter whose removal is not
+    /// committed yet still qualifies: it may have the only log that can win, and must then lead
     /// until the change is committed (thesis 4.2.2).
     fn may_ever_campaign(&self) -> bool {
         let mut configurations = self.log.configurations().since(self.commit);
         configurations.any(|members| members.is_voter(self.id)) && !self.lacks_snapshot()
     }
 
+    /// A new leader has every committed entry, but its commit index may lag until it commits an
+    /// entry of its own term. A read at that index could miss an acknowledged write (section 8).
     fn knows_what_is_decided(&self) -> bool {
-        self.knows_the_commit_index()
+        let Part::Leader(leading) = &self.part else { return false };
+        mutant!(self, ReadTooEarly => return true);
+        self.commit >= leading.begins_at
     }
 
     fn needs_no_round(&self) -> bool {

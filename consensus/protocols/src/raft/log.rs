@@ -7,7 +7,8 @@ use synod_core::{Index, Members};
 use super::message::{Body, Entry, Position};
 use crate::flow::{Configurations, reads_as};
 
-/// A log that knows the configurations among its entries; all else is read as from a plain log.
+/// A log with an index of its configuration entries. It is read like a plain log, but changed only
+/// through the methods here, which keep that index in step with the entries.
 #[derive(Clone, Hash)]
 pub(super) struct Log {
     entries: crate::flow::Log<Entry>,
@@ -23,7 +24,7 @@ impl Log {
         Log { entries: crate::flow::Log::new(base), configurations }
     }
 
-    /// The configurations. In force is the latest, committed or not (Raft section 6).
+    /// The configurations in the log. The latest is in force, committed or not (Raft section 6).
     pub(super) fn configurations(&self) -> &Configurations {
         &self.configurations
     }

@@ -5,8 +5,8 @@
 //! majorities still overlap; a larger one uses a joint configuration, which the leader leaves by
 //! itself once it is committed.
 //!
-//! Two guards, without which two leaders can decide with disjoint quorums: one change at a time,
-//! and none before the leader has committed an entry of its own term (Ongaro, raft-dev, 2015).
+//! In a joint configuration, every election and commit needs a majority of the old voters and a
+//! majority of the new ones. So there is no moment at which both groups can decide alone.
 //!
 //! When a second voter joins a single one, the single one commits alone up to the entry that adds
 //! it. Otherwise a cluster of one could not grow, because the new voter is started only after it
@@ -18,24 +18,41 @@
 
 use std::sync::Arc;
 
-use synod_core::{Change, Index, Output, Refusal};
+use synod_core::{Change, Index, Members, Output, Refusal, mutant};
 
 use super::message::Body;
-use super::{Part, Raft};
+use super::{Mutant, Part, Raft};
 use crate::flow::{LeaderBased as _, TransfersLeadership as _};
 
 impl Raft {
+    /// The configuration by which votes and copies are counted: the latest in the log, committed or
+    /// not (section 6). A replica may not have heard of a commit, so by its committed configuration
+    /// it could be two changes behind the others.
+    pub(super) fn members(&self) -> &Members {
+        mutant!(self, MembersWhenCommitted => return self.log.configurations().at(self.commit));
+        self.log.members()
+    }
+
+    /// Appends a configuration with these changes, or declines them.
     pub(super) fn reconfigure(&mut self, changes: &[Change], out: &mut Output<Self>) {
         let Part::Leader(leading) = &self.part else {
-            return out.decline(Refusal::NotLeader { leader: self.leader });
+            out.decline(Refusal::NotLeader { leader: self.leader });
+            return;
         };
         let members = self.log.members();
-        let settled =
-            self.log.configurations().newest_at() <= self.commit && self.may_change(leading);
-        if !settled || members.is_joint() || leading.transfer.is_some() || self.is_busy() {
-            return out.decline(Refusal::Busy);
+        // One change at a time. Quorums of consecutive configurations overlap, but configurations
+        // that are two changes apart could each elect a leader.
+        let is_changing = !self.is_configuration_committed() || members.is_joint();
+        // An earlier leader may have left a competing change in another replica's log. Once an
+        // entry of this term is committed, that log can no longer win an election (Ongaro,
+        // raft-dev, 2015).
+        let is_established = self.commit >= leading.begins_at;
+        mutant!(self, ChangeTooEarly => let is_established = true);
+        if is_changing || !is_established || leading.transfer.is_some() || self.is_busy() {
+            out.decline(Refusal::Busy);
+            return;
         }
-        // Directly, if any two majorities still overlap; otherwise with a joint configuration.
+        // Change directly if any two majorities still overlap, otherwise by a joint configuration.
         match members.simple(changes).or_else(|_| members.enter_joint(changes)) {
             Ok(members) => {
                 self.append_own(Body::Members(Arc::new(members)), out);
@@ -44,36 +61,45 @@ impl Raft {
         }
     }
 
-    /// The entry that adds a second voter to a single one, while the latter commits it alone.
+    fn is_configuration_committed(&self) -> bool {
+        self.log.configurations().newest_at() <= self.commit
+    }
+
+    /// The index of an uncommitted entry that adds a second voter, if this replica was the only
+    /// voter before. It commits up to that index alone; the top of this file says why it may.
     pub(super) fn decided_alone(&self) -> Option<Index> {
-        let at = self.log.configurations().newest_at();
-        let grown = self.log.members();
-        if at <= self.commit
-            || grown.is_joint()
-            || grown.voters.len() != 2
-            || !grown.voters.contains(&self.id)
-        {
+        if self.is_configuration_committed() {
             return None;
         }
+        let after = self.log.members();
+        let is_one_of_two =
+            !after.is_joint() && after.voters.len() == 2 && after.voters.contains(&self.id);
+        if !is_one_of_two {
+            return None;
+        }
+        let at = self.log.configurations().newest_at();
         let before = self.log.configurations().at(at.previous());
         before.is_only_voter(self.id).then_some(at)
     }
 
-    /// Leaves a joint configuration that is committed.
+    /// Completes a joint change, by appending the configuration with the new voters alone.
     pub(super) fn continue_change(&mut self, out: &mut Output<Self>) {
         let Part::Leader(leading) = &self.part else { return };
-        if self.may_leave_joint(leading)
-            && let Ok(members) = self.log.members().leave_joint()
-        {
+        // Until the joint configuration is committed, the old voters can elect a leader alone, so
+        // the new voters must not decide alone yet. Like any change, this one also waits for a
+        // commit in the leader's own term.
+        let may_leave = self.is_configuration_committed() && self.commit >= leading.begins_at;
+        mutant!(self, LeavesJointEarly => let may_leave = true);
+        if may_leave && let Ok(members) = self.log.members().leave_joint() {
             self.append_own(Body::Members(Arc::new(members)), out);
         }
     }
 
-    /// A removed leader keeps leading until its removal is committed and the others know of it
-    /// (Raft section 6).
+    /// Steps down once this leader's own removal is committed (section 6). Until then it leads
+    /// without counting itself, because it may have the only log that can win an election.
     pub(super) fn leave_if_removed(&mut self, out: &mut Output<Self>) {
         if matches!(self.part, Part::Leader(_))
-            && self.log.configurations().newest_at() <= self.commit
+            && self.is_configuration_committed()
             && !self.log.members().is_voter(self.id)
         {
             self.invite_heir(out);

@@ -22,7 +22,8 @@ log_entries!(term: Term);
 
 impl Position {
     /// Whether a log that ends here is at least as up-to-date as one that ends at `other` (Raft
-    /// 5.4.1).
+    /// 5.4.1). The last term counts before the length, because a deposed leader can have a long log
+    /// that was never committed.
     pub(super) fn is_up_to_date_with(self, other: Position) -> bool {
         (self.term, self.index) >= (other.term, other.index)
     }
@@ -45,7 +46,7 @@ pub enum Purpose {
     Probe,
     /// An election.
     Election,
-    /// A transfer of leadership: an alive leader is then no reason to refuse.
+    /// An election that the leader has asked for, so a live leader is no reason to refuse.
     Transfer,
 }
 
@@ -61,7 +62,7 @@ messages! {
             /// The reason.
             purpose: Purpose,
         },
-        /// The reply.
+/// A voter grants or refuses its vote.
         2 Vote {
             /// The voter's term; for a granted pre-vote, the requested term.
             term: Term,
@@ -153,7 +154,7 @@ messages! {
     requests { 11, 12, 13 } of term: Term
 }
 
-/// A log record.
+/// A record on a replica's disk: the state that must survive a crash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// The current term, and the vote in it.
@@ -178,7 +179,7 @@ pub enum Record {
         /// The configuration at that entry.
         members: Arc<Members>,
     },
-    /// The number of this incarnation.
+    /// The number of this incarnation, which grows with each restart.
     Life(u64),
 }
 

@@ -1,31 +1,78 @@
 //! Raft, after Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (2014),
-//! and Ongaro's thesis (2014) for what the paper leaves open.
+//! and Ongaro's thesis (2014). A bare section number, such as 5.4.1, refers to the paper.
 //!
-//! A leader, elected for a term, appends all commands to its log and replicates that to the
-//! followers. An entry of its own term that is durable at a majority is committed, with all entries
-//! before it. A candidate can only win with every committed entry in its log, because voters refuse
-//! candidates whose log is less up to date than their own. So a leader never changes its log: the
-//! followers' logs are made to match it.
+//! # The problem
 //!
-//! The files, in the paper's order:
+//! Several replicas must deliver the same commands in the same order, although replicas crash and
+//! restart, and messages are lost, delayed or duplicated. They should make progress whenever a
+//! majority of the voters, a *quorum*, can communicate.
+//!
+//! Raft divides time into numbered *terms*, and elects at most one leader in each. The leader
+//! appends commands to its log and copies the log to the followers. An entry of the leader's own
+//! term that is durable at a quorum is *committed*, with all entries before it, and can be
+//! delivered to the state machine.
+//!
+//! The hard part is a change of leader. Any two quorums share a replica, so each committed entry is
+//! in the log of at least one of the winner's voters. And voters refuse a candidate whose log is
+//! less up to date than their own. A new leader therefore has every committed entry. It only
+//! appends to its own log, and makes the followers' logs match.
+//!
+//! # The messages
+//!
+//! | request | reply | purpose |
+//! |---|---|---|
+//! | `RequestVote` | `Vote` | elects a leader; as a pre-vote, asks whether that would succeed |
+//! | `Append` | `Appended`, `Rejected` | copies entries, if the logs match just before them |
+//! | `Committed` | | announces the commit index when there are no entries to send |
+//! | `Heartbeat` | `HeartbeatAck`, `NeedSnapshot` | prevents elections, and confirms reads |
+//! | `InstallSnapshot` | `Appended` | replaces entries that the leader no longer keeps |
+//! | `Forward` | | passes a follower's proposal to the leader |
+//! | `RequestIndex` | `ReadIndex` | asks which index a follower's reads must wait for |
+//! | `TimeoutNow` | | transfers leadership |
+//!
+//! # The invariants
+//!
+//! These are the five properties of the paper's figure 3, each with the code that upholds it.
+//!
+//! 1. *Election Safety.* A term has at most one leader, because a replica votes once in a term, and
+//!    its vote is durable before it counts (`on_request_vote`).
+//! 2. *Leader Append-Only.* A leader never removes or replaces its entries (`append_own`).
+//! 3. *Log Matching.* Two logs with the same term at an index are equal up to that index, because a
+//!    follower checks the entry before the new ones (`on_append`).
+//! 4. *Leader Completeness.* A committed entry is in the log of every later leader. This needs both
+//!    the election restriction (`on_request_vote`) and the commit rule (`advance_commit`).
+//! 5. *State Machine Safety.* No two replicas deliver different entries at an index, because a
+//!    follower commits only entries that it has compared with the leader's (`commit_up_to`).
+//!
+//! # Reading order
+//!
+//! A replica does no I/O. It handles some inputs (`on_message` below), and is then *flushed*
+//! (`flush_inputs`), so that one message can serve many inputs. `out.record` writes to the disk,
+//! `out.send` waits until all earlier records are durable, and `out.send_early` does not wait. Skip
+//! the `mutant!` lines: they plant bugs for tests to find.
+//!
+//! The first three rows are the core of the algorithm. `flow` is shared with other protocols.
 //!
 //! | file | contents | paper |
 //! |---|---|---|
-//! | `message`, `wire` | the messages and the records, and their encoding | figure 2 |
+//! | `message` | the messages and the records | figure 2 |
 //! | `election` | terms, votes, pre-vote, check-quorum | 5.2, 5.4.1; thesis 4.2.3, 6.2, 9.6 |
-//! | `crate::flow::hints` | early elections when the leader is suspected | |
-//! | `replication`, `crate::flow` | appends, commitment, repair of logs | 5.3, 5.4.2; thesis 10.2.1 |
-//! | `log`, `crate::flow` | the in-memory log, and its durability | 5.3 |
-//! | `leader`, `crate::flow` | linearizable reads, proposals, leadership transfer | 8; thesis 6.4, 3.10 |
-//! | `membership` | configuration changes, learners | 6; thesis 4.3 |
-//! | `compaction` | snapshots, and the entries kept in memory | 7 |
+//! | `replication` | appends, commitment, repair of logs | 5.3, 5.4.2; thesis 10.2.1 |
+//! | `log`, `flow::log`, `flow::disk` | the in-memory log, and its durability | 5.3 |
 //! | `recovery` | restart from records and a snapshot | 5.5 |
-//! | `inspect` | read access for oracles | |
-//! | `repair` | its part in the repair of damaged files | |
-//! | `mutants` | the rules that tests leave out one at a time | |
+//! | `membership` | configuration changes, learners | 6; thesis 4.3 |
+//! | `compaction` | snapshots | 7 |
+//! | `leader`, `flow::clients` | proposals and linearizable reads | 8; thesis 6.4 |
+//! | `flow::transfer`, `flow::hints` | leadership transfer, early elections | thesis 3.10 |
+//! | `repair` | Raft's part in the repair of damaged files | |
+//! | `options`, `wire`, `inspect`, `mutants` | settings, encoding, support for tests | |
 //!
-//! Choices that the paper leaves open:
+//! # Departures from the paper, and choices that it leaves open
 //!
+//! - *Messages replace calls.* Appends are pipelined, and heartbeats are messages of their own, so
+//!   that their replies need not wait for the disk.
+//! - *Elections* begin with a pre-vote, and a leader without a quorum steps down. Both come from
+//!   the thesis, and can be switched off in the [`Options`].
 //! - *The disk is a member of the quorum.* A leader sends its entries before they are on its own
 //!   disk, and counts itself when they are (thesis 10.2.1). A leader whose disk is stuck steps
 //!   down, if the others are faster.
@@ -84,7 +131,7 @@ pub use options::Options;
 /// - `delivered <= commit`, except for a while after a restart: the state may be ahead of the log;
 /// - `verified` never exceeds the log's end: up to there the log matches that of the leader of
 ///   `term`;
-/// - everything that `send` promises is in an earlier record.
+/// - whatever a message promises is recorded before the message is passed to `send`.
 #[derive(Clone)]
 pub struct Raft {
     id: NodeId,
@@ -93,7 +140,9 @@ pub struct Raft {
     /// The latest time seen.
     now: Time,
 
+    /// The latest term that this replica has entered. It never decreases, even across a restart.
     term: Term,
+    /// The candidate that has this replica's one vote in `term`.
     voted_for: Option<NodeId>,
     /// The record with `term` and `voted_for`.
     vote_lsn: Lsn,
@@ -102,16 +151,20 @@ pub struct Raft {
     leader: Option<NodeId>,
     /// The time of the last message from a leader, in any term.
     heard_leader: Option<Time>,
+    /// When the election timeout expires. Slow disks add to it: see `campaign_due`.
     election_due: Time,
     suspicions: Suspicions,
-    /// Until then elections start at short intervals: see [`Options::eager_start`].
+    /// Until this time, pre-votes start at short intervals: see [`Options::eager_start`].
     eager_until: Time,
 
     log: Log,
     disk: Disk,
+    /// The commit index: the last entry that this replica knows to be committed.
     commit: Index,
+    /// The last entry that the state machine has received (the paper's `lastApplied`).
     delivered: Index,
-    /// The log is known to match that of this term's leader up to here.
+    /// The log is known to match the log of this term's leader up to here. Later entries may be
+    /// left over from an earlier leader.
     verified: Index,
     /// Whether to send an Appended with the next flush.
     owes_appended: bool,
@@ -124,13 +177,17 @@ pub struct Raft {
 /// The replica's role in its term, with that role's state.
 #[derive(Clone, Hash)]
 enum Part {
+    /// Answers leaders and candidates. A learner, which has no vote, is a follower too.
     Follower,
+    /// Asks whether it could win the next term, without entering that term.
     PreCandidate(Tally),
+    /// Has voted for itself in this term, and collects votes.
     Candidate(Tally),
+    /// Has won this term's election.
     Leader(LeaderState),
 }
 
-/// The state of a leader. It begins with an entry of its own term.
+/// The state of a leader. Its `begins_at` is the index of the first entry of its term.
 type LeaderState = Leadership<Progress>;
 
 impl Protocol for Raft {
@@ -170,14 +227,17 @@ impl Protocol for Raft {
 impl Raft {
     /// Sends what follows from all inputs since the last flush.
     fn flush_inputs(&mut self, out: &mut Output<Self>) {
-        // Drop what earlier flushes delivered: a snapshot begins with no less than that.
+        // Trim before delivering: a snapshot may yet begin at the last entry of the previous flush,
+        // and needs the entries after it.
         self.trim_memory();
         if matches!(self.part, Part::Leader(_)) {
-            self.commit_what_a_quorum_holds();
+            // Commit first, so that the messages below carry the new commit index.
+            self.advance_commit();
             self.continue_change(out);
             self.request_read_barrier(out);
             self.replicate(out);
             self.continue_transfer(out);
+            // Step down last, after `replicate` has announced that the removal is committed.
             self.leave_if_removed(out);
         } else {
             self.answer_append(out);
@@ -188,10 +248,9 @@ impl Raft {
     }
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
-        if from == self.id
-            || from == NodeId(0)
-            || message.term().is_some_and(|term| term.0 > NUMBER_MAX)
-        {
+        // No correct peer sends these. The bound on the term keeps the next term from overflowing.
+        let is_from_peer = from != self.id && from != NodeId(0);
+        if !is_from_peer || message.term().is_some_and(|term| term.0 > NUMBER_MAX) {
             return;
         }
         match message {
@@ -211,9 +270,11 @@ impl Raft {
             Message::ReadIndex { life, number, index } => {
                 self.on_read_index(life, number, index, out)
             }
-            // An old request is void, and a snapshot's message came without it.
+            // Only the current leader may transfer leadership. A valid InstallSnapshot arrives with
+            // its snapshot, in `on_installed`.
             Message::TimeoutNow { .. } | Message::InstallSnapshot { .. } => {}
-            // The rest are replies and requests, which only members may send.
+            // The messages above may come from a new member that this replica does not know yet.
+            // The rest count only from members, so a removed replica's reply deposes nobody.
             _ if !self.log.members().contains(from) => {}
             Message::Vote { term, purpose, granted } => {
                 self.on_vote(from, term, purpose, granted, out)
@@ -236,6 +297,7 @@ impl Raft {
         }
     }
 
+    /// Notes that the records up to `lsn` are durable.
     fn on_durable(&mut self, lsn: Lsn, out: &mut Output<Self>) {
         self.disk.synced(lsn, self.now);
         self.count_own_vote(out);

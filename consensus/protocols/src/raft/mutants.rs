@@ -1,19 +1,18 @@
 //! The rules of Raft that tests leave out, one at a time, to see whether tests and simulations
 //! notice.
 //!
-//! Each mutant is a mistake that a real system shipped, or nearly did. Each rule that has one is a
-//! small function: the election restriction in `election`, the commit rule in `replication`, the
-//! others here. Without the cargo feature `mutants` its exception is constantly false and costs
-//! nothing.
+//! Each mutant is a mistake that a real system shipped, or nearly did. It is planted by a `mutant!`
+//! line next to the rule that it breaks, in this module or in `crate::flow`. The functions here are
+//! the mistakes that do not fit on that line: a correct replica never calls them.
 
 use std::sync::Arc;
 
 use synod_core::{Index, Members, NodeId, Output, Time};
 
 use super::message::{Message, Term};
-use super::{LeaderState, Part, Raft};
-use crate::flow::{Flow, LeaderBased as _, Progress, Requests as _};
-use crate::options::{acknowledges, has_mutants, promises};
+use super::{Part, Raft};
+use crate::flow::{Flow, LeaderBased as _, Requests as _};
+use crate::options::has_mutants;
 
 synod_core::mutants! {
     /// Commits entries of earlier terms by counting replicas (figure 8).
@@ -78,137 +77,40 @@ synod_core::mutants! {
 }
 
 has_mutants!(Raft);
-promises!(Raft);
-acknowledges!(Raft);
 
-/// Rules of elections.
-impl Raft {
-    /// A vote waits for the disk: lost in a crash, it could be given twice.
-    pub(super) fn send_vote(&self, to: NodeId, vote: Message, out: &mut Output<Self>) {
-        self.send_durably(to, vote, Mutant::VoteBeforeDisk, out);
+/// Reduces a joint configuration to its outgoing voters.
+pub(super) fn outgoing_half(members: Arc<Members>) -> Arc<Members> {
+    if !members.is_joint() {
+        return members;
     }
-
-    /// Votes and replicas are counted by the latest configuration in the log, committed or not
-    /// (section 6).
-    pub(super) fn members(&self) -> &Members {
-        let late = self.has(Mutant::MembersWhenCommitted);
-        if late { self.log.configurations().at(self.commit) } else { self.log.members() }
-    }
+    Arc::new(Members {
+        voters: members.outgoing.clone(),
+        outgoing: Default::default(),
+        learners_next: Default::default(),
+        ..(*members).clone()
+    })
 }
 
-/// Rules of replication.
 impl Raft {
-    /// A leader counts what its own disk holds.
-    pub(super) fn own_match(&self) -> Index {
-        let early = self.has(Mutant::CountsItselfEarly);
-        if early { self.log.last().index } else { self.disk.durable_index() }
+    /// The last index that was sent to a peer, if its appends are pipelined.
+    pub(super) fn sent_to(&self, peer: NodeId) -> Option<Index> {
+        let peer = self.leadership()?.peers.get(&peer)?;
+        (peer.flow == Flow::Replicate).then(|| peer.next.previous())
     }
 
-    /// A leader waits for its own disk if its copy completes a quorum; and during a transfer, whose
-    /// request is repeated with the next input.
-    pub(super) fn leader_awaits_disk(&self, leading: &LeaderState) -> bool {
-        let completes =
-            || self.reached(self.log.last().index).is_some_and(|reached| reached > self.commit);
-        !self.has(Mutant::ForgetsItsDisk) && (leading.transfer.is_some() || completes())
-    }
-
-    /// A follower commits as far as its log is known to match the leader's.
-    pub(super) fn known_to_match(&self) -> Index {
-        let unverified = self.has(Mutant::CommitUnverified);
-        if unverified { self.log.last().index } else { self.verified }
-    }
-
-    /// Later entries at truncated indices are different ones.
-    pub(super) fn forget_writes(&mut self, from: Index) {
-        if !self.has(Mutant::CountsOldWrites) {
-            self.disk.truncated(from);
+    /// A reply that confirms the round of reads of an earlier term's leader.
+    pub(super) fn ack_old_round(&self, round: u64, sent: Time) -> Message {
+        Message::HeartbeatAck {
+            term: self.term,
+            round,
+            sent,
+            received: Index::ZERO,
+            durable: Index::ZERO,
         }
     }
 
-    /// A leader of an earlier term learns that it is over.
-    pub(super) fn tells_old_leaders(&self, term: Term) -> bool {
-        term < self.term && !self.has(Mutant::SilentToOldTerms)
-    }
-
-    /// A leader believes a peer that says that it has less than was sent.
-    pub(super) fn looks_back(&self, from: NodeId) -> bool {
-        !self.has(Mutant::NeverLooksBack) || self.replicating(from).is_none()
-    }
-
-    /// The same for the reply to a heartbeat: what the peer has received.
-    pub(super) fn believed(&self, from: NodeId, received: Index) -> Index {
-        if self.looks_back(from) {
-            return received;
-        }
-        self.replicating(from).map_or(received, |peer| peer.next.previous())
-    }
-
-    fn replicating(&self, peer: NodeId) -> Option<&Progress> {
-        self.leadership()?.peers.get(&peer).filter(|peer| peer.flow == Flow::Replicate)
-    }
-}
-
-/// Rules of configuration changes and snapshots.
-impl Raft {
-    /// No configuration change before an entry of the leader's own term is committed (raft-dev,
-    /// 2015).
-    pub(super) fn may_change(&self, leading: &LeaderState) -> bool {
-        self.commit >= leading.begins_at || self.has(Mutant::ChangeTooEarly)
-    }
-
-    /// A joint configuration must be committed before the leader leaves it.
-    pub(super) fn may_leave_joint(&self, leading: &LeaderState) -> bool {
-        let committed = self.log.configurations().newest_at() <= self.commit;
-        committed && self.commit >= leading.begins_at || self.has(Mutant::LeavesJointEarly)
-    }
-
-    /// A snapshot contains the whole configuration.
-    pub(super) fn members_for_snapshot(&self, at: Index) -> Arc<Members> {
-        let members = self.log.configurations().at(at);
-        if self.has(Mutant::SnapshotForgetsJoint) && members.is_joint() {
-            let (outgoing, learners_next) = Default::default();
-            let voters = members.outgoing.clone();
-            return Arc::new(Members { voters, outgoing, learners_next, ..(**members).clone() });
-        }
-        members.clone()
-    }
-
-    /// A snapshot without members is sent to nobody.
-    pub(super) fn sends_incomplete_snapshots(&self) -> bool {
-        self.has(Mutant::SendsSnapshotWithoutMembers)
-    }
-}
-
-/// Rules of reads.
-impl Raft {
-    /// Before it has committed an entry of its own term, a leader does not know the commit index
-    /// (section 8).
-    pub(super) fn knows_the_commit_index(&self) -> bool {
-        let Part::Leader(leading) = &self.part else { return false };
-        self.commit >= leading.begins_at || self.has(Mutant::ReadTooEarly)
-    }
-
-    /// A leader of an earlier term gets no answer to its round of reads, or to its clock after a
-    /// restart: only the higher term.
-    pub(super) fn answer_old_heartbeat(
-        &self,
-        to: NodeId,
-        round: u64,
-        sent: Time,
-        out: &mut Output<Self>,
-    ) {
-        let (term, zero) = (self.term, Index::ZERO);
-        out.send_early(
-            to,
-            match self.has(Mutant::ReadAcrossTerms) {
-                true => Message::HeartbeatAck { term, round, sent, received: zero, durable: zero },
-                false => Message::Appended { term, matched: zero },
-            },
-        );
-    }
-
-    /// An answer from a later term confirms no round of reads.
-    pub(super) fn ignore_later_term(
+    /// Counts a reply from a later term towards a round of reads.
+    pub(super) fn confirm_across_terms(
         &mut self,
         from: NodeId,
         term: Term,
@@ -216,7 +118,6 @@ impl Raft {
         out: &mut Output<Self>,
     ) {
         if term > self.term
-            && self.has(Mutant::ReadAcrossTerms)
             && let Part::Leader(leading) = &mut self.part
             && let Some(peer) = leading.peers.get_mut(&from)
         {

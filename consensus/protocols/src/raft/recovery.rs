@@ -13,11 +13,11 @@
 
 use std::sync::Arc;
 
-use synod_core::{Index, Lsn, Members, NodeId, Output};
+use synod_core::{Index, Lsn, Members, NodeId, Output, mutant};
 
 use super::log::Log;
 use super::message::{Body, Entry, Position, Term};
-use super::{Part, Raft, Record};
+use super::{Mutant, Part, Raft, Record};
 use crate::flow::{Clients, Compacting as _, Disk, Snapshots};
 use crate::opening::{Life, Start};
 
@@ -30,19 +30,22 @@ struct RecoveredState {
 }
 
 impl RecoveredState {
-    /// The initial state.
+    /// The state before the first record, in a cluster that was founded with `members`.
     fn new(members: Members) -> RecoveredState {
         let log = Log::new(Position::default(), Arc::new(members));
         RecoveredState { term: Term::default(), voted_for: None, log, life: 0 }
     }
 
+    /// Applies the next record, in the order in which they were written.
     fn replay(&mut self, record: Record) {
         match record {
             Record::Vote { term, voted_for } => {
-                (self.term, self.voted_for) = (term, voted_for);
+                self.term = term;
+                self.voted_for = voted_for;
             }
             Record::Entry { at, entry } => {
                 if self.log.wants_record(at) {
+                    // A second record for an index means that a leader overwrote the log there.
                     self.log.truncate(at);
                     self.log.append(entry);
                 }
@@ -74,20 +77,27 @@ impl Raft {
     #[must_use]
     pub fn alone(me: NodeId, founders: &Members, records: &[Record]) -> Vec<Record> {
         let mut found = RecoveredState::new(founders.clone());
-        records.iter().for_each(|record| found.replay(record.clone()));
+        for record in records {
+            found.replay(record.clone());
+        }
         let members = Members::of([me]);
         if **found.log.members() == members {
             return Vec::new();
         }
-        let (term, at) = (found.term.next(), found.log.last().index.next());
+        let term = found.term.next();
+        let at = found.log.last().index.next();
         let entry = Entry { term, body: Body::Members(Arc::new(members)) };
         vec![Record::Vote { term, voted_for: Some(me) }, Record::Entry { at, entry }]
     }
 
+    /// Rebuilds a replica from its disk. It starts as a follower, even if it was the leader.
     pub(super) fn recover(start: Start<Raft>, out: &mut Output<Self>) -> Raft {
         let Start { config, now, state, .. } = start;
         let mut found = RecoveredState::new(config.members.clone());
-        start.records.into_iter().for_each(|record| found.replay(record));
+        for record in start.records {
+            found.replay(record);
+        }
+        // Whatever was compacted or applied was committed. A leader reports the rest.
         let commit = found.log.base().index.max(start.applied.min(found.log.last().index));
         let (life, rng) = Life::begin(found.life, config, out, Record::Life);
         let mut raft = Raft {
@@ -100,7 +110,8 @@ impl Raft {
             vote_lsn: Lsn::ZERO,
             part: Part::Follower,
             leader: None,
-            // A lease may depend on what this replica promised before its restart.
+            // A leader's lease may rely on a heartbeat that this replica answered just before its
+            // restart. So refuse votes as if that heartbeat had arrived now.
             heard_leader: (start.is_restart && config.options.lease_reads).then_some(now),
             election_due: now,
             suspicions: Default::default(),
@@ -115,18 +126,24 @@ impl Raft {
             clients: Clients::new(life),
             log: found.log,
         };
-        raft.snapshots.sends_incomplete = raft.sends_incomplete_snapshots();
-        raft.wait_for_leader();
-        // With leases it must not even vote for itself before its earlier promises have expired.
-        if raft.options.eager_start && raft.options.pre_vote && !raft.options.lease_reads {
-            raft.eager_until = now + raft.options.election_timeout;
-            let soon = raft.rng.span(std::time::Duration::ZERO, raft.options.heartbeat);
-            raft.election_due = raft.election_due.min(now + soon);
-        }
-        if raft.log.members().is_only_voter(raft.id) && raft.heard_leader.is_none() {
-            raft.election_due = raft.election_due.min(now + raft.options.heartbeat);
-        }
+        mutant!(raft, SendsSnapshotWithoutMembers => raft.snapshots.sends_incomplete = true);
+        raft.schedule_first_election();
         raft.settle_snapshot();
         raft
+    }
+
+    /// Starts the election timer, and shortens it where an early attempt disturbs no leader.
+    fn schedule_first_election(&mut self) {
+        self.restart_election_timer();
+        // With leases, a replica must not even vote for itself before its promises have expired.
+        if self.options.eager_start && self.options.pre_vote && !self.options.lease_reads {
+            self.eager_until = self.now + self.options.election_timeout;
+            let delay = self.rng.span(std::time::Duration::ZERO, self.options.heartbeat);
+            self.election_due = self.election_due.min(self.now + delay);
+        }
+        // The only voter has no other leader to wait for.
+        if self.log.members().is_only_voter(self.id) && self.heard_leader.is_none() {
+            self.election_due = self.election_due.min(self.now + self.options.heartbeat);
+        }
     }
 }

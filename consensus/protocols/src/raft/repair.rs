@@ -1,4 +1,8 @@
-//! Raft's part in the repair of a damaged replica. Its promises are its term and its vote.
+//! Raft's part in the repair of a damaged replica.
+//!
+//! The repair itself (`synod_core::repair`) works on *facts*, which are the same for all protocols.
+//! This file translates between records and facts, and says how to replace lost *promises*. Raft's
+//! promises are its term and its vote.
 
 use bytes::Bytes;
 use synod_core::outline::{self, Base, Fact, Layout, Outline};
@@ -26,14 +30,17 @@ pub(super) const REPAIR: Repairable<Raft> = Repairable {
     },
 };
 
+/// Decodes promises into the term and the vote in it.
 fn vote(promises: &Bytes) -> (Term, Option<NodeId>) {
     Wire::decode_all(promises.clone()).unwrap_or_default()
 }
 
+/// Translates the end of a snapshot for the repair.
 fn base(SnapshotBoundary { last, members }: SnapshotBoundary) -> Base {
     Base { at: last.index, epoch: last.term.0.into(), members: Some(members) }
 }
 
+/// The inverse of [`base`].
 fn covered(Base { at, epoch, members }: Base) -> SnapshotBoundary {
     SnapshotBoundary {
         last: Position { index: at, term: Term(epoch.number) },
@@ -41,6 +48,7 @@ fn covered(Base { at, epoch, members }: Base) -> SnapshotBoundary {
     }
 }
 
+/// The fact that a record states.
 fn fact(record: &Record, _: &Bytes) -> Fact {
     match record.clone() {
         Record::Life(life) => Fact::Life(life),
@@ -54,6 +62,7 @@ fn fact(record: &Record, _: &Bytes) -> Fact {
     }
 }
 
+/// The records that state a fact.
 fn records(fact: Fact) -> Vec<Record> {
     vec![match fact {
         Fact::Life(life) => Record::Life(life),
@@ -68,10 +77,12 @@ fn records(fact: Fact) -> Vec<Record> {
         Fact::Entry(outline::Entry { at, epoch, value }) => {
             Record::Entry { at, entry: Entry { term: Term(epoch.number), body: value } }
         }
+        // Raft does not record its commit index.
         Fact::Decided(_) => return Vec::new(),
     }]
 }
 
+/// What this running replica can offer to a damaged peer.
 fn holdings(raft: &Raft, peer: NodeId) -> Holdings<Record> {
     let mut records = Vec::new();
     raft.write_above(raft.log_base(), &mut records);
@@ -79,17 +90,21 @@ fn holdings(raft: &Raft, peer: NodeId) -> Holdings<Record> {
     Holdings { records, snapshot, is_leader: raft.leads(), peer_life: raft.life_of(peer) }
 }
 
-/// An acknowledgement counts only for a leader of whose term the log has an entry (5.4.2).
+/// The current term of a replica, and the earliest term whose leader may repair it. An
+/// acknowledgement counts only for a leader of whose term the log has an entry (5.4.2).
 fn terms(outline: &Outline) -> Terms {
     let (term, _) = vote(&outline.promises);
     Terms { current: term.0.into(), leader_min: outline.last().0, ..Terms::default() }
 }
 
+/// Adopts a peer's term if it is later, without a vote in it, as a running replica would.
 fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
     let (term, _) = vote(peer);
     if term > vote(own).0 { (term, None::<NodeId>).to_bytes() } else { own.clone() }
 }
 
+/// Replaces lost promises by promises that are at least as strict.
+///
 /// A candidate's term is durable before it asks, so no lost vote is of a later term than all
 /// peers'. In that term, a vote for itself keeps this replica from giving a second one.
 fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {

@@ -1,5 +1,8 @@
 //! Log replication and commitment (Raft 5.3, 5.4.2; thesis 10.2.1 for the leader's disk).
 //!
+//! The file follows an entry: the leader appends and sends it, a follower checks, stores and
+//! acknowledges it, and the leader counts the replies and commits it.
+//!
 //! Appends are pipelined: once a peer's log is known to match, they are sent without waiting for
 //! replies, up to a window. Losses are detected in one of three ways: the next append does not
 //! match and is rejected; the reply to a heartbeat contains the peer's position; or the peer does
@@ -11,7 +14,7 @@
 //! positions both logs have terms that the other lacks.
 
 use synod_core::quorum;
-use synod_core::{Index, NodeId, Output, Time};
+use synod_core::{Index, NodeId, Output, Time, mutant};
 
 use super::message::{Body, Entry, Position, Term};
 use super::{LeaderState, Message, Mutant, Part, Raft, Record};
@@ -20,17 +23,20 @@ use crate::flow::{
     TransfersLeadership as _,
 };
 
+/// The leader sends entries and heartbeats.
 impl Raft {
-    /// Appends an entry of the leader's own term.
+    /// Appends an entry of the leader's own term, and returns its index. The next flush sends it.
     pub(super) fn append_own(&mut self, body: Body, out: &mut Output<Self>) -> Index {
         let changes_members = matches!(body, Body::Members(_));
         let at = self.append(Entry { term: self.term, body }, out);
+        // A configuration is in force once it is appended, so new members get entries at once.
         if changes_members {
-            self.meet_members();
+            self.update_peers();
         }
         at
     }
 
+    /// Appends an entry in memory, and writes it to the disk.
     fn append(&mut self, entry: Entry, out: &mut Output<Self>) -> Index {
         let at = self.log.append(entry.clone());
         out.record(Record::Entry { at, entry });
@@ -42,10 +48,11 @@ impl Raft {
         let Part::Leader(leading) = &mut self.part else { return };
         for (&id, peer) in &mut leading.peers {
             while peer.may_send(self.options.inflight_max) {
+                // The peer needs entries that were dropped from memory (section 7).
                 if peer.next < self.log.first() {
-                    let (term, base, now) = (self.term, self.log.base().index, self.now);
-                    self.snapshots
-                        .send((id, peer), base, now, out, |end| Raft::installing(term, end));
+                    let base = self.log.base().index;
+                    let install = |end: &_| Raft::installing(self.term, end);
+                    self.snapshots.send((id, peer), base, self.now, out, install);
                     break;
                 }
                 let append = self.log.next_append(peer, self.options.append_bytes_max, self.now);
@@ -56,9 +63,11 @@ impl Raft {
                 let commit = self.commit;
                 out.send_early(id, Message::Append { term: self.term, previous, entries, commit });
             }
+            // No append carried the new commit index. Without this message, the follower's clients
+            // would wait for the next heartbeat.
             if peer.flow == Flow::Replicate && peer.told < self.commit {
                 peer.told = self.commit;
-                // A commit is a fact, and the next append repeats it: the client comes first.
+                // A commit is a fact, and the next append repeats it, so other messages go first.
                 out.send_low_priority(
                     id,
                     Message::Committed { term: self.term, commit: self.commit },
@@ -67,147 +76,161 @@ impl Raft {
         }
     }
 
-    /// Advances the commit index to what a quorum has on disk, if that is of the leader's own term.
-    pub(super) fn commit_what_a_quorum_holds(&mut self) {
-        let Part::Leader(leading) = &self.part else { return };
-        let Some(reached) = self.reached(self.own_match()) else { return };
-        if reached > self.commit && self.may_commit(leading, reached) {
-            assert!(reached <= self.log.last().index, "nobody holds more than the leader");
-            self.commit = reached;
-        }
-    }
-
-    /// The commit rule. An entry of an earlier term may be on a majority and still be overwritten
-    /// (figure 8): it is committed together with one of this term (5.4.2).
-    fn may_commit(&self, leading: &LeaderState, reached: Index) -> bool {
-        reached >= leading.begins_at || self.has(Mutant::CommitOldTerm)
-    }
-
-    /// The index that a quorum has reached, if the leader itself has reached `own`.
-    pub(super) fn reached(&self, own: Index) -> Option<Index> {
-        let Part::Leader(leading) = &self.part else { return None };
-        let reached = quorum::joint_reached(self.members(), |node| {
-            leading.peers.get(&node).map_or(own, |peer| peer.matched)
-        });
-        reached.max(self.decided_alone().map(|at| own.min(at)))
-    }
-
-    /// The leader's periodic work: heartbeats and checks of its peers.
+    /// Does the leader's periodic work: checks that it can still lead, and sends heartbeats.
     pub(super) fn leader_timeout(&mut self, out: &mut Output<Self>) {
         let Part::Leader(leading) = &mut self.part else { return };
         if self.now < leading.heartbeat_due {
             return;
         }
         leading.heartbeat_due = self.now + self.options.heartbeat;
+        // A leader without a quorum commits nothing, and its heartbeats keep the followers that it
+        // still reaches from electing another (thesis 6.2).
         if self.options.check_quorum && !self.has_quorum() {
-            return self.step_down();
+            self.step_down();
+            return;
         }
-        if self
-            .disk
-            .is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
-        {
+        // Heartbeats do not wait for the disk, so the followers would never notice this failure.
+        if self.is_disk_stuck() {
             self.invite_heir(out);
-            return self.step_down();
+            self.step_down();
+            return;
         }
         self.expire_transfer();
         self.resend_snapshots();
         self.send_heartbeats(out);
     }
 
+    /// Sends every peer a heartbeat with the latest round of reads.
     pub(super) fn send_heartbeats(&mut self, out: &mut Output<Self>) {
         let Part::Leader(leading) = &mut self.part else { return };
         for (&id, peer) in &mut leading.peers {
             peer.told = self.commit;
-            let (term, commit, round, sent) = (self.term, self.commit, leading.round, self.now);
+            let heartbeat = Message::Heartbeat {
+                term: self.term,
+                commit: self.commit,
+                round: leading.round,
+                sent: self.now,
+            };
             // Early: the voters have made the leader's term durable.
-            out.send_early(id, Message::Heartbeat { term, commit, round, sent });
+            out.send_early(id, heartbeat);
         }
     }
+}
 
-    // The follower's side.
-
+/// The follower makes its log match the leader's.
+impl Raft {
+    /// Stores the leader's entries, if the two logs match just before them.
     pub(super) fn on_append(
         &mut self,
         from: NodeId,
         term: Term,
-        sent: Sent<Entry>,
+        mut sent: Sent<Entry>,
         out: &mut Output<Self>,
     ) {
-        let mut sent = sent;
+        // A malformed message would break the invariants of the log.
         if !sent.could_be_of(term) {
             return;
         }
-        if !self.follow(from, term, out) {
-            if self.tells_old_leaders(term) {
+        let is_from_leader = self.follow(from, term, out);
+        if !is_from_leader {
+            mutant!(self, SilentToOldTerms => return);
+            // The term in the reply makes an outdated leader step down. Its followers ignore this
+            // replica's requests for votes, so nothing else would bring the two together.
+            if term < self.term {
                 self.reject(from, sent.previous.index, Position::default(), out);
             }
             return;
         }
         if self.is_crowded(self.options.backlog_bytes_max) {
-            // The rest is sent again when there is room. Decided entries need none, because they
-            // are delivered at once. And one more entry must be accepted: otherwise entries from a
-            // restart, not known to be decided, would block a new leader's first entry for ever,
-            // and so their own decision.
+            // Memory is full, so take only a part; the leader sends the rest again. Committed
+            // entries need no room, because they are delivered at once. And always take one new
+            // entry: the entries that fill the memory may be of earlier terms, and then only the
+            // new leader's first entry can commit them.
             sent.truncate(sent.decided.max(self.log.last().index.next()));
         }
         let end = sent.end();
         let Sent { previous, entries, decided } = sent;
-        // Committed entries are the same everywhere: only later ones need a check.
-        let known = self.commit.0.saturating_sub(previous.index.0);
-        let agrees = known > 0 || self.log.term_at(previous.index) == Some(previous.term);
-        if !agrees {
+
+        // The consistency check (5.3): if both logs have the same term at `previous`, they are
+        // equal up to there. A position below the commit index needs no check, because every leader
+        // has the committed entries; it may not even be in memory any more.
+        let logs_match =
+            previous.index < self.commit || self.log.term_at(previous.index) == Some(previous.term);
+        if !logs_match {
+            // Up to `previous` the leader has no later term, so no entry of a later term can match.
             let hint = self.log.last_of_term(previous.index, previous.term);
-            return self.reject(from, previous.index, hint, out);
+            self.reject(from, previous.index, hint, out);
+            return;
         }
-        // A leader that contradicts a committed entry is on another history, and is not followed.
-        let committed = (known as usize).checked_sub(1).and_then(|place| entries.get(place));
-        if committed.is_some_and(|entry| self.log.term_at(self.commit) != Some(entry.term)) {
-            return self.contradictions.report(from, self.commit, out);
+
+        // The message may begin with entries that are committed here already. Raft guarantees that
+        // they are the same. If the last of them differs, the leader is on another history, and
+        // appending its entries would mix the two.
+        let committed_count = self.commit.0.saturating_sub(previous.index.0) as usize;
+        if committed_count > 0
+            && let Some(entry) = entries.get(committed_count - 1)
+            && self.log.term_at(self.commit) != Some(entry.term)
+        {
+            self.contradictions.report(from, self.commit, out);
+            return;
         }
-        for (index, entry) in (previous.index.0 + 1..).zip(entries).skip(known as usize) {
+
+        for (index, entry) in (previous.index.0 + 1..).zip(entries).skip(committed_count) {
             self.accept(Index(index), entry, out);
         }
-        // Never decreases: an old append may arrive late.
+        // A delayed append ends earlier, but does not undo what later appends have verified.
         self.verified = self.verified.max(end).max(self.commit);
         self.owes_appended = true;
         self.commit_up_to(decided);
     }
 
-    /// Replaces the entry at `index` by the leader's.
+    /// Makes the leader's entry the one at `index`. The logs must match before `index`.
     fn accept(&mut self, index: Index, entry: Entry, out: &mut Output<Self>) {
         match self.log.term_at(index) {
+            // The entry is here already. Do not truncate: this append may be a delayed duplicate,
+            // and the entries after it may have been acknowledged.
             Some(term) if term == entry.term => return,
-            Some(_) => {
-                assert!(index > self.commit, "a committed entry is never replaced: {index:?}");
-                self.log.truncate(index);
-                self.forget_writes(index);
-                self.verified = self.verified.min(index.previous());
-            }
+            // The leader lacks the entry that is here, so neither that entry nor any after it was
+            // committed (5.3, 5.4).
+            Some(_) => self.truncate(index),
             None => {}
         }
         let at = self.append(entry, out);
         assert_eq!(at, index, "entries are appended without gaps");
     }
 
+    /// Removes the entry at `index` and all later ones. That needs no record of its own: the next
+    /// entry's record replaces them on the disk.
+    fn truncate(&mut self, index: Index) {
+        assert!(index > self.commit, "a committed entry is never replaced: {index:?}");
+        self.log.truncate(index);
+        self.verified = self.verified.min(index.previous());
+        mutant!(self, CountsOldWrites => return);
+        // A sync of the removed entries must not count for the new entries at the same indices.
+        self.disk.truncated(index);
+    }
+
+    /// Replies that the logs differ at `probe`, and can match at most up to `hint`.
     fn reject(&self, to: NodeId, probe: Index, hint: Position, out: &mut Output<Self>) {
-        // A missing entry promises nothing.
+        // A rejection promises nothing.
         out.send_early(to, Message::Rejected { term: self.term, probe, hint });
     }
 
     /// Acknowledges the entries of all appends since the last flush.
     pub(super) fn answer_append(&mut self, out: &mut Output<Self>) {
-        if !std::mem::take(&mut self.owes_appended) {
+        if !self.owes_appended {
             return;
         }
-        if let Some(leader) = self.leader {
-            self.acknowledge(
-                leader,
-                Message::Appended { term: self.term, matched: self.verified },
-                out,
-            );
-        }
+        self.owes_appended = false;
+        let Some(leader) = self.leader else { return };
+        let appended = Message::Appended { term: self.term, matched: self.verified };
+        mutant!(self, AckBeforeDisk => return out.send_early(leader, appended));
+        // Wait for the disk: the leader counts this copy when it commits, so a crash must not lose
+        // the copy.
+        out.send(leader, appended);
     }
 
+    /// Confirms that the sender is still this replica's leader, and reports how far the log is.
     pub(super) fn on_heartbeat(
         &mut self,
         from: NodeId,
@@ -216,19 +239,29 @@ impl Raft {
         out: &mut Output<Self>,
     ) {
         let Heartbeat { decided, round, sent } = beat;
-        if !self.follow(from, term, out) {
-            if self.tells_old_leaders(term) {
-                self.answer_old_heartbeat(from, round, sent, out);
+        let is_from_leader = self.follow(from, term, out);
+        if !is_from_leader {
+            mutant!(self, SilentToOldTerms => return);
+            if term < self.term {
+                // Report the later term, as in `on_append`, but do not repeat `round` and `sent`.
+                // The sender may be the leader of that term by now, and would take them as a
+                // confirmation of its new reads or its lease.
+                let reply = Message::Appended { term: self.term, matched: Index::ZERO };
+                mutant!(self, ReadAcrossTerms => let reply = self.ack_old_round(round, sent));
+                // The reply acknowledges no entry, so it promises nothing.
+                out.send_early(from, reply);
             }
             return;
         }
         self.commit_up_to(decided);
+        // The leader tracks only this replica's log, so it cannot see that the state is missing.
         if self.lacks_snapshot() {
             let message = Message::NeedSnapshot { term: self.term, from: self.log.base().index };
             // A request promises nothing.
             out.send_early(from, message);
         }
-        // Durable entries of this term are confirmed again, in case the acknowledgement was lost.
+        // Acknowledge the durable entries again, in case an Appended was lost. The term must be
+        // durable too, or after a crash an earlier term's leader could overwrite them.
         let term_is_durable = self.disk.holds(self.vote_lsn);
         let durable = if term_is_durable {
             self.verified.min(self.disk.durable_index())
@@ -244,6 +277,7 @@ impl Raft {
         );
     }
 
+    /// Adopts the leader's commit index.
     pub(super) fn on_committed(
         &mut self,
         from: NodeId,
@@ -251,23 +285,29 @@ impl Raft {
         commit: Index,
         out: &mut Output<Self>,
     ) {
-        if self.follow(from, term, out) {
+        let is_from_leader = self.follow(from, term, out);
+        if is_from_leader {
             self.commit_up_to(commit);
         }
     }
 
-    /// The leader has committed up to `commit`; this replica commits as far as its log is known to
-    /// match.
+    /// Advances the follower's commit index towards the leader's, which is `commit`.
     pub(super) fn commit_up_to(&mut self, commit: Index) {
         debug_assert!(
             self.verified <= self.log.last().index,
             "what is not here cannot be verified"
         );
-        self.commit = self.commit.max(commit.min(self.known_to_match()));
+        // Beyond `verified`, this log may hold an earlier leader's entries at indices where the
+        // current leader has committed different ones.
+        let matching = self.verified;
+        mutant!(self, CommitUnverified => let matching = self.log.last().index);
+        self.commit = self.commit.max(commit.min(matching));
     }
+}
 
-    // The leader's side, again.
-
+/// The leader counts replies and commits.
+impl Raft {
+    /// Notes that a peer's durable log matches up to `matched`. The next flush commits.
     pub(super) fn on_appended(
         &mut self,
         from: NodeId,
@@ -276,14 +316,17 @@ impl Raft {
         out: &mut Output<Self>,
     ) {
         self.see_term(term, out);
-        let (first, last) = (self.log.first(), self.log.last().index);
-        if let Some(peer) = self.heard_in(from, term)
-            && matched <= last
-        {
+        let first = self.log.first();
+        let last = self.log.last().index;
+        // A reply of an earlier term is about another log, and does not count.
+        let Some(peer) = self.heard_in(from, term) else { return };
+        // No correct peer acknowledges more than the leader has.
+        if matched <= last {
             peer.matches(matched, first);
         }
     }
 
+    /// Moves back to the last position at which the peer's log may still match (5.3).
     pub(super) fn on_rejected(
         &mut self,
         from: NodeId,
@@ -293,17 +336,21 @@ impl Raft {
         out: &mut Output<Self>,
     ) {
         self.see_term(term, out);
-        if self.heard_in(from, term).is_none_or(|peer| peer.is_past(probe)) {
+        let Some(peer) = self.heard_in(from, term) else { return };
+        // After one lost append, the peer rejects each later append in flight. Only the first
+        // rejection should start a search.
+        let is_stale = peer.is_past(probe);
+        mutant!(self, NeverLooksBack => let is_stale = is_stale || self.sent_to(from).is_some());
+        if is_stale {
             return;
         }
         let agreed = self.log.agreement(probe, hint);
-        if self.looks_back(from)
-            && let Some(peer) = self.heard_in(from, term)
-        {
+        if let Some(peer) = self.heard_in(from, term) {
             peer.disagrees_after(agreed);
         }
     }
 
+    /// Uses the reply to a heartbeat to confirm reads, and to make up for lost messages.
     pub(super) fn on_heartbeat_ack(
         &mut self,
         from: NodeId,
@@ -314,16 +361,64 @@ impl Raft {
         durable: Index,
         out: &mut Output<Self>,
     ) {
-        self.ignore_later_term(from, term, round, out);
+        mutant!(self, ReadAcrossTerms => self.confirm_across_terms(from, term, round, out));
+        // Check the term first: a peer in a later term confirms nothing for this leader.
         self.see_term(term, out);
-        let (first, last, now) = (self.log.first(), self.log.last().index, self.now);
-        let received = self.believed(from, received).min(last);
+        let first = self.log.first();
+        let last = self.log.last().index;
+        let now = self.now;
+        mutant!(self, NeverLooksBack => let received = self.sent_to(from).unwrap_or(received));
         let Some(peer) = self.heard_in(from, term) else { return };
+        // The Appended for these entries was lost, or is still in flight.
         if durable > peer.matched && durable <= last {
             peer.matches(durable, first);
         }
         peer.presence.confirm(round, sent, now);
-        peer.heartbeat_answered(sent, received);
+        // If the last append was lost, no rejection follows. Only this reply shows the loss.
+        peer.heartbeat_answered(sent, received.min(last));
         self.confirm_reads(out);
+    }
+
+    /// Advances the commit index to the last entry that a quorum has on disk, if that entry is of
+    /// the leader's own term.
+    pub(super) fn advance_commit(&mut self) {
+        let Part::Leader(leading) = &self.part else { return };
+        // The leader's copy counts like any other: once it would survive a crash (thesis 10.2.1).
+        let own = self.disk.durable_index();
+        mutant!(self, CountsItselfEarly => let own = self.log.last().index);
+        let Some(reached) = self.quorum_index(own) else { return };
+
+        // The commit rule (5.4.2, figure 8). An entry of an earlier term is not safe even on a
+        // quorum. Say it is of term 2, and this is term 4: a replica whose log ends in term 3 can
+        // still win that quorum's votes, and overwrite the entry. Once the quorum also has an entry
+        // of term 4, it refuses that candidate.
+        let is_of_own_term = reached >= leading.begins_at;
+        mutant!(self, CommitOldTerm => let is_of_own_term = true);
+        if reached > self.commit && is_of_own_term {
+            assert!(reached <= self.log.last().index, "nobody holds more than the leader");
+            self.commit = reached;
+        }
+    }
+
+    /// The last index that a quorum has on disk, if the leader's own disk has reached `own`.
+    fn quorum_index(&self, own: Index) -> Option<Index> {
+        let Part::Leader(leading) = &self.part else { return None };
+        // The leader is the one member that is not among its peers.
+        let matched = |node| leading.peers.get(&node).map_or(own, |peer| peer.matched);
+        let by_quorum = quorum::joint_reached(self.members(), matched);
+        // A single voter needs no quorum for the entry that adds a second: see `membership`.
+        let alone = self.decided_alone().map(|at| own.min(at));
+        by_quorum.max(alone)
+    }
+
+    /// Whether the leader must be notified at once when its own sync completes.
+    pub(super) fn leader_awaits_disk(&self, leading: &LeaderState) -> bool {
+        mutant!(self, ForgetsItsDisk => return false);
+        // The request of a transfer has no timer of its own: it is repeated with the next input.
+        if leading.transfer.is_some() {
+            return true;
+        }
+        // If the leader's copy completes a quorum, the commit waits for nothing else.
+        self.quorum_index(self.log.last().index).is_some_and(|reached| reached > self.commit)
     }
 }
