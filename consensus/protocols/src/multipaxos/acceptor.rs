@@ -8,11 +8,11 @@
 //! an election timeout. That is the basis of leases (Made Live 5.2), and keeps a replica that was
 //! partitioned from deposing a working leader.
 
-use synod_core::{Index, NodeId, Output};
+use synod_core::{Index, NodeId, Output, mutant};
 
 use super::message::{ALL_SLOTS, Ballot, Message, Purpose, Pvalue, Range, Record, Value};
-use super::{MultiPaxos, Part};
-use crate::flow::{Compacting as _, Heartbeat};
+use super::{MultiPaxos, Mutant, Part};
+use crate::flow::{Compacting as _, Heartbeat, LeaderBased as _};
 
 impl MultiPaxos {
     /// Answers whether this ballot would be promised.
@@ -23,12 +23,13 @@ impl MultiPaxos {
         slot: Index,
         out: &mut Output<Self>,
     ) {
-        let granted = ballot > self.promised && !self.is_loyal() && self.can_tell_from(slot);
+        let granted =
+            ballot > self.promised && !self.has_live_leader() && self.can_report_from(slot);
         // Neither a preview of a promise nor a refusal binds the acceptor.
         out.send_early(from, Message::Probed { ballot, granted, promised: self.promised });
     }
 
-    /// Phase 1a.
+    /// Answers phase 1a: promises the ballot, and reports the values accepted from `slot` on.
     pub(super) fn on_prepare(
         &mut self,
         from: NodeId,
@@ -37,37 +38,58 @@ impl MultiPaxos {
         purpose: Purpose,
         out: &mut Output<Self>,
     ) {
-        // The leader itself wants a transfer, or asks for more: an alive leader is then no reason
-        // to refuse.
-        let is_known = ballot == self.promised || purpose == Purpose::Transfer;
-        let loyal = !is_known && self.is_loyal();
-        if ballot < self.promised || loyal || !self.can_tell_from(slot) {
+        // A live leader is no reason to refuse a transfer, which that leader wants, or the ballot
+        // that is promised already, whose owner asks again or for the next part.
+        let is_rival = ballot != self.promised && purpose != Purpose::Transfer;
+        let is_loyal = is_rival && self.has_live_leader();
+        if ballot < self.promised || is_loyal || !self.can_report_from(slot) {
             // A refusal promises nothing.
-            return out
-                .send_early(from, Message::Refused { asked: ballot, promised: self.promised });
+            out.send_early(from, Message::Refused { asked: ballot, promised: self.promised });
+            return;
         }
-        let prefix = self.prefix;
+
+        // Report every accepted value: this may be the only acceptor in the scout's quorum that
+        // took part in deciding it.
+        let first = slot;
+        mutant!(self, PromiseLeavesOut => let first = slot.max(self.prefix.next()));
+        let (accepted, part_end) = self.slots.pvalues_from(first, self.options.accept_bytes_max);
+        let upto = part_end.unwrap_or(ALL_SLOTS);
+
         if ballot > self.promised {
             self.adopt(ballot, out);
         }
+        // Give the scout time to finish before competing with it.
         if self.leader.is_none() {
-            self.wait_for_leader();
+            self.restart_election_timer();
         }
-        let first = self.promised_from(slot, prefix);
-        let (accepted, left_out) = self.slots.pvalues_from(first, self.options.accept_bytes_max);
-        let upto = left_out.unwrap_or(ALL_SLOTS);
         let promise =
             Message::Promise { ballot, from: slot, upto, accepted, decided: self.decided };
-        self.send_promise(from, promise, out);
+        mutant!(self, PromiseBeforeDisk => return out.send_early(from, promise));
+        // Wait for the disk. If a crash erased the promise, a lower ballot could still decide a
+        // value that this report lacks.
+        out.send(from, promise);
     }
 
-    /// Whether everything accepted from `slot` on is still kept. A replica that asks for earlier
-    /// slots lags too far behind to lead.
-    fn can_tell_from(&self, slot: Index) -> bool {
+    /// Whether a leader was heard from so recently that it may count on a lease.
+    fn has_live_leader(&self) -> bool {
+        mutant!(self, PromisesDespiteLease => return false);
+        if self.leads() {
+            return true;
+        }
+        // The failure detector can end the wait early, but only where there are no leases.
+        if self.suspicions.has_lost_leader() {
+            return false;
+        }
+        self.heard_leader.is_some_and(|heard| self.now.since(heard) < self.options.election_timeout)
+    }
+
+    /// Whether everything accepted from `slot` on is still in memory. A scout that asks for earlier
+    /// slots must be refused: it would take those slots for empty, and decide them again.
+    fn can_report_from(&self, slot: Index) -> bool {
         slot > self.slots.base()
     }
 
-    /// Promises a higher ballot.
+    /// Records the promise of a higher ballot, and forgets what held only for the previous one.
     pub(super) fn adopt(&mut self, ballot: Ballot, out: &mut Output<Self>) {
         assert!(ballot > self.promised, "promises only grow: {ballot:?} after {:?}", self.promised);
         if matches!(self.part, Part::Leader(_)) {
@@ -78,13 +100,17 @@ impl MultiPaxos {
         self.promised = ballot;
         self.promised_lsn = out.record(Record::Promised(ballot));
         self.round_seen = self.round_seen.max(ballot.round);
+        // The undecided values stay for later promises, but none is accepted in the new ballot.
         self.prefix = self.decided;
-        self.told = Index::ZERO;
+        self.leader_decided = Index::ZERO;
         self.owes_accepted = false;
-        self.forget_writes();
+        mutant!(self, CountsOldWrites => return);
+        // Nor do they count for the new ballot if they become durable only now.
+        self.disk.reset_to(self.decided);
     }
 
-    /// Accepts the sender as leader of this ballot, unless a higher one is promised.
+    /// Follows the sender as the leader of this ballot, and restarts the election timer. Returns
+    /// false if a higher ballot is promised.
     pub(super) fn follow(
         &mut self,
         leader: NodeId,
@@ -94,6 +120,8 @@ impl MultiPaxos {
         if ballot < self.promised {
             return false;
         }
+        // The leader won phase 1 without this acceptor. Promise now, or a lower ballot could
+        // overwrite the values that are accepted in this one.
         if ballot > self.promised {
             self.adopt(ballot, out);
         }
@@ -101,11 +129,19 @@ impl MultiPaxos {
         self.leader = Some(leader);
         self.heard_leader = Some(self.now);
         self.suspicions.follow(leader, ballot.round);
-        self.wait_for_leader();
+        self.restart_election_timer();
         true
     }
 
-    /// Phase 2a, for consecutive slots.
+    /// Notifies the leader of a ballot below the promise that it is preempted. Otherwise it would
+    /// keep leading, and this acceptor could never follow it.
+    fn refuse(&self, to: NodeId, asked: Ballot, out: &mut Output<Self>) {
+        mutant!(self, SilentToOldBallots => return);
+        // A refusal promises nothing, so the higher ballot need not be durable yet.
+        out.send_early(to, Message::Refused { asked, promised: self.promised });
+    }
+
+    /// Handles phase 2a: accepts values for consecutive slots, unless that would break a promise.
     pub(super) fn on_accept(
         &mut self,
         from: NodeId,
@@ -115,27 +151,31 @@ impl MultiPaxos {
         decided: Index,
         out: &mut Output<Self>,
     ) {
-        if !self.follow(from, ballot, out) {
-            return self.refuse_values(from, ballot, first, values, out);
+        let is_from_leader = self.follow(from, ballot, out);
+        if !is_from_leader {
+            mutant!(self, AcceptsBelowPromise => return self.take_old(ballot, first, values, out));
+            self.refuse(from, ballot, out);
+            return;
         }
-        let crowded = self.lacks_room();
+        let is_full = self.is_crowded(self.options.backlog_bytes_max);
+        mutant!(self, RetentionFillsMemory => let is_full = self.is_full_with_retained());
         for (at, value) in (first.0..).map(Index).zip(values) {
-            // Skips decided slots; and a ballot has one value for each slot.
+            // The same value is here already: a decision is final, and a ballot has only one value
+            // for a slot.
             if at <= self.decided || self.slots.ballot(at) == Some(ballot) {
                 continue;
             }
-            // Decided values need no room, because they are delivered at once. And one more slot
-            // must be accepted: otherwise values from a restart, not known to be decided, would
-            // block a new leader's first value for ever.
-            if crowded && at > decided.max(self.prefix.next()) {
+            // With a full memory, take only a part; the leader sends the rest again. Decided values
+            // need no room, because they are delivered at once. And always take the next slot: if
+            // undecided values of earlier ballots fill the memory, only new decisions free it.
+            if is_full && at > decided.max(self.prefix.next()) {
                 break;
             }
             self.accept(at, value, out);
         }
         self.owes_accepted = true;
         self.extend_prefix();
-        self.told = self.told.max(decided);
-        self.learn(out);
+        self.learn_up_to(decided, out);
     }
 
     /// Accepts a value in the promised ballot.
@@ -154,23 +194,30 @@ impl MultiPaxos {
         }
     }
 
-    /// Phase 2b, once for all Accepts since the last flush.
+    /// Sends phase 2b: one reply for all Accepts since the last flush.
     pub(super) fn answer_accept(&mut self, out: &mut Output<Self>) {
-        if !std::mem::take(&mut self.owes_accepted) {
+        if !self.owes_accepted {
             return;
         }
+        self.owes_accepted = false;
         let Some(leader) = self.leader else { return };
-        let through = self.accepted_through();
+        // The leader counts every slot up to `through`, so it must end before the first gap.
+        let through = self.prefix;
+        mutant!(self, AcksOverGaps => let through = through.max(self.slots.last()));
         let accepted =
             Message::Accepted { ballot: self.promised, through, beyond: self.beyond(through) };
-        self.acknowledge(leader, accepted, out);
+        mutant!(self, AckBeforeDisk => return out.send_early(leader, accepted));
+        // Wait for the disk: a later phase 1 must find these values, even after a crash.
+        out.send(leader, accepted);
     }
 
-    /// The slots accepted in the promised ballot after a gap.
+    /// The slots after `through` that are accepted in the promised ballot, as ranges.
     fn beyond(&self, through: Index) -> Vec<Range> {
         let mut ranges: Vec<Range> = Vec::new();
         for at in self.slots.accepted_above(through, self.promised) {
-            if let Some(range) = ranges.last_mut().filter(|range| range.last.next() == at) {
+            if let Some(range) = ranges.last_mut()
+                && range.last.next() == at
+            {
                 range.last = at;
             } else if ranges.len() < RANGES_TOLD_MAX {
                 ranges.push(Range { first: at, last: at });
@@ -181,6 +228,7 @@ impl MultiPaxos {
         ranges
     }
 
+    /// Confirms that no higher ballot is promised here, and reports this replica's progress.
     pub(super) fn on_heartbeat(
         &mut self,
         from: NodeId,
@@ -188,23 +236,28 @@ impl MultiPaxos {
         Heartbeat { decided, round, sent }: Heartbeat,
         out: &mut Output<Self>,
     ) {
-        if !self.follow(from, ballot, out) {
-            return self.refuse(from, ballot, out);
+        let is_from_leader = self.follow(from, ballot, out);
+        if !is_from_leader {
+            self.refuse(from, ballot, out);
+            return;
         }
-        self.told = self.told.max(decided);
-        self.learn(out);
+        self.learn_up_to(decided, out);
+        // The leader tracks only this replica's slots, so it cannot see that the state is missing.
         if self.lacks_snapshot() {
             // A request promises nothing.
             out.send_early(from, Message::NeedSnapshot { ballot, from: self.slots.base() });
         }
+        // A decided slot is durable at a quorum already, so it counts without this replica's disk.
         let durable = self.disk.durable_index().max(self.decided);
-        let (received, knows) = (self.prefix, self.knows);
+        let received = self.prefix;
+        let knows = self.durably_decided;
         // Early: it reports the state when the heartbeat arrived. An earlier promise of a higher
         // ballot would be on this replica's disk; later promises cannot make an earlier read stale.
         let ack = Message::HeartbeatAck { ballot, round, sent, received, durable, knows };
         out.send_early(from, ack);
     }
 
+    /// Learns the decisions that the leader announces.
     pub(super) fn on_decided(
         &mut self,
         from: NodeId,
@@ -212,9 +265,9 @@ impl MultiPaxos {
         upto: Index,
         out: &mut Output<Self>,
     ) {
-        if self.follow(from, ballot, out) {
-            self.told = self.told.max(upto);
-            self.learn(out);
+        let is_from_leader = self.follow(from, ballot, out);
+        if is_from_leader {
+            self.learn_up_to(upto, out);
         }
     }
 }

@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
-use synod_core::{Index, Members, NodeId, Output};
+use synod_core::{Index, Members, NodeId, Output, mutant};
 
 use super::message::{Message, Record};
-use super::{MultiPaxos, Part};
+use super::{MultiPaxos, Mutant, Part};
 use crate::flow::{Compacting, SnapshotEnd, compacts};
 use crate::opening::Installed;
 
@@ -35,17 +35,22 @@ impl Compacting for MultiPaxos {
     compacts!(decided, slots);
 
     fn covered(&self, at: Index) -> Option<SnapshotBoundary> {
-        let is_known = (self.slots.base()..=self.decided).contains(&at);
-        let members = self.slots.configurations().at(self.position_of_members(at));
-        is_known.then(|| SnapshotBoundary { at, members: members.clone() })
+        // The configuration is known only for slots that are decided and still kept.
+        if !(self.slots.base()..=self.decided).contains(&at) {
+            return None;
+        }
+        let members = self.slots.configurations().at(at).clone();
+        mutant!(self, SnapshotForgetsMembers => let members = self.log_base().members);
+        Some(SnapshotBoundary { at, members })
     }
 }
 
 impl MultiPaxos {
-    /// A snapshot is here, complete and verified. Everything in it is decided, independent of its
-    /// sender.
+    /// Continues from a snapshot that has arrived complete and verified. Everything in it is
+    /// decided, so a follower can use it even if its sender is no longer the leader.
     pub(super) fn on_installed(&mut self, installed: Installed<Message>, out: &mut Output<Self>) {
         let Installed { from, message, snapshot } = installed;
+        // This message has not passed the checks of `on_message`.
         if from == self.id || from == NodeId(0) || !message.is_bounded() {
             return;
         }
@@ -57,10 +62,13 @@ impl MultiPaxos {
         if !follows && !matches!(self.part, Part::Follower) {
             return; // An old snapshot, which a leader or a candidate does not need.
         }
+        // Reply even if the snapshot is of no use, so that the leader stops waiting for it.
         self.owes_accepted = follows;
+        // A replica that lost its state needs a snapshot that connects to its slots. Any other
+        // replica gains only from a snapshot beyond its decided position.
         let needed = if self.lacks_snapshot() { self.slots.base() } else { self.decided.next() };
         if at < needed {
-            return; // This replica has everything in it.
+            return;
         }
         self.slots.rebase(at, members.clone());
         let lsn = out.record(Record::Base { at, members: members.clone() });
@@ -76,18 +84,17 @@ impl MultiPaxos {
             self.snapshots.install(at, Some(SnapshotBoundary { at, members }));
             out.restore(snapshot);
         }
+        // Values that were accepted during the transfer no longer wait behind a gap.
         self.learn(out);
     }
 
     /// Appends the smallest set of records that rebuilds this replica above its saved snapshot.
     pub(super) fn write_checkpoint(&self, records: &mut Vec<Record>) {
         self.snapshots.check_base(self.slots.base());
-        // While the snapshot's end is not known to be decided, the base serves: more records, the
-        // same replica.
-        self.write_above(
-            self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base()),
-            records,
-        );
+        // If the snapshot's end is not known to be decided yet, start at the base of the slots.
+        // That takes more records, but rebuilds the same replica.
+        let boundary = self.snapshots.saved().cloned().unwrap_or_else(|| self.log_base());
+        self.write_above(boundary, records);
     }
 
     /// The position before the first slot in memory.
@@ -96,7 +103,8 @@ impl MultiPaxos {
         SnapshotBoundary { at, members: self.slots.configurations().at(at).clone() }
     }
 
-    /// Appends the records that rebuild this replica above that slot.
+    /// Appends the records that rebuild this replica above a boundary. They replace all earlier
+    /// records, so they must repeat the incarnation and the promise.
     pub(super) fn write_above(
         &self,
         SnapshotBoundary { at, members }: SnapshotBoundary,
@@ -107,8 +115,11 @@ impl MultiPaxos {
         if at > Index::ZERO {
             records.push(Record::Base { at, members });
         }
-        let accepted = self.slots.above(at).filter(|pvalue| self.is_checkpointed(pvalue));
-        records.extend(accepted.map(Record::Accepted));
+        // Values that seem undecided here may be part of a quorum, so they must be kept too.
+        for pvalue in self.slots.above(at) {
+            mutant!(self, CheckpointForgets => if pvalue.at > self.decided { continue });
+            records.push(Record::Accepted(pvalue));
+        }
         if self.decided > at {
             records.push(Record::Decided(self.decided));
         }

@@ -1,4 +1,4 @@
-//! Read access for oracles with a global view, never for decisions.
+//! Read access for tests and simulations, which check invariants across all replicas.
 
 use std::hash::{Hash as _, Hasher};
 
@@ -74,11 +74,11 @@ impl MultiPaxos {
             decided,
             delivered,
             prefix,
-            told,
+            leader_decided,
             owes_accepted,
             recorded,
             recording,
-            knows,
+            durably_decided,
             clients,
             snapshots,
         } = self;
@@ -97,11 +97,11 @@ impl MultiPaxos {
         decided.hash(hasher);
         delivered.hash(hasher);
         prefix.hash(hasher);
-        told.hash(hasher);
+        leader_decided.hash(hasher);
         owes_accepted.hash(hasher);
         recorded.hash(hasher);
         recording.hash(hasher);
-        knows.hash(hasher);
+        durably_decided.hash(hasher);
         clients.hash(hasher);
         snapshots.hash(hasher);
     }

@@ -10,12 +10,12 @@
 //! The Prepare of a replica that was asked to lead names the transfer as its purpose, so that
 //! acceptors do not refuse it in favour of the live leader.
 
-use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time};
+use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time, mutant};
 
 use super::compaction::SnapshotBoundary;
 use super::message::{Ballot, Message, Value};
 use super::progress::Progress;
-use super::{MultiPaxos, Options, Part};
+use super::{MultiPaxos, Mutant, Options, Part};
 use crate::flow::{
     Compacting as _, InstallsSnapshots, LeaderBased, Requests, TakesHints, TransfersLeadership,
     leader_based, request_messages,
@@ -44,32 +44,38 @@ impl LeaderBased for MultiPaxos {
         self.slots.last()
     }
 
-    /// A value of an earlier ballot may follow one of a later ballot.
+    /// Returns no ballot, because a value that was proposed for an earlier ballot may follow one
+    /// for a later ballot. See `seal`.
     fn decision(&self, at: Index) -> Option<(Delivery, Option<Ballot>)> {
         self.slots.value(at).map(|value| (value.decided(at), None))
     }
 
-    /// A removed leader acts on its removal last.
+    /// A leader that removed itself delivers that only after the handover, because it may then
+    /// stop.
     fn deliverable(&self) -> Index {
         match &self.part {
-            Part::Leader(leading) => leading.may_tell(self.id, self.slots.members(), self.decided),
+            Part::Leader(leading) => {
+                leading.decided_for(self.id, self.slots.members(), self.decided)
+            }
             _ => self.decided,
         }
     }
 
-    /// It needs a state, and a vote in the configuration that it knows. Or it was removed: if the
-    /// leader failed right after the change, it may be the only one that knows of it, and then
-    /// leads once more until a quorum does (see `membership`). Proposers need not be members (Made
-    /// Simple, 2.1), and a live leader's acceptors refuse its probes.
+    /// A candidate needs an intact state, and must be a voter or a removed member. If the leader
+    /// failed right after the change, the removed member may be the only one that knows of it, and
+    /// then leads once more until a quorum does (see `membership`). That is harmless: a proposer
+    /// need not be an acceptor, and a live leader's acceptors refuse its probes.
     fn may_ever_campaign(&self) -> bool {
         let members = self.slots.members();
         // A replica that has not joined yet knows no voters.
         let has_left = !members.voters.is_empty() && !members.contains(self.id);
-        (members.is_voter(self.id) || has_left) && !self.lacks_snapshot()
+        let is_eligible = members.is_voter(self.id) || has_left;
+        is_eligible && !self.lacks_snapshot()
     }
 
     fn knows_what_is_decided(&self) -> bool {
-        self.may_read()
+        mutant!(self, ReadTooEarly => return true);
+        self.is_settled()
     }
 
     fn needs_no_round(&self) -> bool {

@@ -4,18 +4,28 @@
 //! ballot. So a learner considers a value decided only if it was accepted in that ballot. Other
 //! values may be undecided ones of earlier ballots, and the leader will send the right ones.
 
-use synod_core::{Index, Output};
+use synod_core::{Index, Output, mutant};
 
-use super::MultiPaxos;
 use super::message::Record;
+use super::{MultiPaxos, Mutant};
 
 impl MultiPaxos {
+    /// Learns that the leader of the promised ballot has decided all slots up to `decided`.
+    pub(super) fn learn_up_to(&mut self, decided: Index, out: &mut Output<Self>) {
+        self.leader_decided = self.leader_decided.max(decided);
+        self.learn(out);
+    }
+
     /// Marks slots as decided that the leader of the promised ballot has reported, as far as their
     /// values are here.
     pub(super) fn learn(&mut self, out: &mut Output<Self>) {
-        while self.decided < self.told {
+        while self.decided < self.leader_decided {
             let at = self.decided.next();
-            if !self.holds_value_of_leader(at) {
+            // A value of an earlier ballot may differ from the one that was decided.
+            let ballot = self.slots.ballot(at);
+            let is_leaders_value = ballot == Some(self.promised);
+            mutant!(self, LearnsOldBallot => let is_leaders_value = ballot.is_some());
+            if !is_leaders_value {
                 break;
             }
             self.decide(at, out);
@@ -28,18 +38,19 @@ impl MultiPaxos {
         assert!(self.slots.value(at).is_some(), "what is decided has a value: {at:?}");
         self.decided = at;
         self.prefix = self.prefix.max(at);
-        if self.slots.decide(at).is_some() {
+        let new_members = self.slots.decide(at);
+        if new_members.is_some() {
             self.members_changed(at, out);
         }
     }
 
-    /// Records the decided position together with other records: it needs no sync of its own, and
-    /// saves requests after a restart. A configuration is recorded at once, because others wait
-    /// until a quorum has it on disk.
+    /// Writes the decided position to the disk, so that a restart need not learn it again.
     pub(super) fn record_decided(&mut self, out: &mut Output<Self>) {
-        let due =
-            !out.records.is_empty() || self.slots.configurations().newest_at() > self.recorded;
-        if due && self.decided > self.recorded {
+        // The record is not worth a sync of its own, except for a new configuration: the handover
+        // waits until a quorum has that decision on disk.
+        let shares_a_sync = !out.records.is_empty();
+        let is_due = shares_a_sync || self.slots.configurations().newest_at() > self.recorded;
+        if is_due && self.decided > self.recorded {
             self.recorded = self.decided;
             let lsn = out.record(Record::Decided(self.decided));
             self.recording.push_back((lsn, self.decided));

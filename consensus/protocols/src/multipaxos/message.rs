@@ -15,10 +15,11 @@ use crate::flow::messages;
 pub use crate::flow::{Ballot, Value};
 use crate::shown::shown;
 
-/// The range of a complete Promise: all slots.
+/// The `upto` of the last part of a Promise, which covers all remaining slots.
 pub(super) const ALL_SLOTS: Index = Index(NUMBER_MAX);
 
-/// Above all real ballots: marks values that are known to be chosen until they are adopted.
+/// A ballot above all real ones. Phase 1 gives it to values that are reported as decided, so that
+/// no other value replaces them.
 pub(super) const CHOSEN: Ballot = Ballot { round: u64::MAX, node: NodeId(u64::MAX) };
 
 /// An accepted value with its slot and ballot: PMMC's *pvalue*.
@@ -38,9 +39,9 @@ shown!(Pvalue = "{:?} {:?} {:?}", at, ballot, value);
 /// Consecutive slots, both ends included.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Range {
-    /// The first.
+    /// The first slot.
     pub first: Index,
-    /// The last.
+    /// The last slot.
     pub last: Index,
 }
 
@@ -51,7 +52,7 @@ shown!(Range = "{:?}..{:?}", first, last);
 pub enum Purpose {
     /// An election.
     Election,
-    /// A transfer of leadership: an alive leader is then no reason to refuse.
+    /// An election that the leader has asked for, so a live leader is no reason to refuse.
     Transfer,
 }
 
@@ -97,8 +98,8 @@ messages! {
             /// Accepted values up to here are decided.
             decided: Index,
         },
-        /// A Prepare, an Accept or a Heartbeat is refused because of a higher promise or a live
-        /// leader.
+        /// A Prepare, an Accept or a Heartbeat is refused because of a higher promise. A Prepare is
+        /// also refused for a live leader, or if it asks for slots that are no longer kept.
         5 Refused {
             /// The refused ballot.
             asked: Ballot,
@@ -217,8 +218,8 @@ pub enum Record {
 }
 
 impl Message {
-    /// The message's ballot, if it is the sender's own.
-    pub(super) fn led(&self) -> Option<Ballot> {
+    /// The message's ballot, for the kinds of message that only the ballot's owner may send.
+    pub(super) fn own_ballot(&self) -> Option<Ballot> {
         match self {
             Message::Probe { ballot, .. }
             | Message::Prepare { ballot, .. }
@@ -232,7 +233,7 @@ impl Message {
         }
     }
 
-    /// Whether all numbers in it are within bounds.
+    /// Whether the message is well formed, and its numbers are small enough never to overflow.
     pub(super) fn is_bounded(&self) -> bool {
         let ballot = |ballot: &Ballot| ballot.round <= NUMBER_MAX;
         let index = |index: &Index| index.0 <= NUMBER_MAX;
@@ -244,14 +245,18 @@ impl Message {
             Message::Seal { ballot: b } => ballot(b),
             Message::Sealed { ballot: b, through } => ballot(b) && index(through),
             Message::Promise { ballot: b, from, upto, accepted, decided } => {
-                let fits = |it: &Pvalue| it.at >= *from && it.at <= *upto && ballot(&it.ballot);
+                let fits = |pvalue: &Pvalue| {
+                    (*from..=*upto).contains(&pvalue.at)
+                        && ballot(&pvalue.ballot)
+                        && pvalue.value.is_sound()
+                };
                 let ascend = accepted.windows(2).all(|pair| pair[0].at < pair[1].at);
                 ballot(b)
                     && index(from)
                     && index(upto)
                     && index(decided)
                     && ascend
-                    && accepted.iter().all(|it| fits(it) && it.value.is_sound())
+                    && accepted.iter().all(fits)
             }
             Message::Refused { asked, promised } => ballot(asked) && ballot(promised),
             Message::Accept { ballot: b, first, values, decided } => {

@@ -19,10 +19,11 @@ impl Ranges {
         self.0.iter().any(|range| range.first <= at && at <= range.last)
     }
 
-    /// The first run of slots from `from` to `last` that are not in the set: its first and last; an
-    /// empty range if there is none.
+    /// The first and last slot of the first gap in the set between `from` and `last`. If there is
+    /// no gap, the returned first slot lies after the returned last one.
     fn missing(&self, from: Index, last: Index) -> (Index, Index) {
-        let (mut first, mut end) = (from, last);
+        let mut first = from;
+        let mut end = last;
         for range in &self.0 {
             if range.first > first {
                 end = end.min(range.first.previous());
@@ -36,6 +37,7 @@ impl Ranges {
     /// Adds slots, and joins adjacent ranges.
     pub(super) fn insert(&mut self, range: Range) {
         let Range { mut first, mut last } = range;
+        // The new range absorbs every range that it touches.
         self.0.retain(|other| {
             let apart = other.last.next() < first || last.next() < other.first;
             if !apart {
@@ -72,10 +74,11 @@ pub(crate) struct Progress {
     pub(super) awaits_snapshot: bool,
     /// The last slot of each Accept in flight.
     inflight: VecDeque<Index>,
+    /// When the last Accept was sent.
     last_sent: Time,
-    /// The decided position that is durable there.
-    pub(super) knows: Index,
-    /// When it was removed: it is still notified for a while.
+    /// The decided position on the peer's disk, which ends a handover (see `membership`).
+    pub(super) durably_decided: Index,
+    /// When the peer was removed from the configuration.
     pub(super) leaving: Option<Time>,
 }
 
@@ -87,7 +90,9 @@ impl Peer for Progress {
     }
 
     fn give_up_snapshot(&mut self) {
-        if self.snapshot.take().is_some() {
+        if self.snapshot.is_some() {
+            self.snapshot = None;
+            // Go back to the first missing slot, which leads to another snapshot if it is gone.
             self.next = Some(self.matched.next());
         }
     }
@@ -103,7 +108,7 @@ impl Progress {
             awaits_snapshot: false,
             inflight: VecDeque::new(),
             last_sent: now,
-            knows: Index::ZERO,
+            durably_decided: Index::ZERO,
             leaving: None,
         }
     }
@@ -113,8 +118,8 @@ impl Progress {
         at <= self.matched || self.beyond.contains(at)
     }
 
-    /// The next run of slots from `from` to `last` that the peer has not accepted: its first and
-    /// last.
+    /// The first and last of the next consecutive slots that the peer has not accepted, between
+    /// `from` and `last`.
     pub(super) fn missing(&self, from: Index, last: Index) -> (Index, Index) {
         self.beyond.missing(from.max(self.matched.next()), last)
     }
@@ -124,21 +129,23 @@ impl Progress {
         self.inflight.len() < inflight_max
     }
 
-    /// An Accept was sent whose last value is for `last`.
+    /// Notes that an Accept was sent whose last value is for the slot `last`.
     pub(super) fn sent(&mut self, last: Index, now: Time) {
         self.inflight.push_back(last);
         self.last_sent = now;
         self.next = Some(last.next());
     }
 
-    /// The peer has durably accepted everything up to `through`, and `beyond`.
+    /// Notes that the peer has durably accepted everything up to `through`, and `beyond`.
     pub(super) fn accepted(&mut self, through: Index, beyond: &[Range]) {
         self.matched = self.matched.max(through);
-        beyond.iter().for_each(|range| self.beyond.insert(*range));
-        self.beyond.drop_through(self.matched);
-        let (through, beyond) = (self.matched, &self.beyond);
-        self.inflight.retain(|last| *last > through && !beyond.contains(*last));
-        self.next = self.next.map(|next| next.max(through.next()));
+        for range in beyond {
+            self.beyond.insert(*range);
+        }
+        let matched = self.matched;
+        self.beyond.drop_through(matched);
+        self.inflight.retain(|last| *last > matched && !self.beyond.contains(*last));
+        self.next = self.next.map(|next| next.max(matched.next()));
     }
 
     /// The peer answered a heartbeat sent at `sent`, when it had everything up to `received` in
@@ -149,6 +156,7 @@ impl Progress {
     /// are not sent again.
     pub(super) fn heartbeat_answered(&mut self, sent: Time, received: Index) {
         let Some(next) = self.next else {
+            // This first reply shows where to start.
             self.next = Some(received.next());
             return;
         };
@@ -158,8 +166,8 @@ impl Progress {
         let awaited = self.inflight.iter().copied().fold(next.previous(), Index::max);
         if received < awaited && sent > self.last_sent {
             self.inflight.clear();
-            // Slots known to be decided counted as accepted, and a crash may have made it forget
-            // that.
+            // `matched` can decrease. It includes slots that the peer only knew to be decided, and
+            // a crash may have made the peer forget them.
             self.matched = self.matched.min(received);
             self.next = Some(received.next());
         }

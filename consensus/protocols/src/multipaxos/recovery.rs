@@ -13,11 +13,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use synod_core::{Index, Lsn, Output};
+use synod_core::{Index, Lsn, Output, mutant};
 
 use super::message::{Ballot, Pvalue, Record};
 use super::slots::Slots;
-use super::{MultiPaxos, Part};
+use super::{MultiPaxos, Mutant, Part};
 use crate::flow::{Clients, Compacting as _, Disk, Snapshots};
 use crate::opening::{Life, Start};
 
@@ -30,7 +30,8 @@ struct RecoveredState {
 }
 
 impl RecoveredState {
-    /// Applied slots were decided, even without a record of it. Returns the last one.
+    /// Marks the slots up to `applied` as decided, as far as their values are here, and returns the
+    /// last decided slot. The record of a decision is written late, and may be missing.
     fn decide_applied(&mut self, applied: Index) -> Index {
         let mut decided = self.decided;
         while decided < applied && self.slots.value(decided.next()).is_some() {
@@ -40,6 +41,7 @@ impl RecoveredState {
         decided
     }
 
+    /// Applies the next record, in the order in which they were written.
     fn replay(&mut self, record: Record) {
         match record {
             Record::Promised(ballot) => self.promised = self.promised.max(ballot),
@@ -73,6 +75,8 @@ impl RecoveredState {
 }
 
 impl MultiPaxos {
+    /// Rebuilds a replica from its disk. It starts as a follower, and needs a new ballot to lead: a
+    /// value that it proposed before the crash may have reached its peers but not its disk.
     pub(super) fn recover(start: Start<Self>, out: &mut Output<Self>) -> MultiPaxos {
         let Start { config, now, state, .. } = start;
         let mut found = RecoveredState {
@@ -81,10 +85,12 @@ impl MultiPaxos {
             decided: Index::ZERO,
             life: 0,
         };
-        start.records.into_iter().for_each(|record| found.replay(record));
+        for record in start.records {
+            found.replay(record);
+        }
         let decided = found.decide_applied(start.applied);
         let RecoveredState { promised, slots, decided: recorded, life } = found;
-        let promised = config.options.remembered(promised);
+        mutant!(config.options, ForgetsPromise => let promised = Ballot::default());
         let (life, rng) = Life::begin(life, config, out, Record::Life);
         let mut paxos = MultiPaxos {
             id: config.id,
@@ -96,8 +102,8 @@ impl MultiPaxos {
             round_seen: promised.round,
             part: Part::Follower,
             leader: None,
-            // A lease may depend on replies of this replica before its restart, independent of its
-            // own options.
+            // A leader's lease may rely on a heartbeat that this replica answered just before its
+            // restart, whatever its own options are. So act as if that heartbeat had arrived now.
             heard_leader: start.is_restart.then_some(now),
             election_due: now,
             seal: Default::default(),
@@ -107,23 +113,22 @@ impl MultiPaxos {
             decided,
             delivered: state,
             prefix: decided,
-            told: Index::ZERO,
+            leader_decided: Index::ZERO,
             owes_accepted: false,
             recorded,
             recording: VecDeque::new(),
-            knows: recorded,
+            durably_decided: recorded,
             snapshots: Snapshots::new(state),
             clients: Clients::new(life),
         };
         paxos.extend_prefix();
         // Everything that was recovered is durable.
         paxos.disk = Disk::new(paxos.prefix);
-        paxos.wait_for_leader();
+        paxos.restart_election_timer();
         // A single voter has no leader to wait for, but may have promised a lease to one that was
         // removed.
-        if paxos.slots.members().is_only_voter(paxos.id)
-            && !(start.is_restart && paxos.options.lease_reads)
-        {
+        let may_back_a_lease = start.is_restart && paxos.options.lease_reads;
+        if paxos.slots.members().is_only_voter(paxos.id) && !may_back_a_lease {
             paxos.election_due = now + paxos.options.heartbeat;
         }
         paxos.settle_snapshot();

@@ -1,4 +1,8 @@
-//! Multi-Paxos's part in the repair of a damaged replica. Its promises are one ballot.
+//! Multi-Paxos's part in the repair of a damaged replica.
+//!
+//! The repair itself (`synod_core::repair`) works on *facts*, which are the same for all protocols.
+//! This file translates between records and facts, and says how to replace lost *promises*. Here
+//! the promises are a single ballot.
 
 use bytes::Bytes;
 use synod_core::outline::{Base, Entry, Epoch, Fact, Layout, Outline};
@@ -25,6 +29,7 @@ pub(super) const REPAIR: Repairable<MultiPaxos> = Repairable {
     },
 };
 
+/// Decodes promises into the promised ballot.
 fn promised(promises: &Bytes) -> Ballot {
     Wire::decode_all(promises.clone()).unwrap_or_default()
 }
@@ -37,6 +42,7 @@ fn base(SnapshotBoundary { at, members }: SnapshotBoundary) -> Base {
     Base { at, epoch: Epoch::default(), members: Some(members) }
 }
 
+/// The fact that a record states.
 fn fact(record: &Record, _: &Bytes) -> Fact {
     match record.clone() {
         Record::Life(life) => Fact::Life(life),
@@ -49,6 +55,7 @@ fn fact(record: &Record, _: &Bytes) -> Fact {
     }
 }
 
+/// The records that state a fact.
 fn records(fact: Fact) -> Vec<Record> {
     vec![match fact {
         Fact::Life(life) => Record::Life(life),
@@ -63,6 +70,8 @@ fn records(fact: Fact) -> Vec<Record> {
     }]
 }
 
+/// What this running replica can offer to a damaged peer. It counts as a leader only once it has
+/// every decided value.
 fn holdings(paxos: &MultiPaxos, peer: NodeId) -> Holdings<Record> {
     let mut records = Vec::new();
     paxos.write_above(paxos.log_base(), &mut records);
@@ -70,17 +79,20 @@ fn holdings(paxos: &MultiPaxos, peer: NodeId) -> Holdings<Record> {
     Holdings { records, snapshot, is_leader: paxos.is_settled(), peer_life: paxos.life_of(peer) }
 }
 
-/// A leader's phase 1 has found whatever was chosen in a lower ballot.
+/// The promised ballot of a replica, and the lowest ballot whose leader has every value that the
+/// replica helped to decide. A leader's phase 1 has found whatever a lower ballot decided.
 fn terms(outline: &Outline) -> Terms {
     let leader_min = outline.spans.iter().map(|span| span.epoch).max().unwrap_or_default();
     Terms { current: epoch(promised(&outline.promises)), leader_min, ..Terms::default() }
 }
 
+/// Adopts a peer's promise if it is higher. Promising more is always safe.
 fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
     promised(own).max(promised(peer)).to_bytes()
 }
 
-/// A ballot is durable at its owner before any acceptor promises it.
+/// Replaces a lost promise by the highest among the peers. A ballot is durable at its owner before
+/// any acceptor promises it, so no lost promise to a peer can be higher.
 fn infer(_: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {
     let promises = peers.iter().fold(own.clone(), |own, (_, peer)| learn(&own, peer));
     Ok(Inference { promises, sources: peers.iter().map(|(id, _)| *id).collect() })

@@ -2,9 +2,9 @@
 //!
 //! A replica without a leader first probes whether a quorum would promise it a ballot: so a
 //! partitioned replica disturbs no working leader, and wastes no ballot (in PMMC the leader only
-//! finds out that it is preempted). Then it requests promises. The commander proposes the values
-//! found again, for each slot that of the highest ballot: that value may have been decided, and
-//! those of lower ballots cannot have been.
+//! finds out that it is preempted). Then it requests promises, which report what the acceptors have
+//! accepted. For each slot it keeps the value of the highest ballot, and the commander proposes
+//! those values again.
 //!
 //! The promises are kept for the duration of the ballot. When a new configuration is decided, only
 //! voters without a promise are asked; the others' promises still hold.
@@ -12,20 +12,21 @@
 use std::collections::BTreeMap;
 
 use synod_core::quorum::{self, Outcome};
-use synod_core::{Index, NodeId, Output};
+use synod_core::{Index, NodeId, Output, mutant};
 
 use super::message::{ALL_SLOTS, Ballot, CHOSEN, Message, NUMBER_MAX, Purpose, Pvalue, Value};
-use super::{MultiPaxos, Part as Role};
+use super::{MultiPaxos, Mutant, Options, Part};
 use crate::flow::LeaderBased as _;
 
-/// The replies to a probe, including its own.
+/// Whether each voter that has answered a probe would promise, including this replica.
 pub(super) type Tally = BTreeMap<NodeId, bool>;
 
 /// A part of a promise: the values accepted in the slots from `from` to `upto`.
-pub(super) struct Part {
+pub(super) struct PromisePart {
     pub(super) from: Index,
     pub(super) upto: Index,
     pub(super) accepted: Vec<Pvalue>,
+    /// The acceptor knows that the values up to here are decided.
     pub(super) decided: Index,
 }
 
@@ -34,22 +35,19 @@ pub(super) struct Part {
 pub(super) struct Phase1 {
     purpose: Purpose,
     answers: BTreeMap<NodeId, Answer>,
-    /// The values found in undecided slots without a proposal in this ballot: for each that of the
-    /// highest ballot.
+    /// The reported value with the highest ballot, for each slot that this ballot has yet to
+    /// propose.
     pub(super) found: BTreeMap<Index, (Ballot, Value)>,
 }
 
-/// The reply to a Prepare.
+/// How far an acceptor has answered the Prepare that it was sent.
 #[derive(Clone, Copy, Hash)]
 enum Answer {
-    /// Partial: everything before `next`.
-    Told {
-        next: Index,
-    },
-    /// Complete, with the acceptor's decided position.
-    Promised {
-        decided: Index,
-    },
+    /// The part of its promise from slot `next` on is still missing.
+    Pending { next: Index },
+    /// Its promise is complete, and reported this decided position.
+    Promised { decided: Index },
+    /// It has refused the ballot.
     Refused,
 }
 
@@ -62,29 +60,45 @@ impl Phase1 {
         }
     }
 
-    /// Keeps one value for each slot: that of the highest ballot, which `replaces` the others.
-    fn find(&mut self, pvalue: Pvalue, replaces: fn(Ballot, Ballot) -> bool) {
+    /// Keeps a reported value, unless its slot has one of a ballot that is at least as high.
+    ///
+    /// This is the central rule of Paxos. If some ballot has decided the slot, then every quorum
+    /// reports that ballot or a higher one. All higher ballots have proposed the decided value, by
+    /// this same rule. So the highest ballot reported has the decided value.
+    fn find(&mut self, pvalue: Pvalue, options: &Options) {
         let Pvalue { at, ballot, value } = pvalue;
-        match self.found.get(&at) {
-            Some((known, _)) if !replaces(ballot, *known) => {}
-            _ => {
-                self.found.insert(at, (ballot, value));
-            }
+        let known = self.found.get(&at);
+        let is_highest = known.is_none_or(|(highest, _)| ballot > *highest);
+        mutant!(options, TakesAnyBallot => let is_highest = known.is_none());
+        if is_highest {
+            self.found.insert(at, (ballot, value));
+        }
+    }
+}
+
+impl Part {
+    /// The state of phase 1, which a leader keeps for later changes of the configuration.
+    fn phase1_mut(&mut self) -> Option<&mut Phase1> {
+        match self {
+            Part::Scout(phase1) => Some(phase1),
+            Part::Leader(leading) => Some(&mut leading.phase1),
+            Part::Follower | Part::Probing(_) => None,
         }
     }
 }
 
 impl MultiPaxos {
-    /// Without a leader for an election timeout: probes whether a quorum would promise.
+    /// Probes whether a quorum would promise, because the leader seems to be gone.
     pub(super) fn election_timeout(&mut self, out: &mut Output<Self>) {
-        self.wait_for_leader();
+        self.restart_election_timer();
         if !self.may_campaign() {
             return;
         }
         self.leader = None;
         // A reply to a probe is no commitment, so its own need not wait for the disk.
-        self.part = Role::Probing(Tally::from([(self.id, true)]));
-        let (ballot, from) = (self.next_ballot(), self.decided.next());
+        self.part = Part::Probing(Tally::from([(self.id, true)]));
+        let ballot = self.next_ballot();
+        let from = self.decided.next();
         for voter in self.other_voters() {
             // A question promises nothing.
             out.send_early(voter, Message::Probe { ballot, from });
@@ -92,6 +106,7 @@ impl MultiPaxos {
         self.count_probes(out);
     }
 
+    /// Counts the reply to a probe, if it is about the ballot that this replica would use.
     pub(super) fn on_probed(
         &mut self,
         from: NodeId,
@@ -100,90 +115,111 @@ impl MultiPaxos {
         promised: Ballot,
         out: &mut Output<Self>,
     ) {
-        let current = ballot == self.next_ballot();
+        // Compare first: the round in the reply may change the next ballot.
+        let is_current = ballot == self.next_ballot();
         self.round_seen = self.round_seen.max(promised.round);
-        let Role::Probing(tally) = &mut self.part else { return };
-        if current {
+        let Part::Probing(tally) = &mut self.part else { return };
+        if is_current {
             tally.insert(from, granted);
             self.count_probes(out);
         }
     }
 
+    /// Starts phase 1 once a quorum has said that it would promise.
     fn count_probes(&mut self, out: &mut Output<Self>) {
-        let Role::Probing(tally) = &self.part else { return };
+        let Part::Probing(tally) = &self.part else { return };
         match quorum::joint_vote(self.slots.members(), |node| tally.get(&node).copied()) {
             Outcome::Pending => {}
-            // Until the next timeout: the others' probes may come first.
-            Outcome::Lost => self.part = Role::Follower,
+            // Try again only at the next timeout, so that another candidate can come first.
+            Outcome::Lost => self.part = Part::Follower,
             Outcome::Won => self.scout(Purpose::Election, out),
         }
     }
 
     /// Starts phase 1 with a ballot of its own.
     pub(super) fn scout(&mut self, purpose: Purpose, out: &mut Output<Self>) {
-        self.wait_for_leader();
+        self.restart_election_timer();
         if !self.may_campaign() {
             return;
         }
-        let ballot = self.next_ballot();
-        self.take_ballot(ballot, out);
+        self.take_next_ballot(out);
         let mut phase1 = Phase1 { purpose, answers: BTreeMap::new(), found: BTreeMap::new() };
-        // Its own promise contains what it has accepted itself.
-        self.slots.above(self.decided).for_each(|pvalue| phase1.find(pvalue, self.preference()));
-        self.part = Role::Scout(phase1);
+        // This replica counts in the quorum, so its own values count like those of any promise.
+        for pvalue in self.slots.above(self.decided) {
+            phase1.find(pvalue, &self.options);
+        }
+        self.part = Part::Scout(phase1);
         self.ask_for_promises(out);
         self.count_promises(out);
     }
 
-    /// Sends a Prepare to every voter that has not got one.
+    /// Promises its own next ballot, which records it. A ballot that is forgotten in a crash could
+    /// be used again, with other values for the same slots.
+    fn take_next_ballot(&mut self, out: &mut Output<Self>) {
+        let ballot = self.next_ballot();
+        mutant!(self, BallotBeforeDisk => return self.adopt_in_memory(ballot));
+        self.adopt(ballot, out);
+    }
+
+    /// Sends a Prepare to every voter that has not been asked in this ballot.
     pub(super) fn ask_for_promises(&mut self, out: &mut Output<Self>) {
-        let (ballot, next, mut voters) = (self.promised, self.decided.next(), self.other_voters());
-        let Some(phase1) = self.phase1_mut() else { return };
+        let ballot = self.promised;
+        let next = self.decided.next();
+        let mut voters = self.other_voters();
+        let Some(phase1) = self.part.phase1_mut() else { return };
         let purpose = phase1.purpose;
         voters.retain(|voter| !phase1.answers.contains_key(voter));
-        phase1.answers.extend(voters.iter().map(|voter| (*voter, Answer::Told { next })));
+        phase1.answers.extend(voters.iter().map(|voter| (*voter, Answer::Pending { next })));
         for voter in voters {
             self.send_prepare(voter, Message::Prepare { ballot, from: next, purpose }, out);
         }
     }
 
-    /// Repeats requests without a reply: either may be lost.
+    /// Sends a Prepare once the record of its ballot is durable.
+    fn send_prepare(&self, to: NodeId, prepare: Message, out: &mut Output<Self>) {
+        mutant!(self, BallotBeforeDisk => return out.send_early(to, prepare));
+        out.send(to, prepare);
+    }
+
+    /// Repeats the Prepare to every voter without a complete promise. A message may have been lost,
+    /// and a voter that refused out of loyalty may agree now.
     pub(super) fn ask_again(&mut self, out: &mut Output<Self>) {
-        let (ballot, next) = (self.promised, self.decided.next());
+        let ballot = self.promised;
+        let next = self.decided.next();
         let voters = self.other_voters();
-        let Some(phase1) = self.phase1_mut() else { return };
+        let Some(phase1) = self.part.phase1_mut() else { return };
         for voter in voters {
             let from = match phase1.answers.get(&voter) {
                 Some(Answer::Promised { .. }) => continue,
-                Some(Answer::Told { next }) => *next,
+                Some(Answer::Pending { next }) => *next,
                 Some(Answer::Refused) | None => next,
             };
-            phase1.answers.insert(voter, Answer::Told { next: from });
+            phase1.answers.insert(voter, Answer::Pending { next: from });
             out.send(voter, Message::Prepare { ballot, from, purpose: phase1.purpose });
         }
     }
 
-    /// Phase 1b.
+    /// Handles phase 1b: collects the values in one part of a promise, and asks for the next part.
     pub(super) fn on_promise(
         &mut self,
         from: NodeId,
         ballot: Ballot,
-        part: Part,
+        part: PromisePart,
         out: &mut Output<Self>,
     ) {
-        let (own, preference) = (self.promised, self.preference());
-        // Slots with a proposal in this ballot are skipped: a late promise may include them.
+        // A promise of an earlier ballot does not report what the acceptor has accepted since.
+        if ballot != self.promised || ballot.node == from {
+            return;
+        }
+        // A late promise may report slots that this ballot has proposed already. Those proposals
+        // rest on the promises of a quorum, and must not change.
         let first = match &self.part {
-            Role::Leader(leading) => leading.next,
+            Part::Leader(leading) => leading.next,
             _ => self.decided.next(),
         };
-        let scouting = matches!(self.part, Role::Scout(_));
-        let Some(phase1) = self.phase1_mut().filter(|_| ballot == own && ballot.node != from)
-        else {
-            return;
-        };
-        let Some(Answer::Told { next }) = phase1.answers.get(&from).copied() else { return };
-        // A duplicate, or a reply to an earlier request.
+        let Some(phase1) = self.part.phase1_mut() else { return };
+        let Some(Answer::Pending { next }) = phase1.answers.get(&from).copied() else { return };
+        // Take the parts strictly in order: a slot that no part covers would pass for empty.
         if part.from != next {
             return;
         }
@@ -191,28 +227,30 @@ impl MultiPaxos {
             // Decided values need no comparison of ballots.
             let is_decided = pvalue.at <= part.decided;
             let ballot = if is_decided { CHOSEN } else { pvalue.ballot };
-            phase1.find(Pvalue { ballot, ..pvalue }, preference);
+            phase1.find(Pvalue { ballot, ..pvalue }, &self.options);
         }
+        // A promise counts only when all its parts are here.
         if part.upto < ALL_SLOTS {
             let from_slot = part.upto.next();
-            phase1.answers.insert(from, Answer::Told { next: from_slot });
+            phase1.answers.insert(from, Answer::Pending { next: from_slot });
             let purpose = phase1.purpose;
             out.send(from, Message::Prepare { ballot, from: from_slot, purpose });
         } else {
             phase1.answers.insert(from, Answer::Promised { decided: part.decided });
         }
-        if scouting {
-            self.wait_for_leader();
+        if matches!(self.part, Part::Scout(_)) {
+            // Phase 1 is making progress, so it should not time out however many parts it takes.
+            self.restart_election_timer();
             self.learn_what_was_found(out);
         }
         self.count_promises(out);
     }
 
-    /// A lagging candidate adopts what others know to be decided, slot by slot.
+    /// Lets a lagging scout adopt the values that others know to be decided, without a phase 2.
     fn learn_what_was_found(&mut self, out: &mut Output<Self>) {
         loop {
             let at = self.decided.next();
-            let Role::Scout(phase1) = &mut self.part else { return };
+            let Part::Scout(phase1) = &mut self.part else { return };
             if phase1.found.get(&at).is_none_or(|(ballot, _)| *ballot != CHOSEN) {
                 return;
             }
@@ -224,6 +262,7 @@ impl MultiPaxos {
         }
     }
 
+    /// Steps down if a higher ballot exists; otherwise counts the refusal against phase 1.
     pub(super) fn on_refused(
         &mut self,
         from: NodeId,
@@ -232,16 +271,18 @@ impl MultiPaxos {
         out: &mut Output<Self>,
     ) {
         self.round_seen = self.round_seen.max(promised.round);
+        // The refusal is about a ballot that this replica has given up already.
         if asked != self.promised || asked.node != self.id {
             return;
         }
-        self.ignore_refusal(from, out);
-        if promised > asked && matches!(self.part, Role::Leader(_)) {
-            // PMMC: preempted. Another ballot may have decided values already.
-            return self.step_down(out);
+        mutant!(self, ReadAcrossBallots => self.confirm_by_refusal(from, out));
+        if promised > asked && matches!(self.part, Part::Leader(_)) {
+            // The leader is *preempted* (PMMC): the higher ballot may have decided values already.
+            self.step_down(out);
+            return;
         }
-        let Some(phase1) = self.phase1_mut() else { return };
-        if let Some(answer @ Answer::Told { .. }) = phase1.answers.get_mut(&from) {
+        let Some(phase1) = self.part.phase1_mut() else { return };
+        if let Some(answer @ Answer::Pending { .. }) = phase1.answers.get_mut(&from) {
             *answer = Answer::Refused;
         }
         self.count_promises(out);
@@ -249,13 +290,13 @@ impl MultiPaxos {
 
     /// Ends phase 1 once a quorum has promised.
     pub(super) fn count_promises(&mut self, out: &mut Output<Self>) {
-        if !matches!(self.part, Role::Scout(_)) {
+        if !matches!(self.part, Part::Scout(_)) {
             return;
         }
         match self.promises() {
             Outcome::Pending => {}
-            // Until the next timeout: the others' Prepares may come first.
-            Outcome::Lost => self.part = Role::Follower,
+            // Try again only at the next timeout, so that another candidate can come first.
+            Outcome::Lost => self.part = Part::Follower,
             Outcome::Won => self.lead(out),
         }
     }
@@ -263,11 +304,12 @@ impl MultiPaxos {
     /// The result of phase 1 among the voters of the present configuration.
     pub(super) fn promises(&self) -> Outcome {
         let phase1 = match &self.part {
-            Role::Scout(phase1) => phase1,
-            Role::Leader(leading) => &leading.phase1,
+            Part::Scout(phase1) => phase1,
+            Part::Leader(leading) => &leading.phase1,
             _ => return Outcome::Lost,
         };
         quorum::joint_vote(self.slots.members(), |node| {
+            // Like any promise, this replica's own counts only once it is durable.
             if node == self.id {
                 return self.disk.holds(self.promised_lsn).then_some(true);
             }
@@ -281,33 +323,37 @@ impl MultiPaxos {
 
     /// Stops leading or campaigning within the ballot.
     pub(super) fn step_down(&mut self, out: &mut Output<Self>) {
-        if let Role::Leader(leading) = std::mem::replace(&mut self.part, Role::Follower) {
+        if let Part::Leader(leading) = std::mem::replace(&mut self.part, Part::Follower) {
             for batch in leading.unproposed() {
-                // It never had a slot, and will have none.
+                // No acceptor has seen this batch, so its client can safely propose it again.
                 self.clients.proposals.withdraw(&batch);
                 out.refuse(batch, synod_core::Refusal::NoLeader);
             }
         }
         self.leader = None;
         self.clients.reads.stop_leading(self.now);
-        self.wait_for_leader();
+        self.restart_election_timer();
     }
 
     /// Restarts the election timeout; its random part prevents duels of proposers.
-    pub(super) fn wait_for_leader(&mut self) {
+    pub(super) fn restart_election_timer(&mut self) {
         let jitter = self.rng.span(std::time::Duration::ZERO, self.options.election_jitter);
         self.election_due = self.now + self.options.election_timeout + jitter;
     }
 
-    fn may_campaign(&self) -> bool {
-        self.may_ever_campaign()
-            && !self
-                .disk
-                .is_stuck(self.now, self.suspicions.disk_patience(self.options.disk_stuck_after))
-            && self.next_ballot().round < NUMBER_MAX
+    /// Whether this replica's disk has made no progress for so long that another should lead.
+    pub(super) fn is_disk_stuck(&self) -> bool {
+        let patience = self.suspicions.disk_patience(self.options.disk_stuck_after);
+        self.disk.is_stuck(self.now, patience)
     }
 
-    /// Its lowest own ballot above all known ones.
+    /// Whether phase 1 could succeed now. A stuck disk cannot record the ballot, and peers ignore a
+    /// round above `NUMBER_MAX`.
+    fn may_campaign(&self) -> bool {
+        self.may_ever_campaign() && !self.is_disk_stuck() && self.next_ballot().round < NUMBER_MAX
+    }
+
+    /// This replica's ballot in the first round above all that it knows.
     fn next_ballot(&self) -> Ballot {
         Ballot { round: self.promised.round.max(self.round_seen) + 1, node: self.id }
     }
@@ -315,13 +361,5 @@ impl MultiPaxos {
     pub(super) fn other_voters(&self) -> Vec<NodeId> {
         let members = self.slots.members();
         members.all().filter(|node| *node != self.id && members.is_voter(*node)).collect()
-    }
-
-    fn phase1_mut(&mut self) -> Option<&mut Phase1> {
-        match &mut self.part {
-            Role::Scout(phase1) => Some(phase1),
-            Role::Leader(leading) => Some(&mut leading.phase1),
-            _ => None,
-        }
     }
 }

@@ -17,7 +17,7 @@ use super::{MultiPaxos, Part};
 /// What a replica knows of the end of earlier ballots.
 #[derive(Clone, Default, Hash)]
 pub(super) struct Seal {
-    /// No value of a ballot before this one is decided after this slot.
+    /// A ballot, and the last slot in which a proposal for an earlier ballot can be decided.
     known: Option<(Ballot, Index)>,
     /// The ballot whose leader was last asked, and when.
     asked: Option<(Ballot, Time)>,
@@ -30,24 +30,35 @@ impl MultiPaxos {
         if !self.options.seals || !self.clients.proposals.has_older(ballot) {
             return;
         }
-        match (self.seal.known.filter(|(sealed, _)| *sealed == ballot), self.leader) {
-            (Some((_, through)), _) if self.delivered >= through => {
-                self.clients.proposals.outlived(ballot, out)
+        if let Some(through) = self.sealed_through() {
+            // An old proposal that was not delivered up to the seal never will be.
+            if self.delivered >= through {
+                self.clients.proposals.outlived(ballot, out);
             }
-            (Some(_), _) | (None, None) => {}
-            (None, Some(leader)) if leader == self.id => _ = self.seal_window(),
-            (None, Some(leader)) => {
-                let is_recent =
-                    |(asked, at)| asked == ballot && self.now.since(at) < self.options.heartbeat;
-                if !self.seal.asked.is_some_and(is_recent) {
-                    self.seal.asked = Some((ballot, self.now));
-                    // A request promises nothing.
-                    out.send_early(leader, Message::Seal { ballot });
-                }
-            }
+            return;
+        }
+        let Some(leader) = self.leader else { return };
+        if leader == self.id {
+            self.seal_window();
+            return;
+        }
+        // The request or its reply may be lost, so repeat it, but not with every flush.
+        let is_recent =
+            |(asked, at)| asked == ballot && self.now.since(at) < self.options.heartbeat;
+        if !self.seal.asked.is_some_and(is_recent) {
+            self.seal.asked = Some((ballot, self.now));
+            // A request promises nothing.
+            out.send_early(leader, Message::Seal { ballot });
         }
     }
 
+    /// The last slot of the seal of the promised ballot, if that is known.
+    fn sealed_through(&self) -> Option<Index> {
+        let (ballot, through) = self.seal.known?;
+        (ballot == self.promised).then_some(through)
+    }
+
+    /// Queues a follower's request for the seal. The leader may not be able to answer yet.
     pub(super) fn on_seal(&mut self, from: NodeId, ballot: Ballot) {
         if let Part::Leader(leading) = &mut self.part
             && ballot == self.promised
@@ -59,37 +70,41 @@ impl MultiPaxos {
 
     /// Answers the followers that wait for the seal.
     pub(super) fn answer_seals(&mut self, out: &mut Output<Self>) {
-        if matches!(&self.part, Part::Leader(leading) if !leading.await_seal.is_empty())
-            && let Some(through) = self.seal_window()
-            && let Part::Leader(leading) = &mut self.part
-        {
-            for follower in std::mem::take(&mut leading.await_seal) {
-                // A fact about earlier ballots, not a promise.
-                out.send_early(follower, Message::Sealed { ballot: self.promised, through });
-            }
+        let Part::Leader(leading) = &self.part else { return };
+        if leading.await_seal.is_empty() {
+            return;
+        }
+        self.seal_window();
+        let Some(through) = self.sealed_through() else { return };
+        let Part::Leader(leading) = &mut self.part else { return };
+        for follower in std::mem::take(&mut leading.await_seal) {
+            // The seal is a fact about earlier ballots, not a promise.
+            out.send_early(follower, Message::Sealed { ballot: self.promised, through });
         }
     }
 
+    /// Stores the current leader's seal.
     pub(super) fn on_sealed(&mut self, ballot: Ballot, through: Index) {
         if ballot == self.promised {
             self.seal.known = Some((ballot, through));
         }
     }
 
-    /// As leader, fills the window of earlier leaders once it knows all their decisions; returns
-    /// its last slot.
-    fn seal_window(&mut self) -> Option<Index> {
-        if let Some((_, through)) = self.seal.known.filter(|(sealed, _)| *sealed == self.promised) {
-            return Some(through);
+    /// Queues no-ops up to the last slot that an earlier leader can have used, once in a ballot.
+    fn seal_window(&mut self) {
+        // Only a settled leader knows that no earlier leader has decided further than it has.
+        if self.sealed_through().is_some() || !self.is_settled() {
+            return;
         }
-        let is_settled = self.is_settled();
-        let Part::Leader(leading) = &mut self.part else { return None };
-        if !is_settled || leading.transfer.is_some() {
-            return None;
+        let Part::Leader(leading) = &mut self.part else { return };
+        // The receiver of a transfer must catch up, so nothing more is proposed.
+        if leading.transfer.is_some() {
+            return;
         }
         let through = Index(self.decided.0 + self.options.window_max);
-        (leading.next.0..=through.0).for_each(|_| leading.queue(Value::Batch(empty_batch())));
+        for _ in leading.next.0..=through.0 {
+            leading.queue(Value::Batch(empty_batch()));
+        }
         self.seal.known = Some((self.promised, through));
-        Some(through)
     }
 }

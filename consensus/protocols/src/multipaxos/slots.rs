@@ -13,30 +13,30 @@ use crate::flow::{Configurations, Slot, reads_as};
 
 /// A slot with its last accepted value.
 #[derive(Clone, Hash)]
-pub(super) struct Accepted {
+pub(super) struct AcceptedValue {
     ballot: Ballot,
     value: Value,
     bytes: usize,
 }
 
-impl Slot for Accepted {
+impl Slot for AcceptedValue {
     fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-/// Slots that know the decided configurations among their values; all else is read as from plain
-/// slots.
+/// Slots with an index of their decided configurations. They are read like plain slots, but changed
+/// only through the methods here, which keep that index in step.
 #[derive(Clone, Hash)]
 pub(super) struct Slots {
-    slots: crate::flow::Slots<Accepted>,
+    slots: crate::flow::Slots<AcceptedValue>,
     configurations: Configurations,
 }
 
-reads_as!(Slots, slots: crate::flow::Slots<Accepted>);
+reads_as!(Slots, slots: crate::flow::Slots<AcceptedValue>);
 
 impl Slots {
-    /// No slots after `base`, where `members` were in force.
+    /// Creates an empty set of slots above `base`, where `members` were in force.
     pub(super) fn new(base: Index, members: Arc<Members>) -> Slots {
         Slots {
             slots: crate::flow::Slots::new(base),
@@ -67,10 +67,11 @@ impl Slots {
     /// Stores an accepted value, and replaces an earlier one.
     pub(super) fn accept(&mut self, at: Index, ballot: Ballot, value: Value) {
         let bytes = value.bytes();
-        self.slots.set(at, Accepted { ballot, value, bytes });
+        self.slots.set(at, AcceptedValue { ballot, value, bytes });
     }
 
-    /// The slot `at` is decided: a configuration in it takes effect from the next one on.
+    /// Notes that the slot `at` is decided. If it holds a configuration, that takes effect from the
+    /// next slot on, and is returned.
     pub(super) fn decide(&mut self, at: Index) -> Option<Arc<Members>> {
         let Some(Value::Members(members)) = self.value(at) else { return None };
         let members = members.clone();
@@ -91,14 +92,15 @@ impl Slots {
         self.configurations.rebase(at, members);
     }
 
-    /// The accepted values from `from` on, without gaps: at least one, if there is any, and none
-    /// after `bytes_max` is reached. Also returns the last covered slot, if some were left out.
+    /// One part of a promise: the accepted values from `from` on that fit into `bytes_max`, but at
+    /// least one if there is any. If more values follow, also returns the part's last slot.
     pub(super) fn pvalues_from(
         &self,
         from: Index,
         bytes_max: usize,
     ) -> (Vec<Pvalue>, Option<Index>) {
-        let (mut bytes, mut pvalues) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut pvalues = Vec::new();
         for (at, slot) in self.from(from) {
             if !pvalues.is_empty() && bytes + slot.bytes > bytes_max {
                 return (pvalues, Some(at.previous()));
@@ -112,9 +114,12 @@ impl Slots {
     /// The values from `from` to `last`, up to the first gap: at least one, if there is any, and
     /// none after `bytes_max` is reached.
     pub(super) fn values(&self, from: Index, last: Index, bytes_max: usize) -> Vec<Value> {
-        let (mut bytes, mut values, mut next) = (0, Vec::new(), from);
+        let mut bytes = 0;
+        let mut values = Vec::new();
+        let mut next = from;
         for (at, slot) in self.from(from).take_while(|(at, _)| *at <= last) {
-            if at != next || !values.is_empty() && bytes + slot.bytes > bytes_max {
+            let is_full = !values.is_empty() && bytes + slot.bytes > bytes_max;
+            if at != next || is_full {
                 break;
             }
             bytes += slot.bytes;
