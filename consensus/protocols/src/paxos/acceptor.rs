@@ -3,44 +3,33 @@
 //! "An acceptor needs to remember only the highest-numbered proposal that it has ever accepted and
 //! the number of the highest-numbered prepare request to which it has responded [...] even if it
 //! fails and then restarts." Both are on disk before the reply is sent. A replica's own proposer
-//! uses its own acceptor, too, whose reply counts once it is durable ([`Votes`]).
+//! uses its own acceptor, too, whose reply counts once it is durable ([`OwnReply`]).
 //!
 //! If the value is known to be chosen, the reply is the value instead of a promise.
 
-use std::collections::VecDeque;
-
-use synod_core::{Index, Lsn, NodeId, Output};
+use synod_core::{Index, Lsn, NodeId, Output, mutant};
 
 use super::message::{Ballot, Message, Proposal, Record, Value};
-use super::{ALPHA, Paxos};
+use super::{ALPHA, Mutant, Paxos, mutants};
 
 /// The number of slots after the known decided ones in which an acceptor takes part.
 pub(super) const AHEAD_MAX: u64 = 4096;
 
-/// Replies of this replica's acceptor to its own proposer that are not durable yet.
-#[derive(Default)]
-pub(super) struct Votes {
-    waiting: VecDeque<(Lsn, Index, Ballot, Vote)>,
+/// A reply of this replica's acceptor to its own proposer. It needs no message, but waits for the
+/// disk like any other reply.
+pub(super) struct OwnReply {
+    /// The reply counts once this record is durable.
+    lsn: Lsn,
+    slot: Index,
+    ballot: Ballot,
+    kind: ReplyKind,
 }
 
-/// A reply of the own acceptor.
-#[derive(Debug)]
-pub(super) enum Vote {
-    /// Phase 1.
+enum ReplyKind {
+    /// Phase 1b, with the proposal that was accepted before.
     Promise(Option<Proposal>),
-    /// Phase 2.
+    /// Phase 2b.
     Accepted,
-}
-
-impl Votes {
-    fn push(&mut self, mark: Lsn, slot: Index, ballot: Ballot, vote: Vote) {
-        self.waiting.push_back((mark, slot, ballot, vote));
-    }
-
-    fn pop(&mut self, durable: Lsn) -> Option<(Index, Ballot, Vote)> {
-        let (_, slot, ballot, vote) = self.waiting.pop_front_if(|(mark, ..)| *mark <= durable)?;
-        Some((slot, ballot, vote))
-    }
 }
 
 impl Paxos {
@@ -55,17 +44,18 @@ impl Paxos {
         ballot: Ballot,
         out: &mut Output<Self>,
     ) {
-        if !self.may_answer(from, slot, ballot, out) {
+        let may_promise = self.admit(from, slot, ballot, out);
+        if !may_promise {
             return;
         }
-        let promised = self.slots.get(slot).map_or(Ballot::ZERO, |slot| slot.promised);
-        if ballot < promised {
-            // A hint that the proposer will be preempted everywhere. It promises nothing.
-            return out.send_early(from, Message::Refused { slot, ballot, promised });
-        }
         let accepted = self.promise(slot, ballot, out);
-        self.send_promise(from, Message::Promise { slot, ballot, accepted }, out);
+        // This replica's own proposer may have just lost the slot.
         self.outbid(slot, ballot);
+        let reply = Message::Promise { slot, ballot, accepted };
+        mutant!(self, PromiseBeforeDisk => return out.send_early(from, reply));
+        // Wait for the disk. If a crash erased the promise, a lower ballot could still choose a
+        // value that this reply does not report.
+        out.send(from, reply);
     }
 
     /// Phase 2b: "If an acceptor receives an accept request for a proposal numbered n, it accepts
@@ -79,26 +69,21 @@ impl Paxos {
         value: Value,
         out: &mut Output<Self>,
     ) {
-        if !self.may_answer(from, slot, ballot, out) {
+        let may_accept = self.admit(from, slot, ballot, out);
+        if !may_accept {
             return;
         }
-        let promised = self.slots.get(slot).map_or(Ballot::ZERO, |slot| slot.promised);
-        if ballot < promised {
-            return out.send_early(from, Message::Refused { slot, ballot, promised });
-        }
         self.accept(slot, ballot, value, out);
-        self.send_accepted(from, Message::Accepted { slot, ballot }, out);
         self.outbid(slot, ballot);
+        let reply = Message::Accepted { slot, ballot };
+        mutant!(self, AckBeforeDisk => return out.send_early(from, reply));
+        // Wait for the disk: a later phase 1 must find this value, even after a crash.
+        out.send(from, reply);
     }
 
-    /// Whether this acceptor may reply in a slot; if it knows more, it sends that instead.
-    fn may_answer(
-        &mut self,
-        from: NodeId,
-        slot: Index,
-        ballot: Ballot,
-        out: &mut Output<Self>,
-    ) -> bool {
+    /// Checks a request of either phase, and returns whether it may be granted. If not, sends the
+    /// proposer what it needs to know instead, if anything.
+    fn admit(&mut self, from: NodeId, slot: Index, ballot: Ballot, out: &mut Output<Self>) -> bool {
         if ballot.node != from || slot == Index::ZERO {
             return false; // A replica can only send its own ballots.
         }
@@ -108,41 +93,67 @@ impl Paxos {
             out.send_early(from, Message::Known { first: slot, values, decided: self.decided });
             return false;
         }
+        // The slot is decided, and its state was dropped. An answer would report it as empty, and
+        // let a second value be chosen. Prompt the proposer to catch up instead.
         if slot <= self.floor() {
-            self.refer_to_decisions(from, slot, ballot, out);
+            mutant!(self, AnswersForCompacted => out.send(from, mutants::blank(slot, ballot)));
+            mutant!(self, AnswersForCompacted => return false);
+            out.send_early(from, Message::Have { decided: self.decided });
             return false;
         }
-        // Beyond the window this replica only follows, as far as its memory allows.
-        let is_near = slot.0 <= self.decided.0 + ALPHA;
-        is_near
-            || slot.0 <= self.decided.0 + AHEAD_MAX
-                && self.slots.bytes()
-                    <= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
+        // Ignoring a request is always safe: it looks like a lost message.
+        if !self.has_room_for(slot) {
+            return false;
+        }
+        // Keep the promise (P1a). The promised ballot itself passes, as its Accept must, and so a
+        // repeated Prepare is answered again.
+        let promised = self.slots.get(slot).map_or(Ballot::ZERO, |slot| slot.promised);
+        if ballot < promised {
+            // A refusal promises nothing. It only saves the proposer from waiting.
+            out.send_early(from, Message::Refused { slot, ballot, promised });
+            return false;
+        }
+        true
     }
 
-    /// This acceptor has forgotten its promises up to here.
+    /// Whether memory allows this acceptor to take part in a slot.
+    fn has_room_for(&self, slot: Index) -> bool {
+        // The next slots always have room, because only their decision frees memory.
+        if slot.0 <= self.decided.0 + ALPHA {
+            return true;
+        }
+        let bytes_max = self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve());
+        slot.0 <= self.decided.0 + AHEAD_MAX && self.slots.bytes() <= bytes_max
+    }
+
+    /// The last slot in which this acceptor has forgotten its promises.
     pub(super) fn floor(&self) -> Index {
         self.floor.max(self.slots.base())
     }
 
-    /// Promises, and returns the accepted proposal. The caller has compared the ballots.
+    /// Records a promise, and returns the proposal that was accepted before. The caller has checked
+    /// that no higher ballot is promised.
     fn promise(&mut self, at: Index, ballot: Ballot, out: &mut Output<Self>) -> Option<Proposal> {
-        let remembered = self.to_remember(ballot);
         let (is_new, accepted) = self.slots.change(at, |slot| {
             slot.seen = slot.seen.max(ballot);
             let is_new = ballot > slot.promised;
-            slot.promised = slot.promised.max(remembered);
+            mutant!(self.options, ForgetsPromise => let ballot = Ballot::ZERO);
+            slot.promised = slot.promised.max(ballot);
             (is_new, slot.accepted.clone())
         });
         if is_new {
             out.record(Record::Promised { slot: at, ballot });
         }
-        self.to_report(accepted)
+        mutant!(self, PromiseHidesAccepted => return None);
+        accepted
     }
 
-    /// Accepts. The caller has compared the ballots.
+    /// Records an accepted proposal. The caller has checked that no higher ballot is promised.
     fn accept(&mut self, at: Index, ballot: Ballot, value: Value, out: &mut Output<Self>) {
-        let promised = self.promised_with(ballot);
+        // Accepting a ballot also promises it. This acceptor may have missed the Prepare, and a
+        // delayed Accept of a lower ballot would then overwrite a value that may be chosen.
+        let promised = ballot;
+        mutant!(self, AcceptPromisesNothing => let promised = Ballot::ZERO);
         let is_new = self.slots.change(at, |slot| {
             slot.seen = slot.seen.max(ballot);
             slot.promised = slot.promised.max(promised);
@@ -158,15 +169,15 @@ impl Paxos {
         }
     }
 
-    /// The own proposer starts a ballot: the own acceptor promises it, which counts once it is
-    /// durable.
+    /// Promises a new ballot of this replica's own proposer.
     pub(super) fn promise_myself(&mut self, slot: Index, ballot: Ballot, out: &mut Output<Self>) {
         let accepted = self.promise(slot, ballot, out);
-        self.votes.push(out.written(), slot, ballot, Vote::Promise(accepted));
+        let kind = ReplyKind::Promise(accepted);
+        self.own_replies.push_back(OwnReply { lsn: out.written(), slot, ballot, kind });
     }
 
-    /// The own proposer proposes a value: the own acceptor accepts it, unless it has promised
-    /// another ballot since.
+    /// Accepts a value of this replica's own proposer, which has checked that no higher ballot is
+    /// promised.
     pub(super) fn accept_myself(
         &mut self,
         slot: Index,
@@ -175,17 +186,20 @@ impl Paxos {
         out: &mut Output<Self>,
     ) {
         self.accept(slot, ballot, value, out);
-        self.votes.push(out.written(), slot, ballot, Vote::Accepted);
+        let kind = ReplyKind::Accepted;
+        self.own_replies.push_back(OwnReply { lsn: out.written(), slot, ballot, kind });
     }
 
-    /// Counts the own acceptor's replies that are durable now.
-    pub(super) fn count_own_votes(&mut self, out: &mut Output<Self>) {
+    /// Passes the replies that are durable now to this replica's own proposer.
+    pub(super) fn count_own_replies(&mut self, out: &mut Output<Self>) {
         let me = self.id;
-        let durable = self.counted(out);
-        while let Some((slot, ballot, vote)) = self.votes.pop(durable) {
-            match vote {
-                Vote::Promise(accepted) => self.on_promise(me, slot, ballot, accepted, out),
-                Vote::Accepted => self.on_accepted(me, slot, ballot, out),
+        let durable = self.durable;
+        mutant!(self, CountsItselfEarly => let durable = out.written());
+        while let Some(reply) = self.own_replies.pop_front_if(|reply| reply.lsn <= durable) {
+            let OwnReply { slot, ballot, kind, .. } = reply;
+            match kind {
+                ReplyKind::Promise(accepted) => self.on_promise(me, slot, ballot, accepted, out),
+                ReplyKind::Accepted => self.on_accepted(me, slot, ballot, out),
             }
         }
     }

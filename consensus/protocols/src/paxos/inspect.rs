@@ -1,4 +1,4 @@
-//! Read access for oracles with a global view, never for decisions.
+//! Read access for tests and simulations, which check invariants across all replicas.
 
 use synod_core::{Index, NodeId, Role};
 

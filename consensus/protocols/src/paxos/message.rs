@@ -1,9 +1,8 @@
 //! The messages and log records of Paxos.
 //!
-//! Prepare/Promise and Accept/Accepted are the paper's two phases (2.2), Refused is the hint of its
-//! section 2.3 that lets a proposer abandon a lost ballot early, Chosen informs the learners (2.3).
-//! Have, Learn and Known update lagging replicas; InstallSnapshot does the same for those that need
-//! more than is kept.
+//! Prepare/Promise and Accept/Accepted are the paper's two phases (2.2). Refused lets a proposer
+//! abandon a lost ballot early, and Chosen informs the learners (2.3). Have, Learn and Known update
+//! lagging replicas; InstallSnapshot does the same for those that need more than is kept.
 
 use std::fmt;
 use std::sync::Arc;
@@ -94,8 +93,7 @@ impl fmt::Debug for Value {
     }
 }
 
-/// A proposal: a value with its ballot, as an acceptor accepts it (the paper's `acceptedProposal`
-/// and `acceptedValue`).
+/// A value with the ballot in which it was proposed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proposal {
     /// The ballot.
@@ -129,7 +127,7 @@ pub enum Message {
         /// The highest-numbered accepted proposal.
         accepted: Option<Proposal>,
     },
-    /// Phase 2a.
+    /// Phase 2a: asks an acceptor to accept a value.
     Accept {
         /// The instance.
         slot: Index,
@@ -218,7 +216,7 @@ impl Message {
 pub enum Record {
     /// The number of this incarnation.
     Life(u64),
-    /// The acceptor replies to no lower ballot in this slot any more (`minProposal`).
+    /// The acceptor refuses lower ballots in this slot from now on.
     Promised {
         /// The instance.
         slot: Index,

@@ -20,18 +20,18 @@
 //! The paper elects a distinguished proposer to make progress; this protocol does without (that is
 //! Multi-Paxos).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_core::quorum::{Outcome, majority_vote};
-use synod_core::{Batch, Command, Index, NodeId, Output, ReadId, Time, batch_bytes, empty_batch};
+use synod_core::{Index, NodeId, Output, ReadId, Rng, Time, empty_batch, mutant};
 
 use super::message::{Ballot, Message, NUMBER_MAX, Proposal, Value};
-use super::{ALPHA, Paxos};
+use super::{ALPHA, Mutant, Options, Paxos};
 
 /// After this many lost ballots in one slot, the wait grows beyond `backoff_max`.
 const USUAL_LOSSES: u32 = 6;
-/// How often it may double then.
+/// The number of times that a preempted proposer's wait may double beyond `backoff_max`.
 const GROWTH_DOUBLINGS_MAX: u32 = 7;
 
 /// This replica's attempt to decide a slot.
@@ -44,7 +44,7 @@ pub(super) struct Attempt {
     /// Whether `own` was proposed in this slot: then it must not move to another before the slot is
     /// decided.
     binding: Binding,
-    /// Reads that began before this ballot.
+    /// The reads that wait for this ballot's phase 1, and since when. All began before the ballot.
     pub(super) reads: Vec<(ReadId, Time)>,
     /// When to repeat requests without a reply.
     retry_at: Time,
@@ -53,9 +53,24 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// Whether its own value may move to another slot.
-    pub(super) fn is_free(&self) -> bool {
-        self.binding == Binding::Free
+    /// When the attempt must act: repeat its requests, or try a higher ballot.
+    fn due(&self) -> Time {
+        match self.phase {
+            Phase::Waiting { until } => until,
+            Phase::Preparing { .. } | Phase::Accepting { .. } => self.retry_at,
+        }
+    }
+
+    /// Draws the time to wait after a lost ballot, in which the winner can finish the slot.
+    fn backoff(&self, options: &Options, slack: Duration, rng: &mut Rng) -> Duration {
+        if !options.jitter {
+            return Duration::ZERO;
+        }
+        let usual = options.backoff_min * 2u32.saturating_pow(self.losses.min(16));
+        // A duel that lasts shows that no round fits into the wait: the links are slow.
+        let growth = 1 << self.losses.saturating_sub(USUAL_LOSSES).min(GROWTH_DOUBLINGS_MAX);
+        let longest = usual.min(options.backoff_max) * growth + slack * 2;
+        rng.span(longest / 8, longest)
     }
 }
 
@@ -78,97 +93,39 @@ pub(super) enum Phase {
     Waiting { until: Time },
 }
 
-/// Batches and reads that wait for a slot.
-#[derive(Default)]
-pub(super) struct Queue {
-    batches: VecDeque<Batch>,
-    bytes: usize,
-    /// Reads without a read barrier, and since when they wait.
-    pub(super) reads: Vec<(ReadId, Time)>,
-}
-
-/// The number of commands joined into one value.
-const BATCH_COMMANDS_MAX: usize = 8192;
-
-impl Queue {
-    /// The size of the waiting batches.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(super) fn push(&mut self, batch: Batch) {
-        self.bytes += batch_bytes(&batch);
-        self.batches.push_back(batch);
-    }
-
-    /// Puts a batch back at the front.
-    pub(super) fn put_back(&mut self, batch: Batch) {
-        self.bytes += batch_bytes(&batch);
-        self.batches.push_front(batch);
-    }
-
-    /// The next value: several batches are joined if they are small.
-    fn take(&mut self, bytes_max: usize) -> Option<Batch> {
-        let first = self.batches.pop_front()?;
-        let mut bytes = batch_bytes(&first);
-        self.bytes -= bytes;
-        let mut commands: Vec<Command> = Vec::new();
-        while let Some(next) = self.batches.front() {
-            let (more, count) = (batch_bytes(next), commands.len().max(first.len()) + next.len());
-            if bytes + more > bytes_max || count > BATCH_COMMANDS_MAX {
-                break;
-            }
-            if commands.is_empty() {
-                commands.extend_from_slice(&first);
-            }
-            commands.extend_from_slice(next);
-            bytes += more;
-            self.bytes -= more;
-            self.batches.pop_front();
-        }
-        Some(if commands.is_empty() { first } else { Batch::from(commands) })
-    }
-
-    /// Removes everything, to refuse it.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = Batch> + '_ {
-        self.bytes = 0;
-        self.batches.drain(..)
-    }
-
-    fn is_empty(&self) -> bool {
-        self.batches.is_empty() && self.reads.is_empty()
-    }
-}
-
 impl Paxos {
     /// Starts attempts for waiting batches and reads, up to the limit.
-    pub(super) fn begin_what_waits(&mut self, out: &mut Output<Self>) {
-        self.join_late();
+    pub(super) fn begin_attempts(&mut self, out: &mut Output<Self>) {
+        mutant!(self, ReadJoinsLate => self.join_late());
         loop {
-            let own = self.attempts.values().filter(|attempt| attempt.own.is_some()).count();
+            let inflight = self.attempts.values().filter(|attempt| attempt.own.is_some()).count();
+            let is_full = inflight >= self.options.inflight_max;
             let change = self.next_change(out);
-            if self.queue.is_empty() && change.is_none() {
-                return;
-            }
-            // A read needs no slot of its own: it joins the next attempt. If nothing else waits,
-            // that proposes a no-op.
-            let full = own >= self.options.inflight_max;
-            let only_reads = self.queue.batches.is_empty() && change.is_none();
-            let fencing = || self.attempts.values().any(|attempt| !attempt.reads.is_empty());
-            if (full || only_reads) && (self.queue.reads.is_empty() || fencing()) {
+            let has_value = change.is_some() || self.queue.has_batches();
+            let may_propose = has_value && !is_full;
+            if !may_propose && !self.needs_read_barrier() {
                 return;
             }
             let Some(slot) = self.free_slot() else { return };
+            // At the limit the attempt is for the reads, and takes no batch.
             let own = match change {
                 Some(change) => Some(change),
-                None if full => None,
+                None if is_full => None,
                 None => self.queue.take(self.options.batch_bytes_max).map(Value::Batch),
             };
             self.begin(slot, own, out);
         }
     }
 
-    /// The first open slot without a known proposer.
+    /// Whether the waiting reads should get an attempt even without a value. Such an attempt costs
+    /// a no-op, so they wait while another attempt has reads, and then share the next one.
+    fn needs_read_barrier(&self) -> bool {
+        !self.queue.reads.is_empty()
+            && self.attempts.values().all(|attempt| attempt.reads.is_empty())
+    }
+
+    /// The first open slot without a known proposer, which avoids a duel. It must be within
+    /// [`ALPHA`] of the decided slots, because the acceptors of later slots are not known yet.
     pub(super) fn free_slot(&self) -> Option<Index> {
         let first = self.decided.next().0.max(self.floor().next().0);
         let mut slots = (first..=self.decided.0 + ALPHA).map(Index);
@@ -177,14 +134,13 @@ impl Paxos {
         self.may_propose_in(slot).then_some(slot)
     }
 
-    /// Only members of a slot's configuration propose in it; without known acceptors there is no
-    /// attempt.
+    /// Whether this replica is a member in a slot, and knows the slot's acceptors.
     pub(super) fn may_propose_in(&self, slot: Index) -> bool {
         let members = self.members_at(slot);
         members.contains(self.id) && !members.voters.is_empty()
     }
 
-    /// Phase 1a in a slot of the window, with a ballot above all known ones.
+    /// Starts an attempt to get `own` chosen in a slot, or a no-op. All waiting reads join it.
     pub(super) fn begin(&mut self, slot: Index, own: Option<Value>, out: &mut Output<Self>) {
         let attempt = Attempt {
             ballot: Ballot::ZERO,
@@ -199,15 +155,15 @@ impl Paxos {
         self.prepare(slot, out);
     }
 
-    /// "A proposer chooses a new proposal number n and sends a request to each member of some set
-    /// of acceptors."
+    /// Phase 1a: "A proposer chooses a new proposal number n and sends a request to each member of
+    /// some set of acceptors."
     fn prepare(&mut self, slot: Index, out: &mut Output<Self>) {
         let seen = self.slots.get(slot).map_or(Ballot::ZERO, |slot| slot.seen);
         let ballot = self.ballot_above(slot, seen);
         let Some(attempt) = self.attempts.get_mut(&slot) else { return };
         attempt.retry_at = self.now + self.options.retry;
         if ballot.round > NUMBER_MAX {
-            // No ballot is higher than that: some peer is faulty.
+            // Acceptors would ignore this ballot. Only a faulty peer can drive the round so high.
             attempt.phase = Phase::Waiting { until: self.now + self.options.patience };
             return;
         }
@@ -220,12 +176,13 @@ impl Paxos {
         if self.members_at(slot).is_voter(self.id) {
             self.promise_myself(slot, ballot, out);
         } else {
+            // A member without a vote promises nothing, but must still not use this ballot twice.
             self.slots.change(slot, |slot| slot.seen = ballot);
         }
     }
 
-    /// A number of this proposer's own set. In a fresh slot the first round rotates among the
-    /// acceptors, so that of several concurrent proposers it is not always the same one that wins.
+    /// A ballot of this proposer above `seen`. In a fresh slot the first round rotates among the
+    /// acceptors, so that the same proposer does not win every collision.
     fn ballot_above(&self, slot: Index, seen: Ballot) -> Ballot {
         let round = if seen == Ballot::ZERO {
             let voters = &self.members_at(slot).voters;
@@ -237,11 +194,30 @@ impl Paxos {
         Ballot { round, node: self.id, life: self.life_of_ballots() }
     }
 
+    /// The incarnation in this replica's ballots. A crash can erase the memory of a ballot that was
+    /// sent, and without this number the ballot could be used again for another value.
+    pub(super) fn life_of_ballots(&self) -> u64 {
+        mutant!(self, ReusesBallots => return 1);
+        self.life.number
+    }
+
+    /// Sends a request with a ballot of this incarnation.
+    fn send_in_this_life(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
+        mutant!(self, ReusesBallots => return out.send_early(to, message));
+        if self.life.lsn <= self.durable {
+            // A request promises nothing.
+            out.send_early(to, message);
+        } else {
+            // After a crash now, the next incarnation would get the same number. Wait for the disk.
+            out.send(to, message);
+        }
+    }
+
     fn other_voters(&self, slot: Index) -> Vec<NodeId> {
         self.members_at(slot).voters.iter().copied().filter(|voter| *voter != self.id).collect()
     }
 
-    /// A promise of another acceptor or, once it is durable, of the own one.
+    /// Counts a promise, and starts phase 2 once a majority has promised.
     pub(super) fn on_promise(
         &mut self,
         from: NodeId,
@@ -250,29 +226,39 @@ impl Paxos {
         accepted: Option<Proposal>,
         out: &mut Output<Self>,
     ) {
-        let replaces = self.preference();
-        let attempt =
-            self.attempts.get_mut(&slot).filter(|attempt| self.options.counts(ballot, attempt));
-        let Some(attempt) = attempt else { return };
+        let Some(attempt) = self.attempts.get_mut(&slot) else { return };
+        mutant!(self.options, CountsOldAnswers => let ballot = attempt.ballot);
+        // A promise of an earlier ballot does not report what the acceptor has accepted since.
+        if ballot != attempt.ballot {
+            return;
+        }
         let Phase::Preparing { promised, best } = &mut attempt.phase else { return };
         promised.insert(from);
-        if let Some(accepted) = accepted
-            && best.as_ref().is_none_or(|best| replaces(accepted.ballot, best.ballot))
-        {
-            *best = Some(accepted);
+        // Keep the proposal with the highest ballot (P2c). If some ballot has chosen a value, then
+        // every majority reports that ballot or a higher one. All higher ballots have proposed the
+        // chosen value, by this same rule. Lower ballots may have proposed anything.
+        if let Some(accepted) = accepted {
+            let is_best = best.as_ref().is_none_or(|best| accepted.ballot > best.ballot);
+            mutant!(self.options, PicksLowestBallot => let is_best = best.is_none() || !is_best);
+            if is_best {
+                *best = Some(accepted);
+            }
         }
+        // Fewer than a majority could miss every acceptor of a chosen value.
         let promised = promised.clone();
-        if self.have_promised(slot, &promised) {
+        let is_prepared = self.is_majority(slot, &promised);
+        mutant!(self, MinorityPromises => let is_prepared = self.almost_majority(slot, &promised));
+        if is_prepared {
             self.propose_in(slot, out);
         }
     }
 
-    /// Whether these are a majority of the slot's acceptors.
-    pub(super) fn is_majority(&self, slot: Index, those: &BTreeSet<NodeId>) -> bool {
+    /// Whether `nodes` include a majority of the slot's acceptors.
+    pub(super) fn is_majority(&self, slot: Index, nodes: &BTreeSet<NodeId>) -> bool {
         let voters = &self.members_at(slot).voters;
         // There is no majority without known acceptors.
         !voters.is_empty()
-            && majority_vote(voters, |voter| those.contains(&voter).then_some(true)) == Outcome::Won
+            && majority_vote(voters, |voter| nodes.contains(&voter).then_some(true)) == Outcome::Won
     }
 
     /// Phase 2a: "v is the value of the highest-numbered proposal among the responses, or is any
@@ -280,21 +266,16 @@ impl Paxos {
     fn propose_in(&mut self, slot: Index, out: &mut Output<Self>) {
         let Some(attempt) = self.attempts.get_mut(&slot) else { return };
         let Phase::Preparing { best, .. } = &mut attempt.phase else { return };
-        let (best, reads) = (best.take(), std::mem::take(&mut attempt.reads));
-        let best = self.to_propose(best);
-        // No value had been accepted by a majority that promised after the reads began: so none was
-        // chosen here before, and everything acknowledged by then is in earlier slots.
-        if self.is_barrier(best.as_ref()) {
-            for (read, _) in reads {
-                out.serve(read, slot.previous());
-            }
-        } else {
-            self.queue.reads.extend(reads);
-        }
+        let best = best.take();
+        mutant!(self, IgnoresAccepted => let best = None);
+        self.settle_reads(slot, best.is_none(), out);
+
         let Some(attempt) = self.attempts.get_mut(&slot) else { return };
         let value = match (best, &attempt.own) {
+            // The reported value may be chosen already, so no other may be proposed.
             (Some(best), _) => best.value,
             (None, Some(own)) => {
+                // Once an acceptor has the value, any proposer may find it and get it chosen here.
                 attempt.binding = Binding::Bound;
                 own.clone()
             }
@@ -304,28 +285,44 @@ impl Paxos {
         attempt.retry_at = self.now + self.options.retry;
         attempt.phase = Phase::Accepting { value: value.clone(), accepted: BTreeSet::new() };
         let ballot = attempt.ballot;
-        // Another proposer's value will be chosen here: this replica's unbound one need not wait
-        // for that.
+        // This slot is spent on another proposer's value. An unbound value can try the next slot at
+        // once.
         if !is_own && attempt.binding == Binding::Free {
             let own = attempt.own.take();
             self.release(own);
         }
         for acceptor in self.other_voters(slot) {
-            // Sent to the others while the own acceptor writes: the ballot has no other value, in
-            // any incarnation.
-            self.send_in_this_life(
-                acceptor,
-                Message::Accept { slot, ballot, value: value.clone() },
-                out,
-            );
+            // The Accept need not wait for the own acceptor's disk: even after a crash, this ballot
+            // gets no other value.
+            let accept = Message::Accept { slot, ballot, value: value.clone() };
+            self.send_in_this_life(acceptor, accept, out);
         }
-        let outbid = self.slots.get(slot).is_some_and(|slot| slot.promised > ballot);
-        if self.members_at(slot).is_voter(self.id) && !outbid {
+        // The own acceptor keeps its promises to other proposers, like any acceptor.
+        let is_outbid = self.slots.get(slot).is_some_and(|slot| slot.promised > ballot);
+        if self.members_at(slot).is_voter(self.id) && !is_outbid {
             self.accept_myself(slot, ballot, value, out);
         }
     }
 
-    /// An acceptance of another acceptor or, once it is durable, of the own one.
+    /// Serves or requeues the reads of an attempt whose phase 1 has ended. `is_empty` says whether
+    /// no promise reported a value.
+    fn settle_reads(&mut self, slot: Index, is_empty: bool, out: &mut Output<Self>) {
+        let Some(attempt) = self.attempts.get_mut(&slot) else { return };
+        let reads = std::mem::take(&mut attempt.reads);
+        mutant!(self, ReadIgnoresAccepted => let is_empty = true);
+        if !is_empty {
+            // This slot and later ones may hold acknowledged writes. Try again in a later slot.
+            self.queue.reads.extend(reads);
+            return;
+        }
+        // A majority had accepted nothing here after the reads began, so nothing was chosen here by
+        // then. Slots are delivered in order, so every acknowledged write is in an earlier slot.
+        for (read, _) in reads {
+            out.serve(read, slot.previous());
+        }
+    }
+
+    /// Counts an acceptance, and announces the value as chosen once a majority has accepted it.
     pub(super) fn on_accepted(
         &mut self,
         from: NodeId,
@@ -333,14 +330,20 @@ impl Paxos {
         ballot: Ballot,
         out: &mut Output<Self>,
     ) {
-        let attempt =
-            self.attempts.get_mut(&slot).filter(|attempt| self.options.counts(ballot, attempt));
-        let Some(attempt) = attempt else { return };
-        let ballot = attempt.ballot;
+        let Some(attempt) = self.attempts.get_mut(&slot) else { return };
+        mutant!(self.options, CountsOldAnswers => let ballot = attempt.ballot);
+        // The majority must accept the same ballot. Even the same value is not enough: a ballot in
+        // between may have proposed another value, which a later phase 1 would prefer.
+        if ballot != attempt.ballot {
+            return;
+        }
         let Phase::Accepting { value, accepted } = &mut attempt.phase else { return };
         accepted.insert(from);
-        let (value, accepted) = (value.clone(), accepted.clone());
-        if self.have_chosen(slot, &accepted) {
+        let value = value.clone();
+        let accepted = accepted.clone();
+        let is_chosen = self.is_majority(slot, &accepted);
+        mutant!(self, MinorityChooses => let is_chosen = self.almost_majority(slot, &accepted));
+        if is_chosen {
             for learner in self.everybody_else() {
                 // A chosen value is a fact, not a promise.
                 out.send_early(learner, Message::Chosen { slot, ballot });
@@ -349,7 +352,7 @@ impl Paxos {
         }
     }
 
-    /// An acceptor has promised a higher ballot.
+    /// Abandons a ballot that an acceptor has refused, and notes the ballot to exceed next time.
     pub(super) fn on_refused(&mut self, slot: Index, ballot: Ballot, promised: Ballot) {
         let is_current = self.attempts.get(&slot).is_some_and(|attempt| attempt.ballot == ballot);
         if is_current && promised > ballot {
@@ -358,19 +361,18 @@ impl Paxos {
         }
     }
 
-    /// Another proposer uses a higher ballot in this slot. "If the acceptor ignores a request
-    /// because it has already received a prepare request with a higher number, then it should
-    /// probably inform the proposer, who should then abandon its proposal" (2.3).
+    /// Abandons this replica's ballot in a slot, if the ballot `by` of another proposer is higher.
     pub(super) fn outbid(&mut self, slot: Index, by: Ballot) {
-        let Some(attempt) = self.attempts.get_mut(&slot).filter(|attempt| by > attempt.ballot)
-        else {
-            return;
-        };
-        if matches!(attempt.phase, Phase::Waiting { .. }) {
+        let Some(attempt) = self.attempts.get_mut(&slot) else { return };
+        if by <= attempt.ballot || matches!(attempt.phase, Phase::Waiting { .. }) {
             return;
         }
-        if self.options.may_move(attempt) {
-            // The other proposer will finish the slot.
+        // The other proposer may find a bound value and get it chosen here. If that value moved to
+        // another slot meanwhile, it would be applied twice.
+        let may_move = attempt.binding == Binding::Free;
+        mutant!(self.options, GoesOnEarly => let may_move = true);
+        if may_move {
+            // Leave the slot to the other proposer.
             if let Some(attempt) = self.attempts.remove(&slot) {
                 self.release(attempt.own);
                 self.queue.reads.extend(attempt.reads);
@@ -378,22 +380,18 @@ impl Paxos {
             return;
         }
         attempt.losses += 1;
-        let longest = self.options.backoff_min * 2u32.saturating_pow(attempt.losses.min(16));
-        // A duel that lasts shows that no round fits into the wait: the links are slow.
-        let growth = 1 << attempt.losses.saturating_sub(USUAL_LOSSES).min(GROWTH_DOUBLINGS_MAX);
-        let longest = longest.min(self.options.backoff_max) * growth + self.slack * 2;
-        let wait =
-            if self.options.jitter { self.rng.span(longest / 8, longest) } else { Duration::ZERO };
+        let wait = attempt.backoff(&self.options, self.slack, &mut self.rng);
         attempt.phase = Phase::Waiting { until: self.now + wait };
+        // Reads are not bound to a slot, and need not wait for the duel.
         self.queue.reads.append(&mut attempt.reads);
     }
 
-    /// Moves a value to another slot that was certainly not chosen in its own.
+    /// Requeues a value that certainly was not chosen in its slot.
     pub(super) fn release(&mut self, own: Option<Value>) {
+        // A configuration is still in `self.change`, where `next_change` finds it.
         if let Some(Value::Batch(batch)) = own {
             self.queue.put_back(batch);
         }
-        // A configuration is derived again from the latest one.
     }
 
     /// Tries higher ballots after the back-off, and repeats requests without a reply.
@@ -402,10 +400,7 @@ impl Paxos {
         let due: Vec<Index> = self
             .attempts
             .iter()
-            .filter(|(_, attempt)| match attempt.phase {
-                Phase::Waiting { until } => until <= now,
-                _ => attempt.retry_at <= now,
-            })
+            .filter(|(_, attempt)| attempt.due() <= now)
             .map(|(slot, _)| *slot)
             .collect();
         for slot in due {
@@ -438,16 +433,19 @@ impl Paxos {
         self.queue.reads.extend(attempt.reads);
         match attempt.own {
             Some(own) if own.is(chosen) => {
-                if let (Value::Members { .. }, Some(change)) = (own, &mut self.change) {
+                if matches!(own, Value::Members { .. })
+                    && let Some(change) = &mut self.change
+                {
                     change.chosen_in = Some(slot);
                 }
             }
+            // Another value was chosen, so even a bound value is free to try another slot.
             own => self.release(own),
         }
     }
 
-    /// A snapshot covers these slots: the outcome of this replica's proposals there is unknown, so
-    /// bound values are dropped, and their clients time out.
+    /// Ends the attempts in the slots that a peer's snapshot covers. A bound value may be in the
+    /// snapshot, so it must not be proposed again: it is dropped, and its clients time out.
     pub(super) fn give_up_through(&mut self, at: Index) {
         while let Some(entry) = self.attempts.first_entry() {
             if *entry.key() > at {
@@ -461,20 +459,17 @@ impl Paxos {
                 (Binding::Bound, _) => {}
             }
         }
+        // `settle_change` will never see a slot that the snapshot skips.
         self.change.take_if(|change| change.chosen_in.is_some_and(|slot| slot <= at));
     }
 
     /// When the next attempt needs attention.
     pub(super) fn attempts_deadline(&self) -> Option<Time> {
-        let due = |attempt: &Attempt| match attempt.phase {
-            Phase::Waiting { until } => until,
-            _ => attempt.retry_at,
-        };
-        self.attempts.values().map(due).min()
+        self.attempts.values().map(Attempt::due).min()
     }
 
     /// Removes all reads that have waited since `since` or longer, to be refused.
-    pub(super) fn old_reads(&mut self, since: Time) -> Vec<ReadId> {
+    pub(super) fn take_old_reads(&mut self, since: Time) -> Vec<ReadId> {
         let mut old = Vec::new();
         let lists = self.attempts.values_mut().map(|attempt| &mut attempt.reads);
         for list in lists.chain(std::iter::once(&mut self.queue.reads)) {

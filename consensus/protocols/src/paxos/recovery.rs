@@ -10,17 +10,15 @@
 //!   are learned again, or another replica sends a snapshot. Until then this acceptor does not
 //!   reply up to the *floor*, because it has forgotten its promises there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use synod_core::{Index, Lsn, Output};
+use synod_core::{Index, Lsn, Output, Time};
 
-use super::acceptor::Votes;
-use super::compaction::Compaction;
 use super::learner::LearnerState;
-use super::membership::Settings;
+use super::membership::ConfigurationHistory;
 use super::message::Proposal;
-use super::proposer::Queue;
+use super::queue::Queue;
 use super::slots::Slots;
 use super::{Paxos, Record};
 use crate::flow::{Compacting as _, Snapshots};
@@ -28,14 +26,16 @@ use crate::opening::{Life, Start};
 
 /// The state restored from the records.
 struct RecoveredState {
+    /// The last slot that the recovered snapshot covers.
     state: Index,
     floor: Index,
     slots: Slots,
-    settings: Settings,
+    history: ConfigurationHistory,
     life: u64,
 }
 
 impl RecoveredState {
+    /// Applies the next record, in the order in which they were written.
     fn replay(&mut self, record: Record) {
         let above = self.slots.base();
         match record {
@@ -59,43 +59,50 @@ impl RecoveredState {
                 slot.accepted = None;
             }),
             Record::Base { at, floor, configurations } => {
-                // An older state needs the slots that follow it.
+                // If the snapshot at `at` was lost, the state is older, and needs the slots in
+                // between. They can be learned again, but the floor keeps the acceptor out of them.
                 self.slots.drop_through(at.min(self.state.max(self.slots.base())));
                 self.floor = self.floor.max(floor);
-                if let Some(settings) = Settings::restored(floor, &configurations) {
-                    self.settings = settings;
+                if let Some(history) = ConfigurationHistory::restored(floor, &configurations) {
+                    self.history = history;
                 }
             }
             _ => {} // Older than a snapshot that covers it.
         }
     }
-}
 
-impl RecoveredState {
-    /// Applied values were chosen. Without a record of the choice, it is the last accepted value:
-    /// any other value is recorded before it is applied.
+    /// Marks the slots up to `applied` as chosen. Without a record of the choice, the chosen value
+    /// is the last accepted one: any other value is recorded before it is applied.
     fn choose_applied(&mut self, applied: Index) {
-        for slot in (self.slots.base().next().0..=applied.0).map(Index) {
-            let Some(accepted) = self.slots.get(slot).filter(|slot| slot.chosen.is_none()) else {
-                continue;
-            };
-            let Some(Proposal { value, .. }) = accepted.accepted.clone() else { continue };
-            self.slots.change(slot, |slot| (slot.chosen, slot.accepted) = (Some(value), None));
+        for at in (self.slots.first().0..=applied.0).map(Index) {
+            let Some(slot) = self.slots.get(at) else { continue };
+            if slot.chosen.is_none()
+                && let Some(Proposal { value, .. }) = slot.accepted.clone()
+            {
+                self.slots.change(at, |slot| {
+                    slot.chosen = Some(value);
+                    slot.accepted = None;
+                });
+            }
         }
     }
 }
 
 impl Paxos {
+    /// Rebuilds the acceptor and the learner from the disk. The proposer starts without attempts:
+    /// abandoning a ballot is always safe.
     pub(super) fn recover(start: Start<Self>, out: &mut Output<Self>) -> Paxos {
         let Start { config, now, state, .. } = start;
         let mut found = RecoveredState {
             state,
             floor: Index::ZERO,
             slots: Slots::new(Index::ZERO),
-            settings: Settings::new(Arc::new(config.members.clone())),
+            history: ConfigurationHistory::new(Arc::new(config.members.clone())),
             life: 0,
         };
-        start.records.into_iter().for_each(|record| found.replay(record));
+        for record in start.records {
+            found.replay(record);
+        }
         found.choose_applied(start.applied);
         let (life, rng) = Life::begin(found.life, config, out, Record::Life);
         let mut paxos = Paxos {
@@ -111,14 +118,14 @@ impl Paxos {
             delivered: state,
             floor: found.floor,
             slots: found.slots,
-            settings: found.settings,
-            votes: Votes::default(),
+            history: found.history,
+            own_replies: VecDeque::new(),
             attempts: BTreeMap::new(),
             queue: Queue::default(),
             change: None,
             learning: LearnerState::new(now),
             snapshots: Snapshots::new(state),
-            compaction: Compaction::default(),
+            snapshot_wanted_at: Time::ZERO,
         };
         paxos.advance();
         paxos.settle_snapshot();

@@ -11,9 +11,9 @@ use super::message::{Ballot, Proposal, Value};
 /// Invariants: `accepted.ballot <= promised <= seen`; once `chosen` is set nothing else changes.
 #[derive(Default)]
 pub(super) struct Slot {
-    /// The paper's `minProposal`: lower ballots get no reply.
+    /// The highest promised ballot. Lower ballots are refused.
     pub(super) promised: Ballot,
-    /// The paper's `acceptedProposal` and `acceptedValue`.
+    /// The accepted proposal with the highest ballot, until the chosen value is known.
     pub(super) accepted: Option<Proposal>,
     /// The chosen value, once it is learned.
     pub(super) chosen: Option<Value>,
@@ -52,7 +52,8 @@ impl Slots {
         self.get(at).is_none_or(Slot::is_untouched)
     }
 
-    /// Changes a slot above the base, and creates it if necessary. The caller limits `at`.
+    /// Changes a slot above the base, creates it if necessary, and keeps `seen` at or above
+    /// `promised`. The caller limits `at`.
     pub(super) fn change<R>(&mut self, at: Index, change: impl FnOnce(&mut Slot) -> R) -> R {
         self.update(at, |slot| {
             let result = change(slot);
