@@ -1,57 +1,57 @@
-//! What replicas say to one another, and what their disks hold.
+//! The messages and log records of Ben-Or's protocol.
 
 use synod_core::wire::bounded;
 use synod_core::{Wire, wire_enum};
 
-/// What replicas say; the names are those of the two phases.
+/// The messages of Ben-Or's protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// Phase 1: the sender's value in this round.
     Report {
-        /// Which round.
+        /// The round.
         round: u64,
         /// Its value.
         value: bool,
     },
     /// Phase 2: the value that more than half reported to the sender, if there was one.
     Propose {
-        /// Which round.
+        /// The round.
         round: u64,
-        /// The value; none: there was no such majority.
+        /// The value, or `None` if there was no such majority.
         value: Option<bool>,
     },
-    /// It is over.
+    /// The sender knows the decision, and has stopped voting.
     Decided {
-        /// What was decided.
+        /// The decided value.
         value: bool,
     },
-    /// The sender waits in this round: what did you say there?
+    /// The sender waits in this round, and asks for the receiver's votes in it.
     Missing {
-        /// Which round.
+        /// The round.
         round: u64,
     },
 }
 
-/// What must survive a crash: all that was sent.
+/// A log record. Each vote is recorded before it is sent, so that a crash cannot change it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// It reported.
+    /// This replica's vote in phase 1.
     Reported {
-        /// In which round.
+        /// The round.
         round: u64,
-        /// What.
+        /// The reported value.
         value: bool,
     },
-    /// It proposed.
+    /// This replica's vote in phase 2.
     Proposed {
-        /// In which round.
+        /// The round.
         round: u64,
-        /// What, if anything.
+        /// The proposed value, if there was one.
         value: Option<bool>,
     },
-    /// It knows the decision.
+    /// This replica knows the decision.
     Decided {
-        /// Which.
+        /// The decided value.
         value: bool,
     },
 }

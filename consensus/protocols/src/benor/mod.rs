@@ -1,26 +1,50 @@
 //! Randomised consensus, after Ben-Or, "Another Advantage of Free Choice" (PODC 1983): one decision
 //! between 0 and 1, without a leader and without a clock, where a minority may stop.
 //!
-//! Fischer, Lynch and Paterson leave no deterministic way to decide in every schedule; this one
-//! throws a coin. In each round every replica reports its value and waits for the reports of all
-//! but `f`. If more than half of all replicas report one value it proposes that, else nothing. It
-//! waits for the proposals of all but `f` again: `f + 1` for one value decide; a single one is
-//! taken over; none: the coin says what the next round begins with. Two values are never proposed
-//! in one round, for two majorities would meet; and what `f + 1` have proposed everybody hears of,
-//! so after a decision there is no other value left.
+//! # The problem
 //!
-//! | file | what |
-//! |---|---|
-//! | `message` | what replicas say, and what their disks hold |
-//! | `rounds` | the two phases of a round, and the decision |
-//! | `options` | what a person may choose |
-//! | `mutants` | one rule left out at a time, for tests |
+//! Fischer, Lynch and Paterson proved that no deterministic protocol always reaches a decision, if
+//! messages can be delayed arbitrarily and one replica may stop. Raft and Paxos escape that with
+//! timeouts, and make progress only while the network is timely. Ben-Or escapes it with coin flips,
+//! and decides with probability 1.
 //!
-//! Beyond the paper: replicas that stop come back with what they had said, because their disks hold
-//! it before it is sent; and a replica that misses something asks for it, because messages may be
-//! lost here. A replica without a proposal begins with the first value that it hears of. Left out:
-//! liars, for whom the paper has a second protocol; and a log: this decides once, and delivers that
-//! at position 1.
+//! Of `n` replicas, `f` may stop, where `f` is less than half of `n`. So a replica can never wait
+//! for more than `n - f` messages. It repeats rounds of two phases:
+//!
+//! 1. It *reports* its value, and waits for `n - f` reports.
+//! 2. It *proposes* the value that more than half of all replicas have reported, or no value, and
+//!    waits for `n - f` proposals.
+//!
+//! If `f + 1` proposals have a value, that value is decided. If fewer have it, but at least one,
+//! the replica takes it into the next round. Otherwise it flips a coin. Sooner or later all
+//! replicas begin a round with the same value, and decide it.
+//!
+//! # The messages
+//!
+//! `Report` and `Propose` are the two phases, and go to all replicas. `Missing` asks for the
+//! messages of a round again, and `Decided` announces the result.
+//!
+//! # The invariants
+//!
+//! 1. At most one value is proposed in a round, because two majorities of reports would share a
+//!    replica (`majority_value`).
+//! 2. If a replica decides a value, every replica that enters the next round has that value,
+//!    because any `n - f` proposals include one of the `f + 1` (`end_round`). No other value can be
+//!    decided after that.
+//!
+//! # Reading order
+//!
+//! Read `message`, then `rounds`, which has the whole algorithm. This file connects it to clients
+//! and timers. Skip the `mutant!` lines: they plant the bugs in `mutants` for tests to find.
+//!
+//! # Departures from the paper
+//!
+//! - Replicas can restart, because their votes are on disk before they are sent.
+//! - Messages can be lost, so a replica that waits too long asks for them again.
+//! - A replica without a client's proposal begins with the first report of round 1 that it gets.
+//!
+//! Left out: Byzantine faults, for which the paper has a second protocol, and a log. There is one
+//! decision, which is delivered at index 1.
 
 mod message;
 mod mutants;
@@ -42,8 +66,8 @@ pub use mutants::Mutant;
 pub use options::Options;
 use rounds::{OwnVotes, Phase, ReceivedVotes, Vote};
 
-/// The place of the only decision.
-const PLACE: Index = Index(1);
+/// The index at which the only decision is delivered.
+const DECISION_INDEX: Index = Index(1);
 
 /// A replica that takes part in one decision.
 ///
@@ -57,24 +81,27 @@ pub struct BenOr {
     options: Options,
     rng: Rng,
     now: Time,
+    /// The last record that the disk has synced.
     durable: Lsn,
     /// The present round; 0 before there is a value.
     round: u64,
     phase: Phase,
-    /// What this replica said, by round.
-    said: BTreeMap<u64, OwnVotes>,
-    /// What it said lately, until its disk holds it.
-    own: VecDeque<(Lsn, u64, Vote)>,
-    /// What it heard of the present round, and of later ones.
-    heard: BTreeMap<u64, ReceivedVotes>,
+    /// This replica's votes by round, kept so that they can be sent again.
+    sent: BTreeMap<u64, OwnVotes>,
+    /// This replica's votes that wait for the disk, each with its record and its round.
+    unsynced: VecDeque<(Lsn, u64, Vote)>,
+    /// The votes that count in the present round and in later rounds.
+    received: BTreeMap<u64, ReceivedVotes>,
     decided: Option<bool>,
     delivered: Index,
-    /// Whose clients wait.
+    /// The proposals whose clients wait for the decision.
     waiting: Vec<Batch>,
+    /// When to repeat the messages of the present round.
     retry_at: Time,
 }
 
 impl BenOr {
+    /// Rebuilds a replica from its disk, in the round and phase of its last vote.
     fn recover(start: Start<Self>, _: &mut Output<Self>) -> BenOr {
         let Start { config, now, .. } = start;
         let mut replica = BenOr {
@@ -86,15 +113,17 @@ impl BenOr {
             durable: Lsn::ZERO,
             round: 0,
             phase: Phase::Reporting,
-            said: BTreeMap::new(),
-            own: VecDeque::new(),
-            heard: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            unsynced: VecDeque::new(),
+            received: BTreeMap::new(),
             decided: None,
             delivered: start.state,
             waiting: Vec::new(),
             retry_at: now,
         };
-        start.records.into_iter().for_each(|record| replica.remember(record));
+        for record in start.records {
+            replica.replay(record);
+        }
         replica
     }
 }
@@ -108,9 +137,9 @@ impl Protocol for BenOr {
             Input::Message { from, message }
                 if self.members.voters.contains(&from) && from != self.id =>
             {
-                self.hear(from, message, out);
+                self.on_message(from, message, out);
             }
-            Input::Propose(batch) => self.wish(batch, out),
+            Input::Propose(batch) => self.on_client_proposal(batch, out),
             Input::Read(read) => out.refuse_read(read, Refusal::Unsupported(NO_LOG)),
             Input::Reconfigure(_) | Input::Transfer(_) => out.decline(Refusal::Unsupported(NO_LOG)),
             Input::Durable(lsn) => self.durable = self.durable.max(lsn.min(out.written())),
@@ -121,12 +150,12 @@ impl Protocol for BenOr {
     fn flush(&mut self, now: Time, out: &mut Output<Self>) {
         self.now = self.now.max(now);
         self.count_own();
-        self.go_on(out);
-        if self.is_at_work() && self.retry_at <= self.now {
+        self.advance(out);
+        if self.is_voting() && self.retry_at <= self.now {
             self.retry_at = self.now + self.options.retry;
             for to in self.others() {
-                // A replica without a value begins with this one; one that has gone on repeats its
-                // messages.
+                // Messages may be lost in either direction. A peer that is in a later round no
+                // longer repeats this round by itself, so ask it to.
                 self.repeat(to, self.round, out);
                 // A question promises nothing.
                 out.send_early(to, Message::Missing { round: self.round });
@@ -136,19 +165,19 @@ impl Protocol for BenOr {
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.is_at_work().then_some(self.retry_at)
+        self.is_voting().then_some(self.retry_at)
     }
 
     fn checkpoint(&self, records: &mut Vec<Record>) {
-        for (round, said) in &self.said {
-            records.push(Record::Reported { round: *round, value: said.report });
-            records.extend(said.proposal.map(|value| Record::Proposed { round: *round, value }));
+        for (round, sent) in &self.sent {
+            records.push(Record::Reported { round: *round, value: sent.report });
+            records.extend(sent.proposal.map(|value| Record::Proposed { round: *round, value }));
         }
         records.extend(self.decided.map(|value| Record::Decided { value }));
     }
 
     fn status(&self) -> Status {
-        let decided = if self.decided.is_some() { PLACE } else { Index::ZERO };
+        let decided = if self.decided.is_some() { DECISION_INDEX } else { Index::ZERO };
         Status {
             role: Role::Equal,
             leader: None,
@@ -165,7 +194,7 @@ const NO_LOG: &str =
     "ben-or decides once between two values: there is no log to read or to reconfigure";
 
 impl BenOr {
-    /// What was decided, if anything was.
+    /// The decided value, once this replica knows it.
     #[must_use]
     pub fn decision(&self) -> Option<bool> {
         self.decided
@@ -177,14 +206,15 @@ impl BenOr {
         self.round
     }
 
-    /// A client wants 0 or 1.
-    fn wish(&mut self, batch: Batch, out: &mut Output<Self>) {
+    /// Takes a client's `0` or `1` as this replica's first value, unless it has one already.
+    fn on_client_proposal(&mut self, batch: Batch, out: &mut Output<Self>) {
         let value = match batch.first().map(|command| &command.payload[..]) {
             Some(b"0") => false,
             Some(b"1") => true,
             _ => {
                 let why = "ben-or decides between `0` and `1`, and nothing else";
-                return out.refuse(batch, Refusal::Invalid(why.to_owned()));
+                out.refuse(batch, Refusal::Invalid(why.to_owned()));
+                return;
             }
         };
         if self.round == 0 && self.decided.is_none() {
@@ -196,12 +226,13 @@ impl BenOr {
     /// Delivers the decision: the same batch everywhere.
     fn deliver(&mut self, out: &mut Output<Self>) {
         let Some(value) = self.decided else { return };
-        if self.delivered < PLACE {
-            self.delivered = PLACE;
+        if self.delivered < DECISION_INDEX {
+            self.delivered = DECISION_INDEX;
             let id = CommandId { origin: NodeId(0), number: 1 };
             let payload = Bytes::from_static(if value { b"1" } else { b"0" });
-            out.deliver(PLACE, Batch::from([Command { id, payload }]));
+            out.deliver(DECISION_INDEX, Batch::from([Command { id, payload }]));
         }
+        // No client's own command is ever delivered, so a refusal reports the decision to each.
         for batch in self.waiting.drain(..) {
             out.refuse(
                 batch,
@@ -210,7 +241,8 @@ impl BenOr {
         }
     }
 
-    fn is_at_work(&self) -> bool {
+    /// Whether this replica has begun its rounds, and has not decided yet.
+    fn is_voting(&self) -> bool {
         self.round > 0 && self.decided.is_none()
     }
 

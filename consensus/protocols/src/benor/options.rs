@@ -1,17 +1,17 @@
-//! What a person may choose about Ben-Or's protocol.
+//! The options of Ben-Or's protocol.
 
 use std::time::Duration;
 
 use crate::options::options;
 
 options! {
-    /// Ben-Or's options. [`Options::check`] tells whether they fit together.
+    /// Ben-Or's options. [`Options::check`] validates their combination.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Options {
-        /// Who misses messages for so long asks for them.
+        /// The time after which a replica that waits for votes asks for them again.
         retry: Duration = Duration::from_millis(100),
-        /// Whether a coin is thrown. Without, the next value is that of the round's number, odd or
-        /// even: a deterministic protocol, which some schedule keeps from deciding for ever.
+        /// Whether to flip a coin. Without one, the next value is the parity of the round. The
+        /// protocol is then deterministic, and some schedule keeps it from ever deciding.
         coin: bool = true,
     }
 }
