@@ -62,7 +62,7 @@ messages! {
             /// The reason.
             purpose: Purpose,
         },
-/// A voter grants or refuses its vote.
+        /// A voter grants or refuses its vote.
         2 Vote {
             /// The voter's term; for a granted pre-vote, the requested term.
             term: Term,
