@@ -222,42 +222,7 @@ macro_rules! has_mutants {
     };
 }
 
-/// Adds a function for messages that promise something, for mutants that do not wait for the disk.
-macro_rules! promises {
-    ($protocol:ident) => {
-        impl $protocol {
-            /// Sends a message once every earlier record is durable; at once with this mutant.
-            fn send_durably(
-                &self,
-                to: synod_core::NodeId,
-                message: <$protocol as synod_core::Protocol>::Message,
-                early: Mutant,
-                out: &mut synod_core::Output<Self>,
-            ) {
-                if self.has(early) { out.send_early(to, message) } else { out.send(to, message) }
-            }
-        }
-    };
-}
-
-/// Lets a follower acknowledge values. The acknowledgement waits for the disk, because the leader
-/// relies on it.
-macro_rules! acknowledges {
-    ($protocol:ident) => {
-        impl $protocol {
-            pub(super) fn acknowledge(
-                &self,
-                leader: synod_core::NodeId,
-                message: <$protocol as synod_core::Protocol>::Message,
-                out: &mut synod_core::Output<Self>,
-            ) {
-                self.send_durably(leader, message, Mutant::AckBeforeDisk, out);
-            }
-        }
-    };
-}
-
-pub(crate) use {acknowledges, has_mutants, leader_options, options, promises};
+pub(crate) use {has_mutants, leader_options, options};
 
 #[cfg(test)]
 mod tests {
