@@ -1,4 +1,8 @@
 //! Opens the data directory and the peer port of a node, and starts its engine.
+//!
+//! Most checks here keep a node from voting after it has lost its data: it could vote twice in one
+//! term, or help to elect a leader that lacks committed commands. The steps that the store's member
+//! needs too are in `engine/startup.rs`.
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
@@ -6,8 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{
-    AnyOptions, AnyRecord, Described, MemberAttributes, Members, NodeId, Order, Output,
-    ProtocolType, Recovered, Time,
+    AnyOptions, AnyRecord, MemberAttributes, Members, NodeId, Order, ProtocolType, Recovered, Time,
 };
 use synod_net::{Address, Listener, PeerListener, PeerSecurity};
 use synod_node::{Arrival, LoneFounder, Past, PeerReport, RunError};
@@ -43,21 +46,17 @@ pub(crate) async fn open(
     position: Position,
 ) -> Result<impl Future<Output = Result<(), engine::Error>> + use<>, Error> {
     let Shared { config, engine, application, .. } = &**shared;
-    if protocol.properties.order != Order::Total
-        || !protocol.properties.has_one_order
-        || !protocol.properties.peers_are_honest
-    {
-        return Err(Error::start(format!(
-            "{} is not a crash-tolerant protocol with one final order",
-            protocol.properties.name
-        )));
-    }
-    let ((mut founders, mut own), mut settings) = (config.addresses()?, config.settings()?);
+    check_protocol(protocol)?;
+    let (mut founders, mut own) = config.addresses()?;
+    let mut settings = config.settings()?;
+    // The digest covers the original addresses, so it stays the same when a node moves.
     settings.founders_digest = founders_digest(&founders);
     for (id, address) in config.new_addresses()? {
         settings.moved.insert(NodeId(id), vec![address.to_string()]);
         founders.entry(id).and_modify(|old| old.clone_from(&address));
-        own = if id == config.id { address } else { own };
+        if id == config.id {
+            own = address;
+        }
     }
     if application.storage == Storage::Files {
         settings.limits.compaction.per_snapshot_byte = 0;
@@ -66,27 +65,22 @@ pub(crate) async fn open(
     let security = Arc::new(
         PeerSecurity::open(&config.tls.clone().unwrap_or_default()).map_err(Error::start)?,
     );
-    let (id, directory, cluster) =
-        (NodeId(config.id), &config.data_dir, cluster_id(&config.cluster_name, &founders));
+    let id = NodeId(config.id);
+    let directory = &config.data_dir;
+    let cluster = cluster_id(&config.cluster_name, &founders);
 
     let disk = Arc::new(RealDisk::open(directory).map_err(Error::start)?);
-    disk.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in disk.warnings() {
+        tracing::warn!("{warning}");
+    }
     let everybody = founders.iter().chain([(&config.id, &own)]);
-    let new = NodeFile::new(
+    let new_file = NodeFile::new(
         id.0,
         cluster,
         protocol.properties.name,
         everybody.map(|(id, url)| (*id, vec![url.to_string()])).collect(),
     );
-    let found = new.load_same(directory).map_err(Error::Start)?;
-    let lost = || {
-        Error::start(format!(
-            "node {} has run before, but its data in {} is gone, so it must not vote; remove it from the cluster, and \
-             add a node with a new ID",
-            id.0,
-            directory.display()
-        ))
-    };
+    let stored_file = new_file.load_same(directory).map_err(Error::Start)?;
     let identity = synod_net::Identity {
         me: id,
         cluster,
@@ -95,27 +89,16 @@ pub(crate) async fn open(
         security,
     };
     let has_log = synod_wal::has_log(&*disk).map_err(Error::start)?;
-    let reports = match found {
-        Some(_) if !has_log => return Err(lost()),
-        Some(_) => Vec::new(),
-        None if founders.keys().eq([&id.0]) => {
-            let founder =
-                LoneFounder { id, cluster, founders_digest: settings.founders_digest, name: 0 };
-            ArrivalPort::listen(identity.clone(), vec![listen(config, &own)?], founder).await
-        }
+    match stored_file {
+        Some(_) if !has_log => return Err(data_lost(config)),
+        Some(_) => {}
         None => {
-            let answers = ask_peers(&identity, founders.clone()).await;
-            answers
-                .into_iter()
-                .filter_map(|(_, has_run)| has_run.then_some(PeerReport::HasRun))
-                .collect()
+            check_first_start(config, &identity, &own, &founders, settings.founders_digest).await?
         }
-    };
-    if Arrival::choose(Past::MustCreate, &reports) == Arrival::Refuse {
-        return Err(lost());
     }
-    let state = directory_state(shared, found.as_ref(), position)?;
-    let mut file = found.unwrap_or(new);
+
+    let state = directory_state(shared, stored_file.as_ref(), position)?;
+    let mut file = stored_file.unwrap_or(new_file);
     file.is_restored |= state == DirectoryState::Restored;
     let log_identity = synod_wal::Identity { cluster, node: id };
     match (state, &config.backup) {
@@ -136,11 +119,13 @@ pub(crate) async fn open(
     };
     let OpenedDirectory { mut log, applied, mut found, run } =
         locked.open(protocol, |_| ()).map_err(|error| match error {
-            DirectoryError::LostLog => lost(),
+            DirectoryError::LostLog => data_lost(config),
             DirectoryError::Run(RunError::Excluded(why)) => Error::Start(with_remedy(why)),
             error => Error::start(error),
         })?;
     settings.run = Some(run);
+
+    // The number is saved before any command uses it, so that the next run chooses higher ones.
     file.first_number = engine::first_command_number(file.first_number);
     let unwritable =
         |error| Error::start(format!("cannot write to {}: {error}", directory.display()));
@@ -188,13 +173,66 @@ pub(crate) async fn open(
     engine.start(parts).map_err(Error::start)
 }
 
+/// Refuses protocols under which nodes may apply commands in different orders, or must distrust
+/// their peers.
+fn check_protocol(protocol: &ProtocolType) -> Result<(), Error> {
+    let properties = &protocol.properties;
+    if properties.order == Order::Total && properties.has_one_order && properties.peers_are_honest {
+        return Ok(());
+    }
+    Err(Error::start(format!(
+        "{} is not a crash-tolerant protocol with one final order",
+        properties.name
+    )))
+}
+
+/// Refuses to start on an empty directory if a peer knows that this node has run before.
+async fn check_first_start(
+    config: &Config,
+    identity: &synod_net::Identity,
+    own: &Address,
+    founders: &BTreeMap<u64, Address>,
+    founders_digest: u64,
+) -> Result<(), Error> {
+    let is_only_founder = founders.keys().eq([&config.id]);
+    let reports: Vec<PeerReport> = if is_only_founder {
+        // There is nobody to ask. But if the cluster has grown, its other nodes dial this one.
+        let founder =
+            LoneFounder { id: identity.me, cluster: identity.cluster, founders_digest, name: 0 };
+        ArrivalPort::listen(identity.clone(), vec![listen(config, own)?], founder).await
+    } else {
+        let answers = ask_peers(identity, founders.clone()).await;
+        answers
+            .iter()
+            .filter(|answer| answer.knows_earlier_run)
+            .map(|_| PeerReport::HasRun)
+            .collect()
+    };
+    if Arrival::choose(Past::MustCreate, &reports) == Arrival::Refuse {
+        return Err(data_lost(config));
+    }
+    Ok(())
+}
+
+fn data_lost(config: &Config) -> Error {
+    Error::start(format!(
+        "node {} has run before, but its data in {} is gone, so it must not vote; remove it from \
+         the cluster, and add a node with a new ID",
+        config.id,
+        config.data_dir.display()
+    ))
+}
+
+/// Decides what kind of start this is, or refuses a configuration that contradicts the directory.
 fn directory_state(
     shared: &Shared,
     found: Option<&NodeFile>,
     position: Position,
 ) -> Result<DirectoryState, Error> {
-    let (config, name) = (&shared.config, shared.application.name);
-    let is_founder = config.addresses()?.0.contains_key(&config.id);
+    let config = &shared.config;
+    let name = shared.application.name;
+    let (founders, _) = config.addresses()?;
+    let is_founder = founders.contains_key(&config.id);
     let restores = config.backup.is_some() && is_founder;
     let why = match found {
         Some(file) if restores && !file.is_restored => {
@@ -203,8 +241,8 @@ fn directory_state(
         Some(_) if config.is_forced => return Ok(DirectoryState::Forced),
         Some(_) => return Ok(DirectoryState::Used),
         None if position.index > 0 => format!(
-            "is empty, but the files of `{name}` have commands up to index {}. Put the directory back; or move those \
-             files away, if this is to be a new node",
+            "is empty, but the files of `{name}` have commands up to index {}. Put the directory \
+             back; or move those files away, if this is to be a new node",
             position.index
         ),
         None if config.is_forced => {
@@ -216,14 +254,18 @@ fn directory_state(
     Err(Error::start(format!("{} {why}", config.data_dir.display())))
 }
 
-/// Runs before the directory is opened, because a forced run erases the evidence of a rollback.
+/// Refuses `force_new_cluster` if the protocol does not support it, or if a peer still runs: two
+/// clusters could then accept writes.
+///
+/// This check runs before the directory is opened, because a forced run erases the evidence of a
+/// rollback.
 async fn check_forced(
     protocol: &'static ProtocolType,
     identity: &synod_net::Identity,
     founders: &Members,
     file: &NodeFile,
 ) -> Result<(), Error> {
-    if protocol.alone(identity.me, founders, &[]).is_none() {
+    if !engine::can_continue_alone(protocol, identity.me, founders) {
         return Err(Error::start(format!(
             "{} cannot `force_new_cluster`; use `backup_stale`, and restore that",
             protocol.properties.name
@@ -233,14 +275,15 @@ async fn check_forced(
     let peers =
         peers.filter_map(|(id, urls)| Some((id.0, Address::parse("address", urls.first()?).ok()?)));
     match ask_peers(identity, peers.collect()).await.first() {
-        Some((id, _)) => Err(Error::start(format!(
-            "node {id} is running, and would continue without this one; stop it permanently, or start without \
-             `force_new_cluster`"
+        Some(PeerAnswer { id, .. }) => Err(Error::start(format!(
+            "node {id} is running, and would continue without this one; stop it permanently, or \
+             start without `force_new_cluster`"
         ))),
         None => Ok(()),
     }
 }
 
+/// Carries out `force_new_cluster`, after [`check_forced`].
 fn continue_alone(
     protocol: &'static ProtocolType,
     config: &synod_core::Config<AnyOptions>,
@@ -248,31 +291,31 @@ fn continue_alone(
     found: &mut Recovered<AnyRecord>,
     position: Position,
 ) -> Result<(), Error> {
-    if position.index > protocol.open(config, found.clone(), Time::ZERO).status().last.0 {
+    // New commands would otherwise get indexes that the state machine has applied already.
+    let last_in_log = protocol.open(config, found.clone(), Time::ZERO).status().last;
+    if position.index > last_in_log.0 {
         return Err(Error::start(
-            "the state machine's files are ahead of this node's log; start without `force_new_cluster`, use \
-             `backup_stale`, and restore that",
+            "the state machine's files are ahead of this node's log; start without \
+             `force_new_cluster`, use `backup_stale`, and restore that",
         ));
     }
-    let records = protocol
-        .alone(config.id, &config.members, &found.records)
-        .expect("the protocol was checked");
-    records.iter().try_for_each(|record| log.append(record).map(drop)).map_err(Error::start)?;
-    log.sync().map_err(Error::start)?;
-    found.records.extend(records);
+    engine::continue_alone(protocol, config, log, found).map_err(Error::start)?;
     tracing::warn!(
-        "this node continues alone; add nodes with new IDs, and do not use `force_new_cluster` again"
+        "this node continues alone; add nodes with new IDs, and do not use `force_new_cluster` \
+         again"
     );
     Ok(())
 }
 
-/// The same for all nodes with the same cluster name and founders' IDs.
+/// Derives the cluster ID, which is equal on all nodes with the same cluster name and founders'
+/// IDs.
 fn cluster_id(name: &str, founders: &BTreeMap<u64, Address>) -> u64 {
     let ids: Vec<u8> = founders.keys().flat_map(|id| id.to_le_bytes()).collect();
     u64::from(crc32c::crc32c(name.as_bytes())) << 32 | u64::from(crc32c::crc32c(&ids))
 }
 
-/// The cluster ID is in stored files, so it cannot depend on the addresses.
+/// Hashes the founders' addresses, to distinguish clusters with the same name and IDs. The cluster
+/// ID cannot include the addresses, because it is in stored files.
 fn founders_digest(founders: &BTreeMap<u64, Address>) -> u64 {
     let addresses: Vec<String> = founders.values().map(Address::authority).collect();
     crc32c::crc32c(addresses.join(",").as_bytes()).into()
@@ -281,13 +324,16 @@ fn founders_digest(founders: &BTreeMap<u64, Address>) -> u64 {
 /// Why a node has stopped permanently, and what to do.
 pub(crate) fn with_remedy(why: Exclusion) -> String {
     format!(
-        "{why}. Its files are kept. Put its newest data directory back; or remove it from the cluster, and add a node with a new ID"
+        "{why}. Its files are kept. Put its newest data directory back; or remove it from the \
+         cluster, and add a node with a new ID"
     )
 }
 
-/// Sets those options that the protocol has.
+/// Derives the protocol's options from the node's timing. An option that the protocol lacks is
+/// skipped.
 fn options_of(protocol: &'static ProtocolType, settings: &Settings) -> AnyOptions {
-    let (mut options, timeout) = (protocol.default_options(), settings.election_timeout);
+    let mut options = protocol.default_options();
+    let timeout = settings.election_timeout;
     let durations = [
         ("heartbeat", settings.heartbeat),
         ("election_timeout", timeout),
@@ -304,6 +350,7 @@ fn options_of(protocol: &'static ProtocolType, settings: &Settings) -> AnyOption
     options
 }
 
+/// Binds the peer port: at `config.listen` if that is set, and otherwise at the node's own address.
 fn listen(config: &Config, own: &Address) -> Result<PeerListener, Error> {
     let shown = config.listen.map_or(own.authority(), |address| address.to_string());
     let listener = shown.to_socket_addrs().and_then(|mut addresses| {
@@ -314,31 +361,41 @@ fn listen(config: &Config, own: &Address) -> Result<PeerListener, Error> {
     Ok(PeerListener { listener: Listener::Tcp(listener), is_tls: config.tls.is_some() })
 }
 
+/// Returns the handler that serves [`STARTED_PAGE`] to the nodes of this cluster.
 fn pages(cluster: u64, state: Arc<SharedState>) -> Pages {
     Box::new(move |path, query| {
-        let id: u64 = query
-            .strip_prefix(&format!("cluster={cluster}&id="))
-            .filter(|_| path == STARTED_PAGE)?
-            .parse()
-            .ok()?;
-        let has_run =
-            state.members.lock().get(&id).is_some_and(|it| it.has_started() || it.is_tombstone());
+        if path != STARTED_PAGE {
+            return None;
+        }
+        let id: u64 = query.strip_prefix(&format!("cluster={cluster}&id="))?.parse().ok()?;
+        let has_run = state
+            .members
+            .lock()
+            .get(&id)
+            .is_some_and(|member| member.has_started() || member.is_tombstone());
         Some(Box::pin(std::future::ready(has_run.to_string())))
     })
 }
 
-/// Those of these peers that are up, and whether each knows that this node has run.
+/// A running peer's answer to a request for [`STARTED_PAGE`].
+struct PeerAnswer {
+    id: u64,
+    /// Whether the peer knows that this node has run before.
+    knows_earlier_run: bool,
+}
+
+/// Asks all peers at once whether this node has run. Peers that do not answer in time are left out.
 async fn ask_peers(
     identity: &synod_net::Identity,
     peers: BTreeMap<u64, Address>,
-) -> Vec<(u64, bool)> {
+) -> Vec<PeerAnswer> {
     let synod_net::Identity { me: id, cluster, security, .. } = identity;
     let path = format!("{STARTED_PAGE}?cluster={cluster}&id={}", id.0);
     let asking = peers.iter().filter(|(other, _)| **other != id.0).map(|(other, address)| async {
         let answer =
             tokio::time::timeout(ASK_MAX, synod_net::http::get(address, &path, security)).await;
         let (status, body) = answer.ok()?.ok()?;
-        (status == 200).then_some((*other, body == "true"))
+        (status == 200).then_some(PeerAnswer { id: *other, knows_earlier_run: body == "true" })
     });
     futures_util::future::join_all(asking).await.into_iter().flatten().collect()
 }

@@ -46,7 +46,10 @@ pub use self::handle::Engine;
 pub use self::scrub::Pace;
 pub use self::shared::{Counters, Signals};
 pub(crate) use self::startup::entropy;
-pub use self::startup::{Directory, DirectoryError, OpenedDirectory, first_command_number};
+pub use self::startup::{
+    Directory, DirectoryError, OpenedDirectory, can_continue_alone, continue_alone,
+    first_command_number,
+};
 
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
 pub const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);

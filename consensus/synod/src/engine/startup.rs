@@ -1,4 +1,7 @@
-//! Opens a data directory for an engine: its log, its applied index, and the record of this run.
+//! The steps of a start that the library's node and the store's member have in common.
+//!
+//! [`Directory::open`] opens the log, reads the applied index, and records that a new run begins.
+//! After a forced start, [`continue_alone`] then makes the member a cluster of one.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -6,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use synod_core::{AnyRecord, Protocol, ProtocolType, Recovered};
+use synod_core::{AnyOptions, AnyRecord, Config, Members, NodeId, ProtocolType, Recovered};
 use synod_node::{DirectoryState, Run, RunError};
 use synod_wal::{Disk, Identity, Log, LogError, LogOptions, OnDamage, SnapshotFile};
 
@@ -14,15 +17,15 @@ use super::{AppliedFile, recovered};
 
 /// A locked data directory.
 pub struct Directory<'a> {
-    /// Its files.
+    /// The access to the directory's files.
     pub disk: Arc<dyn Disk>,
     /// Where the file `applied` is.
     pub path: &'a Path,
-    /// Whose it is.
+    /// The cluster and the member that the files must belong to.
     pub identity: Identity,
-    /// What the program's own files say of it.
+    /// Whether a member has run here, according to the caller's identity file and flags.
     pub state: DirectoryState,
-    /// The number of members that it knows of, its own included.
+    /// The last known number of members, including this member.
     pub members: usize,
 }
 
@@ -34,7 +37,7 @@ pub struct OpenedDirectory {
     pub applied: AppliedFile,
     /// The content of the log.
     pub found: Recovered<AnyRecord>,
-    /// For [`Settings::run`](super::Settings::run).
+    /// The run that has just begun, for [`Settings::run`](super::Settings::run).
     pub run: Run,
 }
 
@@ -59,25 +62,25 @@ pub enum DirectoryError {
 }
 
 impl Directory<'_> {
-    /// Opens it. `ahead` gets the snapshot before the log's records are read.
+    /// Opens the log, and records that a new run begins. `ahead` is called with the snapshot before
+    /// the log's records are read, so that the caller can decode it meanwhile.
     ///
     /// # Errors
-    /// If it cannot or must not be used.
+    /// If the directory cannot or must not be used.
     pub fn open(
         self,
         protocol: &ProtocolType,
         ahead: impl FnOnce(&SnapshotFile),
     ) -> Result<OpenedDirectory, DirectoryError> {
         let Directory { disk, path, identity, state, members } = self;
-        // A restored member that has not run, and one that is to continue alone, have nobody to
-        // ask.
-        let on_damage = OnDamage::among(
-            if state == DirectoryState::Used { members } else { 0 },
-            &protocol.properties,
-        );
+        // A damaged log is accepted only if peers can repair it. A new or restored member that has
+        // not run, and a member that is to continue alone, have nobody to ask.
+        let members_for_repair = if state == DirectoryState::Used { members } else { 0 };
+        let on_damage = OnDamage::among(members_for_repair, &protocol.properties);
         let inaccessible = |error| DirectoryError::Io(path.to_owned(), error);
         let needs_log = state != DirectoryState::New;
-        // Opening would create an empty log, which a later start would accept.
+        // A member without its log has forgotten its votes. Check that first: opening would create
+        // an empty log, which a later start would accept.
         if needs_log
             && on_damage == OnDamage::Refuse
             && !synod_wal::has_log(&*disk).map_err(inaccessible)?
@@ -90,7 +93,9 @@ impl Directory<'_> {
             ..LogOptions::default()
         };
         let (log, recovery) = Log::open_ahead(disk.clone(), identity, options, ahead)?;
-        recovery.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        for warning in &recovery.warnings {
+            tracing::warn!("{warning}");
+        }
         if let Some(torn) = &recovery.torn {
             tracing::info!(
                 file = torn.file,
@@ -101,25 +106,63 @@ impl Directory<'_> {
         if needs_log && recovery.fresh {
             return Err(DirectoryError::LostLog);
         }
-        let state =
-            if needs_log || recovery.records.is_empty() { state } else { DirectoryState::Used };
-        let (applied, noted) =
+        // Records prove that a member has run here, even if its identity file is gone.
+        let only_looks_new = state == DirectoryState::New && !recovery.records.is_empty();
+        let state = if only_looks_new { DirectoryState::Used } else { state };
+        let (applied, applied_index) =
             AppliedFile::open(path, log.next_sequence()).map_err(inaccessible)?;
-        let found = recovered(protocol, recovery, noted)?;
+        let found = recovered(protocol, recovery, applied_index)?;
         let run = Run::begin(&*disk, state, &found.condition, entropy())?;
         Ok(OpenedDirectory { log, applied, found, run })
     }
 }
 
-/// [`Settings::first_number`](super::Settings::first_number) for a new run, if that of the last
-/// known one was `last`.
+/// Returns whether the protocol lets member `me` [continue alone](continue_alone).
+#[must_use]
+pub fn can_continue_alone(protocol: &ProtocolType, me: NodeId, founders: &Members) -> bool {
+    protocol.alone(me, founders, &[]).is_some()
+}
+
+/// Makes the member a cluster of one, which will commit every entry in its log. Returns whether
+/// that changed anything: `false` if it was the only member already.
+///
+/// The new records are synced before they are added to `found`, because a replica takes all records
+/// that it starts with as durable.
+///
+/// # Errors
+/// If the log cannot be written.
+///
+/// # Panics
+/// If [`can_continue_alone`] is false.
+pub fn continue_alone(
+    protocol: &ProtocolType,
+    config: &Config<AnyOptions>,
+    log: &mut Log,
+    found: &mut Recovered<AnyRecord>,
+) -> Result<bool, LogError> {
+    let records = protocol
+        .alone(config.id, &config.members, &found.records)
+        .expect("the protocol was checked");
+    if records.is_empty() {
+        return Ok(false);
+    }
+    for record in &records {
+        log.append(record)?;
+    }
+    log.sync()?;
+    found.records.extend(records);
+    Ok(true)
+}
+
+/// Chooses [`Settings::first_number`](super::Settings::first_number) for a new run. `last` is the
+/// first number of the last known run.
 #[must_use]
 pub fn first_command_number(last: u64) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     synod_node::first_command_number(last, now.as_millis() as u64, entropy())
 }
 
-/// The keys of the hasher come from the operating system.
+/// Returns a random number. The standard hasher gets its keys from the operating system.
 pub(crate) fn entropy() -> u64 {
     RandomState::new().hash_one(SystemTime::now())
 }
